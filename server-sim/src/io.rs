@@ -1,4 +1,4 @@
-//! Connectors: programs that bring records from other systems into streams, and from streams into other systems.
+//! Connectors: programs that copy records between streams and external systems.
 
 pub use hstream_connectors::{
     ConnectorKind, ConnectorStatus, Connectors, ConnectorsStart, Counted, Program, Registry, Shown, measure,

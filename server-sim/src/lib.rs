@@ -25,13 +25,14 @@ use hstream_task as task;
 use hstream_testkit::sample;
 pub use local_cluster as test_cluster;
 
-/// Where data lives: the traits of a store, the embedded one, and the one on NATS JetStream.
+/// Storage: the store traits, the embedded store and the NATS JetStream store.
 pub mod store {
     pub use hstream_jetstream as jetstream;
     pub use hstream_store::*;
 }
 
-/// The commit this server was built from; empty if that is not known. A debug build has one only if `HSTREAM_COMMIT` named it.
+/// The commit that this server was built from, or empty if unknown. A debug build has one only if
+/// `HSTREAM_COMMIT` was set.
 pub const COMMIT: &str = env!("HSTREAM_COMMIT");
 /// Version and commit as `--version` prints them.
 pub const RELEASE: &str = env!("HSTREAM_RELEASE");

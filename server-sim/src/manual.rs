@@ -1,11 +1,11 @@
-//! The man page and the shell completions that come with the archive of `hstream-server`.
+//! Generates the man page and shell completions for the release archive of `hstream-server`.
 
 use crate::config::Arguments;
 use clap::CommandFactory as _;
 use clap_complete::Shell;
 use std::path::Path;
 
-/// Writes them into a folder.
+/// Writes the man page and completions to `folder`.
 pub(crate) fn write(folder: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(folder)?;
     clap_mangen::generate_to(Arguments::command(), folder)?;

@@ -1,4 +1,4 @@
-//! The server as a program: command line, log, signals.
+//! The `hstream-server` program: command line, logging and signals.
 
 use crate::config::Arguments;
 use crate::local_cluster::TestCluster;
@@ -17,9 +17,10 @@ use std::time::Duration;
 /// How long running calls may take to finish after a signal.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
-/// The program `hstream-server`.
+/// Runs the `hstream-server` program.
 ///
-/// `--write-manual FOLDER` writes the man page and the shell completions for a release, and is not in `--help`.
+/// The flag `--write-manual FOLDER`, which `--help` omits, writes the man page and shell completions for a
+/// release.
 pub fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     match &arguments[..] {
@@ -31,19 +32,20 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Does what the command line of this process asks for, with `engine` for queries. Without one, their calls answer `UNIMPLEMENTED`.
+/// Runs the program with this process's command line and the given SQL engine. Without an engine, the query
+/// RPCs return `UNIMPLEMENTED`.
 pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     forbid_core_dumps();
     let arguments = match Arguments::read() {
         Ok(arguments) => arguments,
         Err(error) if error.use_stderr() => {
-            // The first line says what is wrong with which flag; usage and hints are what --help is for.
+            // The first line names the flag and the problem. Leave usage and hints to --help.
             let text = error.to_string();
             let line = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
             return fail(&format!("{line}; see --help"));
         }
         Err(help) => {
-            // There is no one to tell if it cannot be printed.
+            // A failure to print cannot be reported anywhere.
             let _ = help.print();
             if let (ErrorKind::DisplayVersion, Some(engine)) = (help.kind(), engine) {
                 println!("SQL: {}", engine.version());
@@ -84,11 +86,11 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     let has_log_file = settings.log.file.is_some();
     descriptors::raise_limit();
     let outcome = serve(settings.nodes, settings.node, is_supervised);
-    // Else the file ends without the reason, which only stderr would have.
+    // Also log the error, or only stderr would have it.
     if let (true, Err(text)) = (has_log_file, &outcome) {
         tracing::error!("{text}");
     }
-    // The reason is the last thing on stderr.
+    // Flush the log first, so that the error is the last line on stderr.
     drop(log);
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -96,16 +98,17 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     }
 }
 
-/// A core dump would have tokens, keys and records in it. `prlimit --core=unlimited --pid …` allows one while the server runs.
+/// Disables core dumps, which would contain tokens, keys and records. `prlimit --core=unlimited --pid …`
+/// enables them for a running server.
 fn forbid_core_dumps() {
     let limit = getrlimit(Resource::Core);
-    // Linux hands a dump to a program such as systemd-coredump also if the limit is 0, but not if it is 1.
+    // Linux pipes a dump to a handler such as systemd-coredump even if the limit is 0, but not if it is 1.
     let current = Some(limit.maximum.unwrap_or(1).min(1));
-    // Lowering a limit is never refused.
+    // Lowering a limit cannot fail.
     let _ = setrlimit(Resource::Core, Rlimit { current, ..limit });
 }
 
-/// Serves until a signal comes.
+/// Serves until a signal arrives.
 fn serve(nodes: Option<u32>, config: NodeConfig, is_supervised: bool) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
@@ -115,7 +118,7 @@ fn serve(nodes: Option<u32>, config: NodeConfig, is_supervised: bool) -> Result<
             Some(nodes) => serve_many(nodes, config, is_supervised).await,
         }
     });
-    // What still runs was given its time in `Node::shutdown`.
+    // Remaining tasks already had their grace period in `Node::shutdown`.
     runtime.shutdown_timeout(Duration::from_secs(1));
     outcome
 }
@@ -143,13 +146,13 @@ async fn serve_one(config: NodeConfig, is_supervised: bool) -> Result<(), String
     Ok(())
 }
 
-/// Nothing was served yet, so there is nothing to hand over.
+/// Handles a signal during start-up, when there is nothing to hand over.
 fn stopped_early(signal: &str) -> Result<(), String> {
     tracing::info!("{signal} received while starting, stopped");
     Ok(())
 }
 
-/// Several nodes over one store, for development and tests.
+/// Runs several nodes on one store, for development and tests.
 async fn serve_many(nodes: u32, config: NodeConfig, is_supervised: bool) -> Result<(), String> {
     let mut signals = Signals::new()?;
     let shared = match config.store {

@@ -1,11 +1,11 @@
-//! Temporary folders of servers for tests.
+//! Temporary folders for test servers.
 //!
-//! A folder is removed when its owner ends. An owner that is killed leaves its folder, and the next server for tests removes that. The owner
-//! holds a lock on the folder, which the kernel releases however the owner ends.
+//! A folder is removed when its owner exits. If the owner is killed, the next test server removes it. The
+//! owner holds a lock on the folder, which the kernel releases on any exit.
 //!
-//! Only programs on the same kernel see that lock, and machines may share a folder for temporary files. So the name of each folder says on
-//! which start of which machine it was made. A folder with another name is never removed, such as those of earlier releases, which
-//! have no locks.
+//! Only processes on the same kernel see that lock, and machines may share a temporary directory. Each folder
+//! name therefore contains the boot id. Folders with other names are never removed, including those of
+//! earlier releases, which have no locks.
 
 use rustix::fs::{Mode, OFlags};
 use std::ffi::OsStr;
@@ -16,9 +16,9 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use tempfile::TempDir;
 
-/// What all names begin with.
+/// Prefix of all folder names.
 const PREFIX: &str = "hstream-test-";
-/// Folders that are made at most until one can be locked.
+/// Maximum attempts to create and lock a folder.
 const MAX_ATTEMPTS: usize = 3;
 
 /// A folder that is removed when this is dropped.
@@ -30,10 +30,10 @@ pub(crate) struct TestFolder {
 }
 
 impl TestFolder {
-    /// Makes a folder in `parent` that only this user can read. Its name contains `kind`.
+    /// Creates a folder in `parent` that only this user can read. Its name contains `kind`.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Operating system errors.
     pub(crate) fn create(parent: &Path, kind: &str) -> io::Result<TestFolder> {
         let make = |start: &str| {
             let only_for_this_user = Permissions::from_mode(0o700);
@@ -49,11 +49,12 @@ impl TestFolder {
                 }
             }
         }
-        // On a file system without locks nothing shows whether the owner has ended.
+        // Without locks, other processes cannot tell whether the owner has exited. Use a name that they never
+        // remove.
         Ok(TestFolder { folder: make(PREFIX)?, _lock: None })
     }
 
-    /// Where it is.
+    /// Returns the folder's path.
     pub(crate) fn path(&self) -> &Path {
         self.folder.path()
     }
@@ -66,13 +67,13 @@ pub(crate) fn remove_left(parent: &Path) {
     for entry in entries.flatten().filter(|entry| is_ours(&entry.file_name())) {
         let path = entry.path();
         if let Some(_lock) = lock(&path) {
-            // The next server tries again to remove the rest.
+            // The next server retries after a failure.
             let _ = fs::remove_dir_all(path);
         }
     }
 }
 
-/// What the names of folders begin with that are made on this start of this machine; `None` if the system does not tell it.
+/// Returns the name prefix for this boot of this machine, or `None` if the system has no boot id.
 fn prefix() -> Option<String> {
     let boot = boot_id()?;
     let start = boot.split('-').next().filter(|start| !start.is_empty())?;
@@ -94,7 +95,7 @@ fn lock(path: &Path) -> Option<File> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let folder = File::from(rustix::fs::open(path, flags, Mode::empty()).ok()?);
     folder.try_lock().ok()?;
-    // Its last owner may have removed it before the lock was free.
+    // The previous owner may have removed the folder before it released the lock.
     let is_same =
         |there: &Metadata, locked: &Metadata| (there.dev(), there.ino()) == (locked.dev(), locked.ino());
     let (there, locked) = (fs::symlink_metadata(path).ok()?, folder.metadata().ok()?);

@@ -1,4 +1,4 @@
-//! Another name for `hstream-server`, for scripts that were written when only this program had SQL.
+//! An alias of `hstream-server`, kept for scripts from releases in which only this program had SQL.
 
 fn main() -> std::process::ExitCode {
     hstream_server::program::main()

@@ -1,4 +1,4 @@
-//! How a test cluster is set up.
+//! The builder of a test cluster.
 
 use super::cluster::{ClusterState, TestCluster};
 use super::error::TestClusterError;
@@ -15,11 +15,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Nodes of one cluster; more would only be slow in one process.
+/// Maximum number of nodes. More would be too slow in one process.
 const MAX_NODES: u32 = 64;
-/// Between the ports of one node and the next.
+/// Port offset from one node to the next.
 const PORT_STEP: u16 = 10;
-/// Threads that the store and the control of the cluster run on.
+/// Worker threads for the store and for controlling the cluster.
 const WORKERS: usize = 2;
 
 /// Sets up a [`TestCluster`].
@@ -46,9 +46,9 @@ impl Default for TestClusterBuilder {
     }
 }
 
-// Boxed where a whole node is begun or ended, as in `node`.
+// Futures that start or stop a whole node are boxed, as in `node`.
 impl TestCluster {
-    /// Starts so many nodes on free ports and waits until each of them serves and sees all others do so.
+    /// Starts `nodes` nodes on free ports, and waits until each is serving and sees all others serving.
     ///
     /// # Errors
     /// [`TestClusterError`].
@@ -56,22 +56,22 @@ impl TestCluster {
         TestCluster::builder().nodes(nodes).start()
     }
 
-    /// To start one that differs from [`TestCluster::start`].
+    /// Returns a builder for a cluster with custom settings.
     pub fn builder() -> TestClusterBuilder {
         TestClusterBuilder::default()
     }
 }
 
 impl TestClusterBuilder {
-    /// How many nodes, 1 to 64; default 3. Their numbers are those from 1 on.
+    /// Sets the number of nodes, 1 to 64. Default: 3. Node ids start at 1.
     #[must_use]
     pub fn nodes(mut self, nodes: u32) -> Self {
         self.nodes = nodes;
         self
     }
 
-    /// Client port of the first node; the internal port is the one behind it, and those of the next node are ten higher.
-    /// Default 0: free ports.
+    /// Sets the client port of the first node. Its internal port is one higher, and each further node's ports
+    /// are 10 higher. Default: 0, which picks free ports.
     #[must_use]
     pub fn port(mut self, port: u16) -> Self {
         self.config.port = port;
@@ -79,59 +79,61 @@ impl TestClusterBuilder {
         self
     }
 
-    /// Where the data live; they stay. Default a folder of its own, which goes with the cluster.
+    /// Sets the data directory, which is kept afterwards. Default: a temporary folder that is deleted with
+    /// the cluster.
     #[must_use]
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(path.into());
         self
     }
 
-    /// A store that is reached through NATS; default an embedded one, in the folder where the data live.
+    /// Uses a NATS JetStream store. Default: an embedded store in the data directory.
     #[must_use]
     pub fn store(mut self, store: JetStreamOptions) -> Self {
         self.config.store = Some(store);
         self
     }
 
-    /// How fast nodes notice what happens to others; default as a server has it.
+    /// Sets the gossip and failure detection settings. Default: those of a server.
     #[must_use]
     pub fn gossip(mut self, settings: GossipSettings) -> Self {
         self.config.cluster.gossip = settings;
         self
     }
 
-    /// How long a node may serve what it owns without having renewed its lease; default 3 s.
+    /// Sets the time for which a node may serve its resources without renewing its lease. Default: 3 s.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
         self.config.cluster.lease = lease;
         self
     }
 
-    /// Whether the nodes found their cluster by themselves; default true. If not, starting does not wait for it.
+    /// Sets whether the nodes bootstrap the cluster automatically. Default: true. If false, starting does not
+    /// wait for the cluster to be ready.
     #[must_use]
     pub fn auto_init(mut self, auto_init: bool) -> Self {
         self.config.cluster.auto_init = auto_init;
         self
     }
 
-    /// Where chance comes from: the same number gives the same choices of whom to probe and whom to tell. Default another
-    /// one every time.
+    /// Sets the random seed, which determines the targets of probes and gossip. Default: a new seed each
+    /// time.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self
     }
 
-    /// How long starting may wait until the cluster is ready; default 60 s.
+    /// Sets how long starting waits for the cluster to be ready. Default: 60 s.
     #[must_use]
     pub fn ready_within(mut self, within: Duration) -> Self {
         self.ready_within = within;
         self
     }
 
-    /// What all nodes have in common: addresses, TLS, tokens, limits, the number of the first node, all that the other
-    /// settings of this builder do not name. Ports of the extra listeners rise like the others. Replaces settings made
-    /// before.
+    /// Sets the base configuration of all nodes: addresses, TLS, tokens, limits, the id of the first node,
+    /// and everything else without a setter here. The ports of extra listeners increase like the other ports.
+    /// Replaces earlier settings.
     #[must_use]
     pub fn config(mut self, config: NodeConfig) -> Self {
         self.data_dir = Some(config.data_dir.clone());
@@ -139,10 +141,10 @@ impl TestClusterBuilder {
         self
     }
 
-    /// Starts the nodes and waits until each of them serves and sees all others do so.
+    /// Starts the nodes, and waits until each is serving and sees all others serving.
     ///
     /// # Errors
-    /// [`TestClusterError`]; nothing runs then.
+    /// [`TestClusterError`]. No node is left running.
     pub fn start(self) -> BoxFuture<'static, Result<TestCluster, TestClusterError>> {
         Box::pin(self.start_all())
     }
@@ -160,7 +162,7 @@ impl TestClusterBuilder {
         Ok(cluster)
     }
 
-    /// On the runtime of the cluster.
+    /// Opens the store and starts the nodes. Runs on the cluster's runtime.
     async fn open(mut self) -> Result<ClusterState, TestClusterError> {
         if !(1..=MAX_NODES).contains(&self.nodes) {
             let text = format!("a test cluster has 1 to {MAX_NODES} nodes, not {}", self.nodes);
@@ -173,7 +175,7 @@ impl TestClusterBuilder {
         if let Some(path) = folder.as_ref().map(|folder| folder.path().to_owned()).or(self.data_dir.take()) {
             self.config.data_dir = path;
         }
-        // All ports are taken before a store is opened and before a node looks for others.
+        // Bind the ports of all nodes before any node looks for the others.
         self.config.cluster.seed_nodes = vec!["known once all sockets are open".to_owned()];
         let mut places = Vec::new();
         let store = SharedStore::open(&self.config).await?;
@@ -198,12 +200,12 @@ impl TestClusterBuilder {
         }
     }
 
-    /// Of the node that has this many before it.
+    /// Returns the configuration of the node with this zero-based index.
     fn config_of(&self, number: u32) -> Result<NodeConfig, TestClusterError> {
         let mut config = self.config.clone();
         let beyond = |what: &str| {
             TestClusterError::Settings(format!(
-                "{} nodes need {what}, and the highest there is does not reach: begin with a lower one",
+                "{} nodes need {what}, which would exceed the maximum: begin with a lower one",
                 self.nodes
             ))
         };
@@ -223,7 +225,7 @@ impl TestClusterBuilder {
             listener.port = rise(listener.port).ok_or_else(|| beyond("ports of listeners in steps of 10"))?;
         }
         if let Some(tasks) = config.connectors.tasks_path.take() {
-            // Each node ends what it finds in its own.
+            // Each node needs its own folder, because it kills the leftover processes that it finds there.
             config.connectors.tasks_path = Some(tasks.join(config.server_id.to_string()));
         }
         if let Some(seed) = self.seed {

@@ -20,45 +20,49 @@ use tonic::metadata::MetadataMap;
 /// How long running calls may take to finish when a node is stopped.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
-/// Dropping a cluster gives up waiting for its end after this long.
+/// Maximum time that dropping a cluster waits for it to end.
 const DROP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A cluster in this process. Dropping it ends all of it at once, waits for that and removes what it stored, unless the
-/// folder was given by the user; [`TestCluster::shutdown`] is the orderly way.
+/// A cluster that runs in this process.
+///
+/// Dropping it kills all nodes, waits for them, and deletes their data unless the user gave the folder. Use
+/// [`TestCluster::shutdown`] for a graceful stop.
 #[derive(Debug)]
 pub struct TestCluster {
     pub(super) inner: Arc<ClusterState>,
-    /// Of the store and of what is done to the nodes.
+    /// The runtime of the store and of operations on the nodes.
     pub(super) threads: Option<Threads>,
 }
 
-/// What is done to a cluster goes on if the caller gives up, so that no node is left half stopped.
+/// State shared with the tasks that operate on nodes. They continue if the caller is cancelled, so that no
+/// node is left half stopped.
 #[derive(Debug)]
 pub(super) struct ClusterState {
     pub(super) slots: Vec<NodeSlot>,
     pub(super) store: SharedStore,
-    /// Goes last.
+    /// Dropped last.
     pub(super) _folder: Option<TestFolder>,
 }
 
 impl TestCluster {
-    /// Numbers of all nodes, whatever state they are in.
+    /// Returns the ids of all nodes, in any state.
     pub fn nodes(&self) -> impl Iterator<Item = u32> + '_ {
         self.inner.slots.iter().map(NodeSlot::id)
     }
 
-    /// For clients: all nodes.
+    /// Returns a client URL that lists all nodes.
     pub fn url(&self) -> String {
         let addresses: Vec<String> = self.addresses().iter().map(ToString::to_string).collect();
         format!("hstream://{}", addresses.join(","))
     }
 
-    /// Where clients reach the nodes, in the order of their numbers. They stay the same for the life of the cluster.
+    /// Returns the client addresses of the nodes, in id order. They do not change during the life of the
+    /// cluster.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.inner.slots.iter().map(|slot| slot.client).collect()
     }
 
-    /// Where clients reach this node.
+    /// Returns the client address of a node.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -66,7 +70,7 @@ impl TestCluster {
         Ok(self.inner.slot(node)?.client)
     }
 
-    /// Where other nodes reach this node, UDP and TCP.
+    /// Returns the address, UDP and TCP, at which other nodes reach a node.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -74,13 +78,13 @@ impl TestCluster {
         Ok(self.inner.slot(node)?.internal)
     }
 
-    /// What the other nodes add to a call to this one, so that tests can call it as they do.
+    /// Returns the metadata that peers add to calls to a node, so that a test can call it as a peer.
     #[doc(hidden)]
     pub fn metadata_of_nodes(&self, node: u32) -> MetadataMap {
         in_process_metadata(NodeId(node))
     }
 
-    /// Where this node answers HTTP, if it does.
+    /// Returns the HTTP address of a node, if it has one.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -88,7 +92,7 @@ impl TestCluster {
         Ok(self.inner.slot(node)?.http_address())
     }
 
-    /// How this node is.
+    /// Returns the run state of a node.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -96,7 +100,7 @@ impl TestCluster {
         Ok(self.inner.slot(node)?.status().await)
     }
 
-    /// Whom this node sees, itself included; `None` unless it runs.
+    /// Returns the members that a node sees, including itself, or `None` if it is not running.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -104,53 +108,55 @@ impl TestCluster {
         Ok(self.inner.slot(node)?.view().await.map(|(members, _)| members))
     }
 
-    /// Stops a node in an orderly way, as SIGTERM does: it hands over what it owns, ends its calls and says goodbye.
+    /// Stops a node gracefully, as SIGTERM does: it hands over its resources, ends its calls and leaves the
+    /// cluster.
     ///
     /// # Errors
-    /// [`TestClusterError::Status`] unless it runs.
+    /// [`TestClusterError::Status`] unless the node is running.
     pub fn stop(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
         Box::pin(self.on(node, |_, slot| Box::pin(slot.stop(SHUTDOWN_GRACE))))
     }
 
-    /// Switches a node off, as a power cut does: its sockets fall silent without being closed, nothing it was at is finished,
-    /// nothing is handed over or cleaned up. Clients and nodes that are connected to it hear nothing any more, not even that.
+    /// Kills a node, as a power cut does. Its work is abandoned without handover or cleanup. Its sockets go
+    /// silent without being closed, so connected clients and nodes are not notified.
     ///
     /// # Errors
-    /// [`TestClusterError::Status`] unless it runs or is paused.
+    /// [`TestClusterError::Status`] unless the node is running or paused.
     pub fn kill(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
         Box::pin(self.on(node, |_, slot| Box::pin(slot.kill())))
     }
 
-    /// Makes a node stand still: none of its tasks runs, no timer of it fires and no socket of it is looked at, while time
-    /// goes on. What it had asked of the store happens all the same.
+    /// Freezes a node: its tasks, timers and sockets are not polled while time passes. Store calls that it
+    /// has already started still complete.
     ///
     /// # Errors
-    /// [`TestClusterError::Status`] unless it runs; [`TestClusterError::Timeout`] if it is too busy to be stopped.
+    /// [`TestClusterError::Status`] unless the node is running; [`TestClusterError::Timeout`] if it is too
+    /// busy to be paused.
     pub fn pause(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
         Box::pin(self.on(node, |_, slot| Box::pin(slot.pause())))
     }
 
-    /// Lets a paused node go on. Nobody tells it that it was away.
+    /// Resumes a paused node. The node is not notified that it was paused.
     ///
     /// # Errors
-    /// [`TestClusterError::Status`] unless it is paused.
+    /// [`TestClusterError::Status`] unless the node is paused.
     pub fn resume(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
         Box::pin(self.on(node, |_, slot| Box::pin(slot.resume())))
     }
 
-    /// Starts a node again that was stopped or killed; one that runs is stopped first. It has the same number and the same
-    /// ports as before. Returns when it is up; [`TestCluster::await_ready`] waits until it serves.
+    /// Restarts a node with the same id and ports. A running node is stopped first. Returns once the node is
+    /// up; [`TestCluster::await_ready`] waits until it is serving.
     ///
     /// # Errors
-    /// [`TestClusterError::Status`] if it is paused; [`TestClusterError::Start`].
+    /// [`TestClusterError::Status`] if the node is paused; [`TestClusterError::Start`].
     pub fn restart(&self, node: u32) -> BoxFuture<'_, Result<(), TestClusterError>> {
         Box::pin(
             self.on(node, |inner, slot| Box::pin(slot.restart(&inner.store, &inner.slots, SHUTDOWN_GRACE))),
         )
     }
 
-    /// Changes the configuration of a node from its next start on ([`TestCluster::restart`]), so that nodes can differ. Its
-    /// number, its ports and the store stay as they are.
+    /// Changes the configuration of a node, with effect from its next [`TestCluster::restart`]. Its id, ports
+    /// and store do not change.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -163,8 +169,8 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Loses every packet between this node and all others until [`TestCluster::heal`]. Clients still reach it, and it still
-    /// reaches the store; see [`TestCluster::cut_off_store`].
+    /// Drops every packet between a node and all others until [`TestCluster::heal`]. Clients still reach the
+    /// node, and it still reaches the store; see [`TestCluster::cut_off_store`].
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -173,8 +179,8 @@ impl TestCluster {
         self.partition_between(&[node], &others).await
     }
 
-    /// Loses every packet between the nodes of one group and those of the other until [`TestCluster::heal`]. A restart does
-    /// not end it, either.
+    /// Drops every packet between two groups of nodes until [`TestCluster::heal`]. The partition survives
+    /// restarts.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -196,7 +202,7 @@ impl TestCluster {
         .await
     }
 
-    /// Ends all partitions; connections that were not given up meanwhile go on where they stood.
+    /// Ends all partitions. Connections that have not timed out continue.
     ///
     /// # Errors
     /// [`TestClusterError::Died`].
@@ -210,8 +216,8 @@ impl TestCluster {
         .await
     }
 
-    /// Cuts a node's way to the store: its calls wait and fail in the end, and it sees nothing of what others store. A
-    /// restart does not heal it.
+    /// Disconnects a node from the store: its store calls block and eventually fail, and it sees no writes of
+    /// other nodes. The fault survives restarts.
     ///
     /// # Errors
     /// [`TestClusterError::UnknownNode`].
@@ -227,8 +233,8 @@ impl TestCluster {
         Box::pin(self.on(node, |_, slot| Box::pin(slot.set_store(true))))
     }
 
-    /// Stops the nodes that run one after the other, in an orderly way, and closes the store. Running calls get ten seconds
-    /// in all to finish.
+    /// Stops the running nodes gracefully, one at a time, and closes the store. Running calls get ten seconds
+    /// in total to finish.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_all())
     }
@@ -247,7 +253,7 @@ impl TestCluster {
             tracing::warn!("a node of the test cluster did not stop in an orderly way: {error}");
         }
         if let Some(ended) = self.end() {
-            // An error means that nobody could wait.
+            // An error means that the shutdown thread ended early.
             let _ = ended.0.await;
         }
     }
@@ -278,11 +284,11 @@ impl TestCluster {
 
 type NodeAction<'a> = BoxFuture<'a, Result<(), TestClusterError>>;
 
-/// Hears when everything of a cluster has ended.
+/// Signals that a cluster has ended, to async and to blocking waiters.
 struct ShutdownSignal(tokio::sync::oneshot::Receiver<()>, mpsc::Receiver<()>);
 
 impl TestCluster {
-    /// Ends all of it in a thread of its own; nothing the second time.
+    /// Kills the cluster on a new thread. Later calls return `None`.
     fn end(&mut self) -> Option<ShutdownSignal> {
         let threads = self.threads.take()?;
         let inner = self.inner.clone();
@@ -290,12 +296,13 @@ impl TestCluster {
         let end = move || {
             if let Some(runtime) = threads.handle() {
                 runtime.block_on(async {
-                    // All at once: together they take no longer than the slowest.
+                    // Kill the nodes concurrently.
                     futures::future::join_all(inner.slots.iter().map(NodeSlot::end)).await;
                     inner.store.close().await;
                 });
             }
-            // The folder goes with the last of them, which is one of these two.
+            // The folder is deleted with the last reference to the state, which is `inner` or the cluster's
+            // own.
             let ended = threads.end(());
             let _ = ended.blocking_recv();
             drop(inner);
@@ -304,7 +311,7 @@ impl TestCluster {
         match std::thread::Builder::new().name("hstream-end".into()).spawn(end) {
             Ok(_) => Some(ShutdownSignal(ended, ended_too)),
             Err(error) => {
-                tracing::warn!(%error, "no thread to end a test cluster in");
+                tracing::warn!(%error, "cannot spawn a thread to shut down the test cluster");
                 None
             }
         }

@@ -1,72 +1,72 @@
-//! Why something could not be done with a test cluster.
+//! The error type of test clusters.
 
 use super::status::NodeStatus;
 use crate::node::StartError;
 use std::io;
 use std::time::Duration;
 
-/// Why something could not be done with a test cluster.
+/// An error from an operation on a test cluster.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TestClusterError {
-    /// The settings contradict each other.
+    /// The settings are invalid.
     #[error("{0}")]
     Settings(String),
     /// There is no such node.
     #[error("there is no node {node}; this cluster has the nodes {first} to {last}")]
     UnknownNode {
-        /// What was asked for.
+        /// The requested node id.
         node: u32,
-        /// Lowest number there is.
+        /// The lowest node id.
         first: u32,
-        /// Highest number there is.
+        /// The highest node id.
         last: u32,
     },
-    /// The node is not in a state in which this can be done.
+    /// The node's state does not allow the operation.
     #[error("cannot {what} node {node}, which is {status}{}", hint(*.status))]
     Status {
-        /// What was asked for, as a verb.
+        /// The operation, as a verb.
         what: &'static str,
-        /// The node.
+        /// The node id.
         node: u32,
-        /// How it is.
+        /// The node's state.
         status: NodeStatus,
     },
     /// A node did not start.
     #[error("node {node} did not start: {source}")]
     Start {
-        /// The node.
+        /// The node id.
         node: u32,
-        /// Why.
+        /// The cause.
         source: StartError,
     },
     /// The store that all nodes share could not be opened.
     #[error("the store of the cluster cannot be used: {0}")]
     Store(StartError),
-    /// There are no threads or no folder to run in.
+    /// Threads or a data folder could not be created.
     #[error("cannot {what}: {source}")]
     Machine {
-        /// What was tried, as a verb.
+        /// The operation, as a verb phrase.
         what: &'static str,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// What was waited for did not come.
+    /// A wait timed out.
     #[error("{what} did not happen within {within:?}: {last}")]
     Timeout {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
-        /// For how long.
+        /// The timeout.
         within: Duration,
-        /// What was missing at the end.
+        /// The part of the condition that was last unmet.
         last: String,
     },
-    /// A task of the cluster died; that is a defect.
+    /// A task of the cluster died, which is a bug.
     #[error("{what} died: {reason}")]
     Died {
-        /// Which.
+        /// The task.
         what: &'static str,
-        /// Its last words.
+        /// Its panic or cancellation message.
         reason: String,
     },
 }

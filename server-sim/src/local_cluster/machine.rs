@@ -1,4 +1,4 @@
-//! What one run of a node runs on.
+//! The simulated machine on which one run of a node executes.
 
 use super::error::TestClusterError;
 use super::pause::Pause;
@@ -11,26 +11,26 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long a worker may be at something before a pause gives up waiting for it.
+/// Maximum time that a pause waits for the worker thread to finish its current task.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A computer of its own for one run of a node: one worker thread, its own network and its own way to the store.
+/// A simulated machine for one run of a node, with its own worker thread, network and store link.
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) net: Net,
     pub(super) link: StoreLink,
-    /// Where clients and where other nodes reach it.
+    /// The client address and the internal address.
     pub(super) client: SocketAddr,
     pub(super) internal: SocketAddr,
     stores: Stores,
     pause: Pause,
-    /// Open and not yet served.
+    /// Sockets that are bound but not yet served.
     sockets: Option<NodeSockets>,
     node: Option<Node>,
     threads: Threads,
 }
 
-/// What is left of a machine that was switched off.
+/// The remains of a killed machine, whose sockets are still open.
 #[derive(Debug)]
 pub(super) struct KilledMachine {
     net: Net,
@@ -38,8 +38,8 @@ pub(super) struct KilledMachine {
 }
 
 impl Machine {
-    /// Starts the threads and opens the sockets, so that its addresses are known before any node runs. The configuration
-    /// gets the ports that were taken.
+    /// Starts the threads and binds the sockets, so that the addresses are known before any node runs. Writes
+    /// the bound ports to `config`.
     pub(super) async fn boot(
         config: &mut NodeConfig,
         store: &SharedStore,
@@ -54,7 +54,7 @@ impl Machine {
         let sockets = sockets.map_err(|source| TestClusterError::Start { node, source })?;
         sockets.fix_ports(config);
         let client = sockets.address;
-        // There always is one, because there are seeds.
+        // The internal socket always exists, because there are seed nodes.
         let internal = sockets.internal.as_ref().map_or(client, |internal| internal.address);
         let link = StoreLink::new(store.log.clone(), store.meta.clone(), None);
         let stores = Stores { log: link.log(), meta: link.meta() };
@@ -76,7 +76,7 @@ impl Machine {
         self.node.as_ref()
     }
 
-    /// Makes everything on it stand still.
+    /// Freezes the machine.
     pub(super) async fn hold(&self) -> Result<(), TestClusterError> {
         let Some(runtime) = self.threads.handle() else { return Ok(()) };
         let still = self.pause.hold(runtime);
@@ -88,18 +88,18 @@ impl Machine {
                 Err(TestClusterError::Timeout {
                     what: "a pause".into(),
                     within: PAUSE_TIMEOUT,
-                    last: "the node's worker is still at what it was at".into(),
+                    last: "the node's worker is still busy".into(),
                 })
             }
         }
     }
 
-    /// Lets it go on.
+    /// Unfreezes the machine.
     pub(super) fn release(&self) {
         self.pause.release();
     }
 
-    /// Stops the node in an orderly way and then ends the threads.
+    /// Stops the node gracefully, then ends the threads.
     pub(super) async fn stop(mut self, grace: Duration) -> Result<(), TestClusterError> {
         let node = self.node.take();
         let stopped = run(&self.threads, async move {
@@ -112,32 +112,33 @@ impl Machine {
         stopped
     }
 
-    /// Switches it off as a power cut does: nothing it was at is finished, nobody is told, its sockets stay as they are.
+    /// Kills the machine, as a power cut does: work is abandoned, peers are not notified, and sockets stay
+    /// open.
     pub(super) fn kill(self) -> KilledMachine {
         self.net.kill();
         self.link.cut();
         self.end()
     }
 
-    /// Ends the threads without a word to the node.
+    /// Ends the threads without notifying the node.
     fn end(self) -> KilledMachine {
         let Machine { net, pause, sockets, node, threads, .. } = self;
-        // The node's own end comes after that of its tasks: it cannot tell them to clean up any more.
+        // Drop the node after its tasks, so that it cannot make them clean up.
         let ended = threads.end((sockets, node));
-        // Only now, so that a worker that was held finds that it is to end.
+        // Release only now, so that a paused worker sees the shutdown first.
         pause.release();
         KilledMachine { net, ended }
     }
 }
 
 impl KilledMachine {
-    /// Waits until nothing of it runs.
+    /// Waits until all its threads have ended.
     pub(super) async fn ended(&mut self) {
-        // An error means that nobody could wait.
+        // An error means that the shutdown thread did not start.
         let _ = (&mut self.ended).await;
     }
 
-    /// Waits until nothing of it runs and closes its sockets.
+    /// Waits until all its threads have ended, and closes its sockets.
     pub(super) async fn clear(mut self) {
         self.ended().await;
         self.net.close_buried();

@@ -1,5 +1,5 @@
-//! A whole cluster in one process, for tests: nodes that talk through real sockets and can be stopped, killed, paused and
-//! cut off one by one.
+//! A whole cluster in one process, for tests. Its nodes use real sockets and can be stopped, killed, paused
+//! and partitioned individually.
 //!
 //! ```
 //! # use hstream_server::local_cluster::{TestCluster, TestClusterError};
@@ -16,11 +16,11 @@
 //! # }
 //! ```
 //!
-//! All nodes share one embedded store in a folder of the cluster's own; each has a thread, a network and a way to that store
-//! of its own. What they know of each other goes through gossip, the metadata and calls between nodes, as between machines;
-//! what they do not have is a machine of their own: memory and processors are shared, and a disk that fails fails for all.
+//! All nodes share one embedded store in a temporary folder. Each node has its own thread, network and link
+//! to that store. As on separate machines, nodes communicate only through gossip, metadata and RPCs. Unlike
+//! separate machines, they share memory, processors and the disk, so a disk failure affects all of them.
 //!
-//! Every method can be awaited in any executor. Nodes are named by their numbers, which begin at 1.
+//! Every method can be awaited on any executor. Nodes are identified by their ids, which start at 1.
 
 mod builder;
 mod cluster;

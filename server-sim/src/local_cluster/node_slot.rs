@@ -1,4 +1,4 @@
-//! The place of one node in the cluster, whatever becomes of its runs.
+//! One node of a test cluster, across its restarts.
 
 use super::error::TestClusterError;
 use super::machine::{KilledMachine, Machine};
@@ -14,21 +14,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a node that is started again waits for its ports, and how often it looks.
+/// Timeout and retry interval for binding the ports of a restarted node.
 const REBIND_TIMEOUT: Duration = Duration::from_secs(10);
 const REBIND_INTERVAL: Duration = Duration::from_millis(2);
 
-/// One node: what stays when it is started again, and what runs now.
+/// A node's persistent settings and faults, and its current run.
 #[derive(Debug)]
 pub(super) struct NodeSlot {
     id: u32,
-    /// Of its next run, with the ports that were taken before, so that a restart takes the same ones.
+    /// The configuration of the next run. It has the ports bound earlier, so that a restart reuses them.
     config: Mutex<NodeConfig>,
     pub(super) client: SocketAddr,
     pub(super) internal: SocketAddr,
-    /// Whether its way to the store is cut, in this run and in later ones.
+    /// Whether the store link is cut, in this and later runs.
     cut: AtomicBool,
-    /// Nodes it is parted from.
+    /// The nodes that this node is partitioned from.
     partitioned: Mutex<BTreeSet<u32>>,
     state: tokio::sync::Mutex<State>,
 }
@@ -63,8 +63,8 @@ impl State {
     }
 }
 
-/// As [`Machine::boot`], on ports that the node had before and that somebody may still have for a moment: a program that this
-/// process is starting holds a copy of every socket until it runs.
+/// Like [`Machine::boot`], but retries while the node's previous ports are in use. A child process that is
+/// being spawned holds a copy of every socket until it calls `exec`.
 async fn boot_again(config: &mut NodeConfig, store: &SharedStore) -> Result<Machine, TestClusterError> {
     let deadline = Instant::now() + REBIND_TIMEOUT;
     loop {
@@ -96,7 +96,7 @@ impl NodeSlot {
         self.id
     }
 
-    /// Changes what its next run is told, but for what others know it by.
+    /// Changes the configuration of the next run, except for the id and the ports.
     pub(super) fn reconfigure(&self, change: impl FnOnce(&mut NodeConfig)) {
         let mut config = self.config.lock();
         let (port, internal_port) = (config.port, config.internal_port);
@@ -104,12 +104,12 @@ impl NodeSlot {
         (config.server_id, config.port, config.internal_port) = (self.id, port, internal_port);
     }
 
-    /// Where it answers HTTP.
+    /// Returns the HTTP address.
     pub(super) fn http_address(&self) -> Option<SocketAddr> {
         self.config.lock().http.map(|http| http.address)
     }
 
-    /// Where other nodes reach it.
+    /// Returns the addresses at which other nodes reach this node.
     pub(super) fn addresses(&self) -> [SocketAddr; 2] {
         [self.client, self.internal]
     }
@@ -122,7 +122,7 @@ impl NodeSlot {
         self.state.lock().await.status()
     }
 
-    /// Whom it sees, and whether it is ready; nothing unless it runs.
+    /// Returns the node's member list and readiness, or `None` unless it is running.
     pub(super) async fn view(&self) -> Option<(Members, bool)> {
         match &*self.state.lock().await {
             State::Running(machine) => machine.node().map(|node| (node.members(), node.is_ready())),
@@ -193,7 +193,7 @@ impl NodeSlot {
         }
     }
 
-    /// Starts it again on its ports; one that runs is stopped first.
+    /// Restarts the node on its ports. A running node is stopped first.
     pub(super) async fn restart(
         &self,
         store: &SharedStore,
@@ -214,7 +214,7 @@ impl NodeSlot {
         let mut config = self.config.lock().clone();
         let mut machine = boot_again(&mut config, store).await?;
         *self.config.lock() = config.clone();
-        // What is broken around it is so before it wakes up.
+        // Apply the existing faults before the node starts.
         machine.net.block(self.partitioned_addresses(others));
         if self.cut.load(Ordering::SeqCst) {
             machine.link.cut();
@@ -233,7 +233,7 @@ impl NodeSlot {
             .collect()
     }
 
-    /// Loses packets to and from these nodes from now on.
+    /// Starts dropping packets to and from these nodes.
     pub(super) async fn partition_from(&self, others: &[&NodeSlot]) {
         self.partitioned.lock().extend(others.iter().map(|other| other.id()));
         if let Some(machine) = self.state.lock().await.machine() {
@@ -241,7 +241,7 @@ impl NodeSlot {
         }
     }
 
-    /// Ends that for all nodes.
+    /// Ends all partitions of this node.
     pub(super) async fn rejoin(&self, others: &[NodeSlot]) {
         let partitioned = self.partitioned_addresses(others);
         self.partitioned.lock().clear();
@@ -250,7 +250,7 @@ impl NodeSlot {
         }
     }
 
-    /// Cuts or heals its way to the store.
+    /// Cuts or heals the store link.
     pub(super) async fn set_store(&self, open: bool) -> Result<(), TestClusterError> {
         self.cut.store(!open, Ordering::SeqCst);
         if let Some(machine) = self.state.lock().await.machine() {
@@ -259,7 +259,7 @@ impl NodeSlot {
         Ok(())
     }
 
-    /// Ends whatever runs, without a word to anybody, and waits for it.
+    /// Kills the node, if it is running, and waits for its threads to end.
     pub(super) async fn end(&self) {
         let state = self.state.lock().await.take();
         let remains = match state {

@@ -1,16 +1,17 @@
-//! The ports of a node that is stopped, kept for its next run.
+//! Reserves the ports of a stopped node for its next run.
 
 use crate::node::NodeConfig;
 use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::SocketAddr;
 
-/// Bound and never listening: whoever connects is refused, and nobody who asks for any free port is given one of these.
+/// Sockets that are bound but not listening. Connections are refused, and the system does not hand out the
+/// ports as free ones.
 #[derive(Debug, Default)]
 pub(super) struct ReservedPorts(#[allow(dead_code, reason = "held open")] Vec<Socket>);
 
 impl ReservedPorts {
-    /// Those that a node of this configuration had. One that cannot be kept is only left to chance.
+    /// Reserves the ports of this configuration. Ports that cannot be bound are skipped.
     pub(super) fn of(config: &NodeConfig) -> ReservedPorts {
         let extra = config.extra_listeners.iter().map(|listener| listener.port);
         let ports = [config.port, config.internal_port].into_iter().chain(extra);
@@ -22,7 +23,7 @@ impl ReservedPorts {
 
 fn keep(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    // Connections of the last run may still be on their way out.
+    // Connections of the previous run may still be closing.
     #[cfg(unix)]
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;

@@ -1,8 +1,8 @@
-//! A store that does its work elsewhere, as one does that is reached over a network.
+//! Store wrappers that run calls on another runtime, to simulate a remote store.
 //!
-//! All nodes of a test cluster share one store. What a node asks of it is begun where the node runs, so that calls keep
-//! their order, and goes on in the runtime of the cluster: a node that stands still or dies in the middle of a call holds
-//! up nobody else.
+//! All nodes of a test cluster share one store. A call is first polled on the node's runtime, which preserves
+//! call order, and then continues on the cluster's runtime. A node that freezes or dies during a call
+//! therefore blocks no other node.
 
 use crate::store::{
     Appended, Expect, Guard, LogStore, Lsn, MetaStore, MetaWatch, NewBatch, ReadChunk, ReadLimits, Result,
@@ -77,7 +77,7 @@ impl Layer for RemoteLog {
     }
 }
 
-/// Metadata whose calls run on another runtime.
+/// Runs the calls of a metadata store on another runtime.
 #[derive(Debug)]
 pub(super) struct RemoteMeta {
     meta: Arc<dyn MetaStore>,
@@ -144,7 +144,7 @@ mod tests {
         vec![ShardSpec { shard, retention_secs: 0, replicas: 1 }]
     }
 
-    /// A store with its runtime, and the log as a node has it.
+    /// Creates a store with its runtime, and the log as a node sees it.
     async fn store(disk: &FaultDisk) -> (EmbeddedStore, Arc<dyn LogStore>, Threads) {
         let threads = Threads::start("store".into(), 2, None).unwrap();
         let runtime = threads.handle().unwrap().clone();
@@ -161,7 +161,7 @@ mod tests {
         let (store, log, _threads) = store(&disk).await;
         let node = Threads::start("node".into(), 1, None).unwrap();
         disk.hold_syncs();
-        // One at a time: the node's turn comes when the first is done, and the last one's after that.
+        // Calls run one at a time: the node's call after the first, and the last call after that.
         let create = |log: Arc<dyn LogStore>, number| async move { log.create_shards(&shard(number)).await };
         let first = tokio::spawn(create(store.log(), 1));
         hstream_testkit::eventually("the first is written", DEADLINE, async || {

@@ -2,17 +2,17 @@
 
 use std::fmt;
 
-/// How a node of a test cluster is.
+/// The run state of a node in a test cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodeStatus {
-    /// It runs.
+    /// The node is running.
     Running,
-    /// It stands still; see [`TestCluster::pause`](super::TestCluster::pause).
+    /// The node is frozen; see [`TestCluster::pause`](super::TestCluster::pause).
     Paused,
-    /// It was stopped in an orderly way.
+    /// The node was stopped gracefully.
     Stopped,
-    /// It was switched off; see [`TestCluster::kill`](super::TestCluster::kill).
+    /// The node was killed; see [`TestCluster::kill`](super::TestCluster::kill).
     Killed,
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// A disk that takes longer is left as it is; the next start recovers what is on it.
+/// Timeout for closing the store. After it, the store is abandoned, and the next start recovers it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A store whose work runs on the runtime of the cluster.
@@ -21,12 +21,13 @@ pub(super) struct SharedStore {
 }
 
 impl SharedStore {
-    /// Opens it; to be called on the runtime of the cluster.
+    /// Opens the store. Must be called on the cluster's runtime.
     pub(super) async fn open(config: &NodeConfig) -> Result<SharedStore, TestClusterError> {
         let own = open_own(config).await.map_err(TestClusterError::Store)?;
         let Stores { log, meta } = own.stores();
         if own.is_exclusive() {
-            // No node does it: each has to take what it finds for another one's work.
+            // Reclaim orphaned data here. The nodes do not, because each must assume that it belongs to
+            // another node.
             let unusable = |source| {
                 TestClusterError::Store(StartError::Catalogue { place: location_of(config), source })
             };

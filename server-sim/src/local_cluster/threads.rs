@@ -1,19 +1,19 @@
-//! Runtimes that may be dropped anywhere.
+//! A tokio runtime that can be dropped in any context.
 
 use super::error::TestClusterError;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
-/// Tasks of a runtime end at their next wait, work that blocks (reading a file) when it is done.
+/// Timeout for blocking work, such as a file read, at shutdown. Async tasks end at their next await.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A runtime. Dropping it waits for nothing, so that it can be dropped where waiting is not allowed.
+/// A runtime whose drop does not block, so that it can be dropped in async code.
 #[derive(Debug)]
 pub(super) struct Threads(Option<Runtime>);
 
 impl Threads {
-    /// So many worker threads of this name.
+    /// Starts a runtime with `workers` threads called `name`.
     pub(super) fn start(
         name: String,
         workers: usize,
@@ -29,24 +29,25 @@ impl Threads {
         Ok(Threads(Some(runtime)))
     }
 
-    /// Where tasks are spawned.
+    /// Returns the handle for spawning tasks.
     pub(super) fn handle(&self) -> Option<&Handle> {
         self.0.as_ref().map(Runtime::handle)
     }
 
-    /// Drops every task, waits until all threads have ended, drops `rest` and says so. In a thread of its own.
+    /// On a new thread, drops every task, waits for all threads to end, drops `rest` and signals the
+    /// receiver.
     pub(super) fn end<T: Send + 'static>(mut self, rest: T) -> oneshot::Receiver<()> {
         let (done, ended) = oneshot::channel();
         let Some(runtime) = self.0.take() else { return ended };
         let end = move || {
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             drop(rest);
-            // Fails when nobody waits.
+            // Fails if the caller is not waiting.
             let _ = done.send(());
         };
         if let Err(error) = std::thread::Builder::new().name("hstream-end".into()).spawn(end) {
-            // The closure is gone, and the runtime with it, unwaited for.
-            tracing::warn!(%error, "no thread to end a runtime in");
+            // The closure was dropped, and the runtime with it, without waiting.
+            tracing::warn!(%error, "cannot spawn a thread to shut down a runtime");
         }
         ended
     }

@@ -1,4 +1,4 @@
-//! Waiting until a cluster is as a test needs it.
+//! Waits for conditions on a test cluster.
 
 use super::cluster::{ClusterState, TestCluster};
 use super::error::TestClusterError;
@@ -6,14 +6,15 @@ use crate::cluster::{MemberState, Members, NodeId};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often is looked. Members change a few times a second.
+/// Poll interval. Membership changes a few times per second.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl TestCluster {
-    /// Waits until every node that runs serves and sees all others that run do so. Nodes that are parted from others never do.
+    /// Waits until every running node is serving and sees all other running nodes serving. This never happens
+    /// during a partition.
     ///
     /// # Errors
-    /// [`TestClusterError::Timeout`] with what was missing.
+    /// [`TestClusterError::Timeout`] with the unmet condition.
     pub async fn await_ready(&self, within: Duration) -> Result<(), TestClusterError> {
         self.await_views("the cluster being ready", within, |views| {
             for (seer, members, ready) in views {
@@ -31,11 +32,12 @@ impl TestCluster {
         .await
     }
 
-    /// Waits until every other node that runs sees this one so. That a node is parted from others does not count: see
-    /// [`TestCluster::await_seen_by`].
+    /// Waits until every other running node sees `node` in `state`. This includes partitioned nodes; use
+    /// [`TestCluster::await_seen_by`] to exclude them.
     ///
     /// # Errors
-    /// [`TestClusterError::UnknownNode`]; [`TestClusterError::Timeout`] with who sees it how.
+    /// [`TestClusterError::UnknownNode`]; [`TestClusterError::Timeout`] with the view of a node that
+    /// disagrees.
     pub async fn await_seen(
         &self,
         node: u32,
@@ -46,10 +48,11 @@ impl TestCluster {
         self.await_seen_by(&others, node, state, within).await
     }
 
-    /// Waits until those of the nodes `seers` that run see this one so.
+    /// Waits until every running node in `seers` sees `node` in `state`.
     ///
     /// # Errors
-    /// [`TestClusterError::UnknownNode`]; [`TestClusterError::Timeout`] with who sees it how.
+    /// [`TestClusterError::UnknownNode`]; [`TestClusterError::Timeout`] with the view of a node that
+    /// disagrees.
     pub async fn await_seen_by(
         &self,
         seers: &[u32],
@@ -101,7 +104,7 @@ impl TestCluster {
     }
 }
 
-/// A node, whom it sees, whether it serves.
+/// A node's id, its member list, and whether it is serving.
 type View = (u32, Members, bool);
 
 fn describe(seer: u32, seen: u32, members: &Members) -> String {

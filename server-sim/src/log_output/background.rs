@@ -1,4 +1,4 @@
-//! Lines are written by a thread of their own: a disk or a pipe that stands still holds up the log and no node.
+//! Writes log lines on a background thread, so that a stalled disk or pipe does not block the node.
 
 use super::line;
 use std::io::{self, Write};
@@ -6,11 +6,11 @@ use std::sync::{Arc, OnceLock};
 use tracing::Level;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 
-/// Lines that wait to be written, at most. Further ones are dropped and counted.
+/// Maximum queued lines. Further lines are dropped and counted.
 const MAX_QUEUED_LINES: usize = 8192;
 
-/// Writes to `output` in the background until the second value is dropped. That waits for the last lines, for about a second if
-/// `output` stands still.
+/// Writes to `output` in the background until the guard is dropped. Dropping it flushes the queue, and waits
+/// about a second if `output` is stalled.
 pub(super) fn write_to<W: Write + Send + 'static>(output: W, color: bool) -> (NonBlocking, WorkerGuard) {
     let dropped = Arc::<OnceLock<ErrorCounter>>::default();
     let counted = DropReporter { output, color, dropped: Arc::clone(&dropped), told: 0, failed: 0 };
@@ -20,15 +20,15 @@ pub(super) fn write_to<W: Write + Send + 'static>(output: W, color: bool) -> (No
     (writer, end)
 }
 
-/// Says in the log how many lines are missing there.
+/// A writer that logs how many lines were lost.
 struct DropReporter<W> {
     output: W,
     color: bool,
-    /// Lines that found no room among those that wait.
+    /// Lines dropped because the queue was full.
     dropped: Arc<OnceLock<ErrorCounter>>,
-    /// How many of them the log tells of.
+    /// Dropped lines that have already been reported.
     told: usize,
-    /// Lines that could not be written since the log told of any.
+    /// Failed writes since the last report.
     failed: usize,
 }
 
@@ -37,7 +37,7 @@ impl<W: Write> Write for DropReporter<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Err(error) = self.output.write_all(line) {
             if self.failed == 0 {
-                // There may be no stderr either.
+                // Writing to stderr may fail too.
                 let _ = writeln!(io::stderr(), "hstream-server: cannot write the log: {error}");
             }
             self.failed += 1;
@@ -45,7 +45,7 @@ impl<W: Write> Write for DropReporter<W> {
         Ok(line.len())
     }
 
-    /// Called when no line waits.
+    /// Called when the queue is empty.
     fn flush(&mut self) -> io::Result<()> {
         let dropped = self.dropped.get().map_or(0, ErrorCounter::dropped_lines);
         let missing = dropped - self.told + self.failed;
@@ -102,7 +102,7 @@ mod tests {
     fn an_output_that_stands_still_holds_up_no_thread_and_the_log_says_what_is_missing() {
         let written = Written::default();
         let (mut log, end) = write_to(written.clone(), false);
-        // Nothing is written as long as the test holds this.
+        // Writes block while the test holds this.
         let still = written.lock();
         for number in 0..MAX_QUEUED_LINES + 100 {
             log.write_all(format!("{number}\n").as_bytes()).unwrap();
@@ -112,7 +112,7 @@ mod tests {
         let mut lines = written.lines();
         let last = lines.pop().unwrap();
         let missing = MAX_QUEUED_LINES + 100 - lines.len();
-        // One line or none was on its way.
+        // At most one line was in flight.
         assert!((99..=100).contains(&missing), "{missing}");
         assert!(
             last.starts_with("[WARNING][") && last.contains(&format!("]{missing} lines are missing here")),

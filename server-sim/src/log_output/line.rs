@@ -1,5 +1,6 @@
-//! `[LEVEL][2021-02-01T15:03:30+0800][target:line][thread#N]message`, and `[node#N]` before the message on threads that belong
-//! to one node of several in this process.
+//! The log line format: `[LEVEL][2021-02-01T15:03:30+0800][target:line][thread#N]message`.
+//!
+//! If the process runs several nodes, each node's threads add `[node#N]` before the message.
 
 use std::cell::Cell;
 use std::fmt;
@@ -20,7 +21,7 @@ impl Line {
     }
 }
 
-/// Name of a level and its ANSI colour.
+/// Returns the name and ANSI colour of a level.
 fn level(level: Level) -> (&'static str, u8) {
     match level {
         Level::ERROR => ("ERROR", 31),
@@ -34,14 +35,14 @@ fn level(level: Level) -> (&'static str, u8) {
 thread_local! {
     /// The node this thread belongs to, if there are several.
     static NODE: Cell<Option<u32>> = const { Cell::new(None) };
-    /// The number inside `ThreadId(7)`; there is no stable way to ask for it.
+    /// The number in `ThreadId(7)`, for which there is no stable accessor.
     static THREAD: u64 = {
         let text = format!("{:?}", std::thread::current().id());
         text.chars().filter(char::is_ascii_digit).collect::<String>().parse().unwrap_or_default()
     };
 }
 
-/// A line of the log itself.
+/// Formats a message of the logger itself.
 pub(super) fn own(level: Level, color: bool, text: &str) -> String {
     let mut line = String::new();
     // Writing to a string does not fail.
@@ -49,7 +50,7 @@ pub(super) fn own(level: Level, color: bool, text: &str) -> String {
     line + text + "\n"
 }
 
-/// Everything before the message.
+/// Writes the prefix of a line.
 fn begin(writer: &mut dyn fmt::Write, color: bool, of: Level, target: &str, place: u32) -> fmt::Result {
     let (name, ansi) = level(of);
     if color {
@@ -65,7 +66,7 @@ fn begin(writer: &mut dyn fmt::Write, color: bool, of: Level, target: &str, plac
     }
 }
 
-/// From now on lines of this thread carry the number of a node.
+/// Tags this thread's later lines with a node id.
 pub(super) fn of_node(node: u32) {
     NODE.set(Some(node));
 }

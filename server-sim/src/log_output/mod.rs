@@ -1,4 +1,4 @@
-//! The log as operators of published servers know it: one line per event, on stderr or in rotating files.
+//! Logging in the format of upstream servers: one line per event, to stderr or to rotating files.
 
 mod background;
 mod line;
@@ -12,18 +12,19 @@ use tracing::Level;
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::EnvFilter;
 
-/// Lines that this thread logs carry the number of a node from now on: for a process that runs several.
+/// Tags this thread's later log lines with a node id, for a process that runs several nodes.
 pub(crate) fn of_node(node: u32) {
     line::of_node(node);
 }
 
-/// The log of this process. Dropping it waits until the last lines are written, for about a second if the disk stands still;
-/// what is logged afterwards is lost.
+/// A guard that keeps logging active. Dropping it flushes the queued lines, and waits about a second if the
+/// disk is stalled. Later events are lost.
 #[derive(Debug)]
 #[must_use = "dropping it ends the log"]
 pub struct Log(#[expect(dead_code, reason = "it works when it is dropped")] WorkerGuard);
 
-/// With `debug` the libraries below the server would log every frame of every connection. `trace` shows everything.
+/// Builds the level filter. `debug` applies only to our crates, because dependencies would log every frame of
+/// every connection. `trace` applies to everything.
 fn filter(level: Level) -> EnvFilter {
     match level {
         Level::DEBUG => EnvFilter::new("info,hstream=debug"),
@@ -31,12 +32,12 @@ fn filter(level: Level) -> EnvFilter {
     }
 }
 
-/// Sets the log up for the whole process.
+/// Sets up logging for the whole process.
 ///
 /// # Errors
-/// One sentence about the log file that cannot be opened.
+/// A one-sentence message if the log file cannot be opened.
 pub fn start(settings: &LogSettings) -> Result<Log, String> {
-    // Without this the fields behind a message would have colours of their own.
+    // Disable ANSI, or the fields after a message would get their own colours.
     let builder = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter(settings.level));
     let (color, (writer, end)) = match &settings.file {
         None => {

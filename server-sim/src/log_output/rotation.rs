@@ -1,4 +1,4 @@
-//! A log file that is put aside when it is large enough: `name` is the newest, `name.1` the one before it.
+//! A log file with size-based rotation: `name` is the current file and `name.1` the previous one.
 
 use crate::config::LogFile;
 use std::fs::{self, File, OpenOptions};
@@ -13,7 +13,7 @@ pub(super) struct RotatingFile {
 }
 
 impl RotatingFile {
-    /// Goes on with the newest file if there is one.
+    /// Opens the current file for appending, and creates it if necessary.
     pub(super) fn open(settings: &LogFile) -> io::Result<Self> {
         if let Some(folder) = settings.path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
             fs::create_dir_all(folder)?;
@@ -49,7 +49,7 @@ impl RotatingFile {
 impl Write for RotatingFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if self.bytes > 0 && self.bytes.saturating_add(line.len() as u64) > self.settings.max_bytes {
-            // A log that cannot be put aside goes on growing: better than losing lines.
+            // If rotation fails, keep appending rather than lose lines.
             let _ = self.rotate();
         }
         self.file.write_all(line)?;
@@ -109,7 +109,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let settings = settings(&dir, 2);
         let mut log = RotatingFile::open(&settings).unwrap();
-        // A folder with something in it stands where the file would go.
+        // A non-empty folder occupies the name of the rotated file.
         fs::create_dir_all(settings.path.with_file_name("server.log.1/x")).unwrap();
         for line in ["12345678\n", "more\n"] {
             log.write_all(line.as_bytes()).unwrap();

@@ -1,7 +1,7 @@
-//! What callers reach of a node, and the one place where their rights are checked.
+//! Authorisation: the one place where callers' rights are checked.
 //!
-//! Streams and what belongs to them are behind [`Access`]: each way to them names what is to be done, and to which stream. Work
-//! of the server itself goes through [`NodeContext::as_server`].
+//! Handlers reach streams and their resources only through [`Access`], whose methods take the operation and
+//! the stream. The server's own work uses [`NodeContext::as_server`].
 
 use super::context::NodeContext;
 use super::resources::Resources;
@@ -17,14 +17,14 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tonic::{Code, Extensions};
 
-/// A node as one caller may use it.
+/// Access to a node with the rights of one caller.
 #[derive(Debug, Clone)]
 pub(crate) struct Access {
     node: Arc<NodeContext>,
     caller: Principal,
 }
 
-/// What belongs to no stream.
+/// Exposes the parts of the node that need no rights.
 impl Deref for Access {
     type Target = NodeContext;
 
@@ -38,7 +38,7 @@ impl Access {
         Access { node, caller }
     }
 
-    /// For a request that an entrance has let through. Any other may do nothing.
+    /// Creates access for an authenticated request. A request without a principal gets no rights.
     pub(crate) fn of(node: &Arc<NodeContext>, extensions: &Extensions) -> Access {
         let caller = extensions.get::<Principal>().cloned().unwrap_or_else(Principal::unknown);
         Access { node: node.clone(), caller }
@@ -48,10 +48,11 @@ impl Access {
         &self.caller
     }
 
-    /// The same caller with the rights that it has now. The tokens may have changed since the call began.
+    /// Returns the same caller with its current rights. The tokens may have changed since the call began.
     ///
     /// # Errors
-    /// [`Class::ServerNotAvailable`] if its token and its name are gone. Clients then call again, so one that has a new token goes on.
+    /// [`Class::ServerNotAvailable`] if the caller's token and name were removed. Clients retry on this
+    /// error, so a client with a new token continues.
     pub(crate) fn current(&self) -> Result<Access> {
         let caller = self.node.config.tokens.current(&self.caller).ok_or_else(|| {
             let text = format!(
@@ -96,7 +97,7 @@ impl Access {
         }
     }
 
-    /// To do something with the stream of this name, whether it exists or not.
+    /// Checks a right on the stream with this name, whether or not it exists.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`].
@@ -105,7 +106,7 @@ impl Access {
         Ok(self.node.as_server())
     }
 
-    /// To do something with these streams and others that will be called so.
+    /// Checks a right on all existing and future streams that match `names`.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`].
@@ -114,30 +115,32 @@ impl Access {
         Ok(self.node.as_server())
     }
 
-    /// To do something with a shard.
+    /// Checks a right on the stream of a shard.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`]; that there is no such shard, as published servers say it, unless the caller may do it with all.
+    /// [`Class::PermissionDenied`]; the upstream error for a missing shard, unless the caller has the right
+    /// on all streams.
     pub(crate) fn shard(&self, right: Right, shard: ShardId) -> Result<&Resources> {
         let resources = self.node.as_server();
-        // The door to the log refuses appends to shards that no client can name.
+        // `CountedLog` itself rejects appends to hidden shards.
         let hidden = right != Right::Write && resources.streams.hides(shard);
         if self.caller.rights().allow_everywhere(right) && !hidden {
             return Ok(resources);
         }
         match resources.streams.by_shard(shard) {
             Some(stream) => self.caller.check(right, &stream.name)?,
-            // Its stream may have been created a moment ago: clients append again.
+            // The stream may have just been created. Clients retry on this error.
             None if right == Right::Write => return Err(no_shard(shard)),
             None => return Err(ServerError::new(Class::ShardNotFound, shard.to_string())),
         }
         Ok(resources)
     }
 
-    /// To do something with a subscription.
+    /// Checks a right on the stream of a subscription.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`]; [`Class::SubscriptionNotFound`], unless the caller may do it with all.
+    /// [`Class::PermissionDenied`]; [`Class::SubscriptionNotFound`], unless the caller has the right on all
+    /// streams.
     pub(crate) fn subscription(&self, right: Right, id: &str) -> Result<&Resources> {
         let resources = self.node.as_server();
         if !self.caller.rights().allow_everywhere(right) {
@@ -146,10 +149,11 @@ impl Access {
         Ok(resources)
     }
 
-    /// To use a polled reader.
+    /// Checks the right to use a polled reader.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`]; [`Class::EmptyShardReader`], unless the caller may read all; what the store reports.
+    /// [`Class::PermissionDenied`]; [`Class::EmptyShardReader`], unless the caller may read all streams;
+    /// store errors.
     pub(crate) async fn reader(&self, id: &str) -> Result<&Resources> {
         let resources = self.node.as_server();
         if !self.caller.rights().allow_everywhere(Right::Read) {
@@ -158,10 +162,11 @@ impl Access {
         Ok(resources)
     }
 
-    /// To change or look at a connector, which takes the rights to run it.
+    /// Checks the right to see or change a connector, which requires the rights to run it.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`]; [`Class::ConnectorNotFound`], unless the caller may do everything; what the store reports.
+    /// [`Class::PermissionDenied`]; [`Class::ConnectorNotFound`], unless the caller has all rights; store
+    /// errors.
     pub(crate) async fn connector(&self, name: &str) -> Result<&Resources> {
         let resources = self.node.as_server();
         if !self.caller.rights().are_all() {
@@ -170,15 +175,15 @@ impl Access {
         Ok(resources)
     }
 
-    /// To pause, resume, terminate or delete a query or its view.
+    /// Checks the right to pause, resume, terminate or delete a query or its view.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`]; [`Class::QueryNotFound`]; what the store reports.
+    /// [`Class::PermissionDenied`]; [`Class::QueryNotFound`]; store errors.
     pub(crate) async fn query(&self, id: &str) -> Result<&Arc<Queries>> {
         self.query_for(id, query::Definition::check_change).await
     }
 
-    /// To read the view of a query.
+    /// Checks the right to read the view of a query.
     ///
     /// # Errors
     /// As [`Access::query`].
@@ -186,7 +191,7 @@ impl Access {
         self.query_for(id, query::Definition::check_read).await
     }
 
-    /// One query, as the caller may see it.
+    /// Returns a query, without the details that the caller may not see.
     ///
     /// # Errors
     /// As [`Access::query`].
@@ -205,14 +210,14 @@ impl Access {
         Ok(queries)
     }
 
-    /// The queries that the caller may see, in name order.
+    /// Lists the queries that the caller may see, in name order.
     pub(crate) async fn visible_queries(&self) -> Vec<query::QueryDetails> {
         let queries = self.node.as_server().queries.list().await.into_iter();
         let seen = queries.filter(|shown| shown.definition.check_see(&self.caller).is_ok());
         seen.map(|shown| shown.for_caller(&self.caller)).collect()
     }
 
-    /// To ask what programs of connectors there are and want. Making one checks more.
+    /// Checks the right to inspect connector programs. Creating a connector needs further rights.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`].
@@ -220,10 +225,10 @@ impl Access {
         self.somewhere(Right::Manage)
     }
 
-    /// To do something with a stream that is named later, and checked then.
+    /// Checks that the caller has a right on at least one stream. The actual stream must be checked later.
     ///
     /// # Errors
-    /// [`Class::PermissionDenied`] if the caller may do it with none.
+    /// [`Class::PermissionDenied`].
     pub(crate) fn somewhere(&self, right: Right) -> Result<&Resources> {
         if self.caller.rights().allow_somewhere(right) {
             return Ok(self.node.as_server());
@@ -231,7 +236,7 @@ impl Access {
         Err(self.caller.refused(right, "any stream"))
     }
 
-    /// To do something with the whole server.
+    /// Checks a right on all streams.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`].
@@ -239,7 +244,7 @@ impl Access {
         self.streams(right, &Names::Beginning(String::new()))
     }
 
-    /// To ask about the cluster itself.
+    /// Checks the right to see information about the cluster.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`] if the caller has no rights at all.
@@ -250,32 +255,32 @@ impl Access {
         Err(self.caller.refused(Right::Describe, "this cluster"))
     }
 
-    /// Whether the caller may see a stream.
+    /// Returns whether the caller may see a stream.
     pub(crate) fn can_see(&self, stream: &str) -> bool {
         self.caller.rights().allow_one(Right::Describe, stream)
     }
 
-    /// The streams that begin so and that the caller may see, in the order of their names.
+    /// Lists the visible streams with this prefix, in name order.
     pub(crate) fn visible_streams(&self, prefix: &str) -> Vec<Arc<Stream>> {
         let mut streams = self.node.as_server().streams.with_prefix(prefix);
         streams.retain(|stream| self.can_see(&stream.name));
         streams
     }
 
-    /// Which of them lack copies of their records, why, and what to do.
+    /// Returns notices about under-replicated visible streams, with cause and remedy.
     pub(crate) fn copy_notices(&self) -> Vec<CopyNotice> {
         let Resources { log, streams, .. } = self.node.as_server();
         copy_notices(&**log, streams, |stream| self.can_see(stream))
     }
 
-    /// The same of subscriptions.
+    /// Lists the visible subscriptions with this prefix.
     pub(crate) fn visible_subscriptions(&self, prefix: &str) -> Vec<Arc<Definition>> {
         let mut definitions = self.node.as_server().subscriptions.with_prefix(prefix);
         definitions.retain(|definition| self.can_see(&definition.stream_name));
         definitions
     }
 
-    /// What is counted of them.
+    /// Returns the statistics of the visible subscriptions.
     pub(crate) fn visible_subscription_stats(
         &self,
     ) -> impl Iterator<Item = (String, Arc<SubscriptionStats>)> {
@@ -287,20 +292,20 @@ impl Access {
         subscriptions.stats().into_iter().filter(move |(id, _)| is_seen(id))
     }
 
-    /// The same of connectors.
+    /// Lists the visible connectors.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Store errors.
     pub(crate) async fn visible_connectors(&self) -> Result<Vec<Shown>> {
         let mut connectors = self.node.as_server().connectors.list().await?;
         connectors.retain(|shown| shown.definition.check_rights(&self.caller).is_ok());
         Ok(connectors)
     }
 
-    /// The ids of polled readers of streams that the caller may see.
+    /// Lists the ids of the polled readers of visible streams.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Store errors.
     pub(crate) async fn visible_readers(&self) -> Result<Vec<String>> {
         let Resources { readers, streams, .. } = self.node.as_server();
         if self.caller.rights().allow_everywhere(Right::Describe) {
@@ -313,13 +318,14 @@ impl Access {
 }
 
 impl NodeContext {
-    /// The node as this caller may use it.
+    /// Returns access to this node with the rights of `caller`.
     pub(crate) fn for_caller(self: &Arc<Self>, caller: Principal) -> Access {
         Access::new(self.clone(), caller)
     }
 }
 
-/// Plain text and UNAVAILABLE, as published servers answer appends and published clients retry.
+/// Builds the error for an append to an unknown shard: UNAVAILABLE with plain text, as on upstream servers.
+/// Upstream clients retry on it.
 pub(crate) fn no_shard(shard: ShardId) -> ServerError {
     ServerError::plain(Code::Unavailable, format!("shard {shard} is not found; nothing was stored"))
 }

@@ -1,4 +1,4 @@
-//! Appends of callers: the hot path.
+//! The append hot path, shared by gRPC, REST and SQL.
 
 use super::resources::Resources;
 use crate::auth::Right;
@@ -14,17 +14,18 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How long a batch that overtook its predecessors waits for them.
+/// Maximum time that an out-of-order batch waits for its predecessors.
 const MAX_PARKED: Duration = Duration::from_secs(2);
-/// Appends that take no longer do not ask whether this node reaches its store.
+/// An append that takes longer than this starts checking whether the node is isolated from the store.
 const SLOW_APPEND: Duration = Duration::from_millis(500);
-/// A node without a lease may have one again in a moment, as after a pause; then its clients need not go elsewhere.
+/// Time to wait for a lost lease to return, as it may after a stall, before clients are sent to another node.
 const LEASE_GRACE: Duration = Duration::from_millis(200);
 
-/// Appends one batch for a caller, however it came, and counts that.
+/// Appends one batch for a caller and records the statistics.
 ///
 /// # Errors
-/// What is wrong with the batch or its stamp; what the store reports. The text says if it may be stored all the same.
+/// Fails if the batch or its stamp is invalid, and on store errors. The message says whether the batch may
+/// have been stored.
 pub(crate) async fn append(
     node: &Access,
     shard: ShardId,
@@ -48,7 +49,7 @@ async fn append_now(
     producer: Option<ProducerStamp>,
 ) -> Result<Appended> {
     let Resources { log, .. } = node.shard(Right::Write, shard)?;
-    // What is wrong with the batch itself is said first, as published servers do: it is final, a missing shard is tried again.
+    // Report an invalid batch before a missing shard, as upstream servers do: clients retry only the latter.
     match check(node, records) {
         Ok((bytes, records)) => store(node, &**log, shard, NewBatch { bytes, records, producer }).await,
         Err(error) => {
@@ -60,12 +61,12 @@ async fn append_now(
     }
 }
 
-/// The batch as it will be stored, and how many records it claims.
+/// Validates a batch. Returns its bytes and its declared record count.
 fn check(node: &Access, bytes: Option<Bytes>) -> Result<(Bytes, u32)> {
     let empty = || ServerError::new(Class::EmptyBatchedRecord, Value::Null);
     let bytes = bytes.ok_or_else(empty)?;
     let batch = BatchedRecord::decode(bytes.clone()).map_err(|error| {
-        ServerError::new(Class::InvalidRequest, format!("records is no BatchedRecord: {error}"))
+        ServerError::new(Class::InvalidRequest, format!("records is not a BatchedRecord: {error}"))
     })?;
     if batch.batch_size == 0 || batch.payload.is_empty() {
         return Err(empty());
@@ -73,7 +74,7 @@ fn check(node: &Access, bytes: Option<Bytes>) -> Result<(Bytes, u32)> {
     if bytes.len() > node.config.max_record_size as usize {
         return Err(ServerError::new(Class::InvalidRecordSize, bytes.len()));
     }
-    // The number is the client's claim, and every answer that names the batch grows with it.
+    // The count is unverified, and every response about the batch grows with it.
     let max_records = MESSAGE_BYTES.saturating_sub(bytes.len()) / ID_BYTES;
     if batch.batch_size as usize > max_records.max(1) {
         return Err(ServerError::new(
@@ -95,13 +96,13 @@ async fn store(node: &Access, log: &dyn LogStore, shard: ShardId, batch: NewBatc
         tokio::time::sleep(LEASE_GRACE).await;
         if node.is_isolated() {
             let text =
-                "this node does not reach its store and another one does; nothing was stored, go on there";
+                "this node does not reach its store but another node does; nothing was stored, retry there";
             return Err(ServerError::new(Class::ServerNotAvailable, text));
         }
     }
     let mut tail = log.watch_tail(shard).map_err(|error| refusal(shard, error))?;
     loop {
-        // What is appended from here on wakes the wait below.
+        // Mark the tail as seen, so that any later append wakes the wait below.
         tail.latest();
         let error = match append_here(node, log, shard, batch.clone()).await {
             Ok(appended) => return Ok(appended),
@@ -113,15 +114,15 @@ async fn store(node: &Access, log: &dyn LogStore, shard: ShardId, batch: NewBatc
         if parked.is_none() {
             parked = node.parked_appends.try_acquire().ok();
         }
-        // Without room to park, or after waiting long enough, the client has to send the missing ones first.
+        // If no slot is free or the wait times out, the client must first resend the missing batches.
         if parked.is_none() || !matches!(timeout_at(deadline, tail.moved()).await, Ok(Ok(()))) {
             return Err(refusal(shard, error));
         }
     }
 }
 
-/// Appends for as long as that has a chance. What has a stamp need not wait for a store that other nodes reach: sent again
-/// through them it is stored once.
+/// Appends a batch, and gives up early if this node becomes isolated from the store. Only stamped batches
+/// give up, because a retry through another node is deduplicated.
 async fn append_here(
     node: &NodeContext,
     log: &dyn LogStore,
@@ -140,7 +141,7 @@ async fn append_here(
         biased;
         appended = append => appended,
         () = node.isolated(LEASE_GRACE) => {
-            let text = "this node does not reach it and another one does; go on there, the batch may have been stored";
+            let text = "this node does not reach it but another node does; retry there, the batch may have been stored";
             Err(StoreError::Unreachable(text.into()))
         }
     }

@@ -1,4 +1,4 @@
-//! How a node is set up.
+//! The configuration of a node.
 
 use crate::auth::Tokens;
 use crate::cluster::ClusterConfig;
@@ -13,73 +13,77 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Where a node listens for HTTP.
+/// The HTTP listen address of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HttpListen {
-    /// Address and port, 0 for a free one.
+    /// Address and port; port 0 picks a free one.
     pub address: SocketAddr,
-    /// Whether the node starts without it, with a warning, if something else has the port.
+    /// Whether the node starts without HTTP, with a warning, if the port cannot be opened.
     pub is_optional: bool,
 }
 
-/// How a node is set up. [`Default`] is a node on loopback with its data below the current directory.
+/// The configuration of a node. [`Default`] gives a node on loopback that stores its data under the current
+/// directory.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// Address to listen on; default 127.0.0.1.
+    /// Address to listen on. Default: 127.0.0.1.
     pub bind_address: IpAddr,
-    /// Port for clients, 0 for a free one; default 6570.
+    /// Port for clients; 0 picks a free one. Default: 6570.
     pub port: u16,
-    /// Port for other nodes, UDP and TCP; default 6571. A node without seeds opens no such port.
+    /// Port for other nodes, UDP and TCP, opened only if there are seed nodes. Default: 6571.
     pub internal_port: u16,
-    /// Host name or address clients are told; default the bind address, or 127.0.0.1 if that is unspecified.
+    /// Host name or address advertised to clients. Default: the bind address, or 127.0.0.1 if that is
+    /// unspecified.
     pub advertised_address: Option<String>,
-    /// A store that other nodes share; default none: everything is kept in [`NodeConfig::data_dir`].
+    /// A store shared with other nodes. Default: none, so all data is in [`NodeConfig::data_dir`].
     pub store: Option<JetStreamOptions>,
-    /// Directory of the data, created if missing; not used with [`NodeConfig::store`]. Default `./hstream-data`.
+    /// Data directory, created if missing. Not used with [`NodeConfig::store`]. Default: `./hstream-data`.
     pub data_dir: PathBuf,
-    /// Name of this copy of a store whose original runs, too; default none. Clients tell the two clusters apart by it. The store
-    /// remembers it, so that one start with it is enough.
+    /// Name for a copy of a store whose original is still running, so that clients can tell the two clusters
+    /// apart. The store keeps the name, so one start with it is enough. Default: none.
     pub copy_name: Option<String>,
-    /// Whether [`NodeConfig::data_dir`] survives a power loss. Without that, appends are answered as soon as the operating system has
-    /// them: they survive the end of the process only. Default true.
+    /// Whether writes to [`NodeConfig::data_dir`] are synced to disk. If false, appends are acknowledged once
+    /// the operating system has them, so they survive a crash of the process but not a power loss. Default:
+    /// true.
     pub sync: bool,
-    /// Number of this node; default 1.
+    /// Id of this node. Default: 1.
     pub server_id: u32,
-    /// Largest encoded batch in bytes; default 1,048,576, at most 8 MiB.
+    /// Maximum size of an encoded batch in bytes, at most 8 MiB. Default: 1,048,576.
     pub max_record_size: u32,
-    /// Whether to start on a log that is damaged; readers are then told which batches are lost. Default false.
+    /// Whether to start with a damaged log. Readers are then told which batches are lost. Default: false.
     pub serve_damaged_log: bool,
-    /// Whether to read the whole log at the start and compare every checksum. Default false: the newest segment
-    /// is read, older ones are compared in the background and whenever something is read.
+    /// Whether to verify the checksums of the whole log at start-up. Default: false, so only the newest
+    /// segment is verified then; older ones are verified in the background and when they are read.
     pub verify_log: bool,
-    /// Who may call, through every listener; default everybody.
+    /// The tokens accepted on all listeners. Default: no authentication.
     pub tokens: Tokens,
-    /// Further listeners, each with the address its clients are told; default none.
+    /// Additional listeners, each with its advertised address. Default: none.
     pub extra_listeners: Vec<ExtraListener>,
-    /// Whether the main listener speaks TLS; needs [`NodeConfig::tls`]. Default false.
+    /// Whether the main listener uses TLS. Requires [`NodeConfig::tls`]. Default: false.
     pub enable_tls: bool,
-    /// Key and certificates of all listeners that speak TLS; default none.
+    /// Key and certificates of all TLS listeners. Default: none.
     pub tls: Option<TlsFiles>,
-    /// What peers may take.
+    /// Limits on connections, calls and memory.
     pub limits: Limits,
-    /// How it takes part in a cluster; default not at all.
+    /// Cluster membership settings. Default: a standalone node.
     pub cluster: ClusterConfig,
-    /// Where probes, metrics, REST calls and the console page are served; default nowhere.
+    /// Address for probes, metrics, the REST API and the console. Default: none.
     pub http: Option<HttpListen>,
-    /// Further host names under which [`NodeConfig::http`] is reached, such as that of a reverse proxy; default none. Addresses, internal
-    /// names and the names that clients are told need no mention.
+    /// Additional host names of [`NodeConfig::http`], such as that of a reverse proxy. IP addresses, internal
+    /// names and advertised names are always accepted. Default: none.
     pub http_hosts: Vec<String>,
-    /// The programs that may be run as connectors; default none.
+    /// The programs that may run as connectors. Default: none.
     pub connectors: Registry,
-    /// The engine for queries; default [`hstream_sql::Sql`]. Without one, the calls of queries answer `UNIMPLEMENTED`.
+    /// The SQL engine. Without one, the query RPCs return `UNIMPLEMENTED`. Default: [`hstream_sql::Sql`].
     pub sql: Option<Arc<dyn Engine>>,
 }
 
 impl NodeConfig {
-    /// Where the connectors of this node have their folders. Nodes that share a directory have one each.
+    /// Returns the parent of this node's connector folders. By default, each node has its own subdirectory.
     pub(super) fn tasks_path(&self) -> PathBuf {
         let own = || {
-            // With a shared store nothing else is in the directory, which another start without that store would refuse.
+            // With a shared store, stay out of the data directory: a later start without that store would
+            // reject a directory that holds only these folders.
             let parent = if self.store.is_some() { "hstream-io".into() } else { self.data_dir.join("io") };
             parent.join(self.server_id.to_string())
         };

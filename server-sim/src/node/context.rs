@@ -1,4 +1,4 @@
-//! What the handlers of calls share.
+//! The state that all handlers of a node share.
 
 use super::config::NodeConfig;
 use super::resources::Resources;
@@ -16,58 +16,60 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-/// One node as its handlers see it.
+/// A node's configuration, cluster state, services and limits.
 #[derive(Debug)]
 pub struct NodeContext {
     pub(crate) config: NodeConfig,
-    /// Of the cluster, as clients know it.
+    /// The cluster id that clients see.
     pub(crate) identity: StoreId,
     pub(crate) advertised: Advertised,
     /// Connections to other nodes.
     pub(crate) peers: Peers,
-    /// How far this node is on its way into the cluster.
+    /// This node's progress in joining the cluster.
     pub(crate) bootstrap: Bootstrap,
-    /// Who is there, this node included.
+    /// The cluster members, including this node.
     pub(crate) members: watch::Receiver<Members>,
-    /// What gossip counts.
+    /// Gossip statistics.
     pub(crate) gossip: GossipMeter,
-    /// Who serves what.
+    /// Resource ownership.
     pub(crate) ownership: Arc<Ownership>,
-    /// Behind the rights of callers: see [`super::access`].
+    /// Reached through rights checks; see [`super::access`].
     pub(super) resources: Resources,
     pub(crate) stats: Arc<Stats>,
-    /// Places for connections.
+    /// Permits for client connections.
     pub(crate) connections: Arc<Places>,
-    /// Limits of the clients' calls.
+    /// Limits on client calls.
     pub(crate) calls: CallLimits,
-    /// Room for appends that wait for their predecessors.
+    /// Permits for appends that wait for their predecessors.
     pub(crate) parked_appends: Semaphore,
-    /// Room for changes of streams and readers, which outlive their calls: the limit of calls does not hold for them.
+    /// Permits for detached changes of streams and readers. They outlive their calls, so the call limits do
+    /// not bound them.
     pub(crate) changes: Arc<Semaphore>,
-    /// Memory of records on their way to readers.
+    /// Memory budget for records in flight to readers.
     pub(crate) responses: Arc<Budget>,
-    /// Memory of records on their way to consumers.
+    /// Memory budget for records in flight to consumers.
     pub(crate) deliveries: Arc<Budget>,
-    /// Cancelled when the node stops; long calls end then.
+    /// Cancelled when the node stops, which ends long calls.
     pub(crate) stop: CancellationToken,
 }
 
 impl NodeContext {
-    /// Everything, for work that the server does by itself, and for callers whose rights were checked.
+    /// Returns all resources without a rights check, for the server's own work and for callers already
+    /// checked.
     pub(crate) fn as_server(&self) -> &Resources {
         &self.resources
     }
 
-    /// Number of this node.
+    /// Returns the id of this node.
     pub(crate) fn me(&self) -> NodeId {
         NodeId(self.config.server_id)
     }
 
-    /// Who is there at this moment. What it says about this node itself is always right.
+    /// Returns the current members. The entry of this node is always up to date.
     pub(crate) fn members(&self) -> Members {
         let mut members = self.members.borrow().clone();
         let phase = self.bootstrap.phase().borrow().under_lease(self.ownership.session().term().is_valid());
-        // Gossip comes to it a moment later.
+        // Gossip lags slightly behind this node's own state.
         let news = |me: &Member| me.phase != phase || me.state != MemberState::Alive;
         if members.get(members.me).is_some_and(news)
             && let Some(me) = Arc::make_mut(&mut members.nodes).get_mut(&members.me)
@@ -77,23 +79,23 @@ impl NodeContext {
         members
     }
 
-    /// Resolves when a read that follows a shard has to end here, with what its client is told.
+    /// Resolves with the client's error when tailing reads on this node must end.
     pub(crate) async fn ends_reads(self: Arc<Self>) -> ServerError {
         let text = tokio::select! {
-            () = self.stop.cancelled() => "the server is stopping; go on with another node or later",
-            () = self.isolated(self.config.cluster.lease / 2) => "this node does not reach its store; go on with another node",
+            () = self.stop.cancelled() => "the server is stopping; retry on another node or later",
+            () = self.isolated(self.config.cluster.lease / 2) => "this node does not reach its store; retry on another node",
         };
         ServerError::new(Class::ServerNotAvailable, text)
     }
 
-    /// Whether this node has lost its lease and another one has not: it does not hear what is new in the store, and whoever
-    /// waits for that here would wait until it is back.
+    /// Returns whether this node has lost its lease while another node still has one. An isolated node sees
+    /// no new data in the store, so clients that wait here would stall until it recovers.
     pub(crate) fn is_isolated(&self) -> bool {
         !self.ownership.session().term().is_valid() && isolated(&self.members())
     }
 
-    /// Resolves when that is so, and still is after a while. If the store is gone for all, the others lose their leases a little
-    /// later, and going there would not help.
+    /// Resolves once this node is isolated and remains so after `still`. The delay matters if the store is
+    /// down for all nodes: the others lose their leases slightly later, and moving to them would not help.
     pub(crate) async fn isolated(&self, still: Duration) {
         let mut members = self.members.clone();
         while members.wait_for(isolated).await.is_ok() {

@@ -1,4 +1,4 @@
-//! Certificates and tokens that are read again when their files change.
+//! Reloads certificates and tokens when their files change.
 
 use crate::auth::Tokens;
 use crate::tls::Certificates;
@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Between two looks at the files. They are small, and what mounts them may exchange them without any notice.
+/// Interval between reads of the files. They are small, and a volume mount may replace them without a
+/// notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What is read again.
+/// The credentials to reload.
 #[derive(Debug)]
 pub(super) struct CredentialReload {
     pub(super) certificates: Option<Arc<Certificates>>,
@@ -18,7 +19,7 @@ pub(super) struct CredentialReload {
 }
 
 impl CredentialReload {
-    /// Looks at the files until the node stops. What cannot be used changes nothing.
+    /// Polls the files until the node stops. Invalid files leave the current credentials in place.
     pub(super) async fn watch(self, stop: CancellationToken) {
         if self.certificates.is_none() && !self.tokens.have_file() {
             return;
@@ -46,7 +47,7 @@ impl CredentialReload {
     }
 }
 
-/// What was wrong at the last look, told once.
+/// The error of the last reload, kept so that it is logged only once.
 #[derive(Debug, Default)]
 struct LastError(Option<String>);
 
@@ -56,7 +57,7 @@ impl LastError {
             Ok(is_new) => {
                 if is_new {
                     tracing::info!(
-                        "{what} have changed and were read again; they count for new connections and calls"
+                        "{what} have changed and were read again; they apply to new connections and calls"
                     );
                 }
                 self.0 = None;

@@ -1,7 +1,7 @@
-//! Requests that are not gRPC, and those of web pages.
+//! Rejects non-gRPC requests and requests from web pages on the client ports.
 //!
-//! With TLS a browser can reach the ports for clients. It sends the forms and texts of any page there without asking first, and a call
-//! is obeyed before the page learns that it may not read the answer.
+//! With TLS, a browser can reach these ports. It sends form and text bodies from any page without a
+//! preflight, so the call would run before the browser blocks the response.
 
 use futures::future::{Either, Ready, ready};
 use http::header::{CONTENT_TYPE, ORIGIN};
@@ -11,10 +11,11 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-/// What the content type of every gRPC request begins with. Pages can send it only if the server agrees, which this one never does.
+/// Prefix of every gRPC content type. Pages can send it only after a preflight, which this server never
+/// approves.
 const GRPC: &[u8] = b"application/grpc";
 
-/// Refuses what no gRPC client sends.
+/// A layer that rejects requests that no gRPC client sends.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct GrpcOnly;
 
@@ -26,7 +27,7 @@ impl<S> Layer<S> for GrpcOnly {
     }
 }
 
-/// See [`GrpcOnly`].
+/// The service that [`GrpcOnly`] creates.
 #[derive(Debug, Clone)]
 pub(super) struct OnlyGrpc<S> {
     inner: S,

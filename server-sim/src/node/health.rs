@@ -1,4 +1,4 @@
-//! `grpc.health.v1`: whether this node serves, as orchestrators and load balancers ask for it.
+//! The `grpc.health.v1` service, for orchestrators and load balancers.
 
 use crate::cluster::Phase;
 use crate::limits::{CallLimits, Limited, Limits};
@@ -10,14 +10,14 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 use tower::Layer as _;
 
-/// What can be asked for: the server as a whole, and its service.
+/// The service names that can be checked: the whole server, and its API.
 const NAMES: [&str; 2] = ["", h_stream_api_server::SERVICE_NAME];
-/// Probes at a time, and those that wait for changes.
+/// Maximum concurrent checks, and maximum concurrent watches.
 const MAX_PROBES: u32 = 1024;
-/// Largest request of a probe: it holds one name.
+/// Maximum request size. A request holds one name.
 const MAX_REQUEST_BYTES: usize = 4096;
 
-/// What probes are told.
+/// The health status of a node.
 #[derive(Debug, Clone)]
 pub(super) struct Health {
     reporter: HealthReporter,
@@ -25,7 +25,7 @@ pub(super) struct Health {
 }
 
 impl Health {
-    /// Of a node that does not serve yet.
+    /// Creates the status of a node that is starting.
     pub(super) async fn new() -> Self {
         let health =
             Health { reporter: HealthReporter::new(), phase: Arc::new(watch::Sender::new(Phase::Starting)) };
@@ -33,12 +33,12 @@ impl Health {
         health
     }
 
-    /// What probes are told.
+    /// Subscribes to the phase that probes see.
     pub(super) fn phase(&self) -> watch::Receiver<Phase> {
         self.phase.subscribe()
     }
 
-    /// Tells probes how far the node is.
+    /// Sets the phase that probes see.
     pub(super) async fn set_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
         let status = match phase {
@@ -50,7 +50,7 @@ impl Health {
         }
     }
 
-    /// Tells those who wait for changes that the node stops, and ends their calls.
+    /// Tells watchers that the node is stopping, and ends their calls.
     pub(super) async fn end(mut self) {
         self.set_phase(Phase::Draining).await;
         for name in NAMES {
@@ -58,7 +58,8 @@ impl Health {
         }
     }
 
-    /// Answers without a token, and has places of its own: a node that is busy is not taken for a dead one.
+    /// Returns the gRPC service. It needs no token and has its own call limits, so that a busy node does not
+    /// look dead.
     pub(super) fn service(&self, limits: &Limits) -> Limited<HealthServer<HealthService>> {
         let limits = Limits { max_short_calls: MAX_PROBES, max_long_calls: MAX_PROBES, ..limits.clone() };
         let service = HealthServer::new(HealthService::from_health_reporter(self.reporter.clone()));

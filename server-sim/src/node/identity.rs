@@ -1,7 +1,8 @@
-//! Which cluster this node is of, and calls that are meant for another one.
+//! Rejects calls that are meant for another cluster.
 //!
-//! The address that a cluster announces for a node may lead elsewhere from where a client stands: through a forwarded port, to a
-//! server on the client's own machine, to a pod that has taken the address over. Clients therefore name the cluster in each call.
+//! From a client's network, an advertised address may lead elsewhere: to a forwarded port, to a server on the
+//! client's own machine, or to a pod that has taken over the address. Clients therefore send the cluster id
+//! with each call.
 
 use crate::error::{Class, ServerError};
 use crate::store::StoreId;
@@ -12,21 +13,21 @@ use tokio::sync::SetOnce;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// The identity of the node's cluster, once the store has told it.
+/// The cluster id, once it has been read from the store.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Identity(Arc<SetOnce<String>>);
 
 impl Identity {
-    /// Checks calls from now on.
+    /// Sets the id, which enables the check.
     pub(super) fn set(&self, id: StoreId) {
-        // There is one start, and with it one identity.
+        // A node starts once, so this is set once.
         let _ = self.0.set(id.to_string());
     }
 
-    /// Whether a call with these headers is meant for this cluster, or for any.
+    /// Checks that a call names this cluster or no cluster.
     ///
     /// # Errors
-    /// UNAVAILABLE, which clients take for a wrong address.
+    /// UNAVAILABLE, which clients treat as a wrong address.
     pub(super) fn check(&self, headers: &HeaderMap) -> Result<(), Status> {
         let (Some(wanted), Some(own)) = (headers.get(CLUSTER_ID), self.0.get()) else { return Ok(()) };
         if wanted == own.as_str() {
@@ -38,7 +39,8 @@ impl Identity {
     }
 }
 
-/// Looks at the cluster of a call before its token: the right token of the wrong cluster would be refused with words that mislead.
+/// Checks the cluster id before the token. Otherwise a valid token for another cluster would get a misleading
+/// error.
 #[derive(Debug, Clone)]
 pub(super) struct ClusterCheck<T> {
     pub(super) identity: Identity,

@@ -1,4 +1,4 @@
-//! What a node answers to other nodes, on its internal port.
+//! The gRPC server on the internal port, for other nodes.
 
 use super::context::NodeContext;
 use super::listeners::ACCEPT_QUEUE_LEN;
@@ -22,13 +22,13 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tower::Layer as _;
 
-/// Connections from other nodes: a few of each, and those of strangers that are shown the door.
+/// Maximum connections: a few per node, plus foreign ones that are about to be rejected.
 const MAX_CONNECTIONS: u32 = 1024;
 
-/// How long calls of other nodes may take to end once the node has stopped.
+/// Time that calls from other nodes get to finish when the node stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The service for other nodes. Dropping it ends it at once.
+/// The server for other nodes. Dropping it stops it immediately.
 #[derive(Debug)]
 pub(super) struct InternalServer {
     stop: CancellationToken,
@@ -36,8 +36,8 @@ pub(super) struct InternalServer {
 }
 
 impl InternalServer {
-    /// Serves other nodes on this socket. What clients can call they can, too: for a request over HTTP that only this node can
-    /// answer.
+    /// Serves other nodes on this socket. They can also call the client API, to forward HTTP requests that
+    /// only this node can serve.
     pub(super) fn start(
         socket: Listener,
         service: InternalService,
@@ -53,15 +53,16 @@ impl InternalServer {
         background::spawn(door.serve(Threshold::new(&limits, sender)));
         let stop = CancellationToken::new();
         let routes = Routes::new(service.into_server()).add_service(clients).prepare();
-        // Consumers of other nodes are charged like those that come here themselves.
+        // Relayed consumers are charged like direct ones.
         let limited = CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(routes);
         let services = Services::new(ResponseLayer { shared_store: false }.layer(limited));
-        // A node that died takes the consumers along that it passed on: until then they hold what they were sent.
+        // Keep-alive ends the consumers that a dead node relayed. Until then they hold their unacknowledged
+        // records.
         let keepalive = Keepalive { interval: KEEPALIVE, timeout: KEEPALIVE_TIMEOUT };
         InternalServer { server: transport::serve(services, opened, keepalive, stop.clone()), stop }
     }
 
-    /// Ends it; calls under way get a moment to finish.
+    /// Stops the server, giving running calls a moment to finish.
     pub(super) async fn close(&mut self) {
         self.stop.cancel();
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut self.server).await.is_err() {

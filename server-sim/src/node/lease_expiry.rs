@@ -1,8 +1,8 @@
-//! Suspects that have no session any more are dead.
+//! Declares a suspect dead as soon as its lease has expired.
 //!
-//! A suspect is given time because it may be alive, and then what it serves should stay with it. Once its lease has run
-//! out it serves nothing, so that there is nothing to wait for: gossip is told, and finds it dead at once. On a machine
-//! that is short of processor time, where gossip takes its time with verdicts, this is what ends the wait.
+//! Gossip gives a suspect time to refute, because a live node should keep its resources. A node without a
+//! lease serves nothing, so this module tells gossip not to wait any longer. That matters on an overloaded
+//! machine, where gossip's own timeouts grow.
 
 use crate::cluster::gossip::Gossip;
 use crate::cluster::ownership::Ownership;
@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Pause after the store failed.
+/// Delay before retrying after a store error.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// A run of a node.
+/// A node id with its generation.
 type NodeRun = (NodeId, u64);
 
-/// Tells gossip which suspects have no session any more, until the node stops.
+/// Reports suspects whose session has ended to gossip, until the node stops.
 pub(super) async fn confirm(gossip: Gossip, ownership: Arc<Ownership>, stop: CancellationToken) {
     let mut members = gossip.members();
     let mut reported = BTreeSet::<NodeRun>::new();
@@ -52,7 +52,7 @@ fn suspects(members: &Members) -> BTreeSet<NodeRun> {
 
 async fn over(ownership: &Ownership, (node, generation): NodeRun) {
     while let Err(error) = ownership.session_over(node, generation).await {
-        tracing::debug!(%node, %error, "whether a suspect has a session is not known, trying again");
+        tracing::debug!(%node, %error, "cannot check the session of a suspect, retrying");
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The sockets a node opens first of all.
+//! Binds a node's sockets, the first step of start-up.
 
 use super::config::{HttpListen, NodeConfig};
 use super::credential_reload::CredentialReload;
@@ -12,26 +12,26 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
-/// Opened connections that wait to be served.
+/// Maximum accepted connections that wait to be served.
 pub(super) const ACCEPT_QUEUE_LEN: usize = 64;
 
-/// Every listening socket of a node, and what it is known by through them.
+/// All listening sockets of a node, with its advertised addresses.
 #[derive(Debug)]
 pub(crate) struct NodeSockets {
-    /// For clients; the main one is the first.
+    /// The client listeners, main listener first.
     clients: Vec<Door>,
-    /// Where the main one listens.
+    /// The address of the main listener.
     pub(crate) address: SocketAddr,
     pub(crate) advertised: Advertised,
-    /// For other nodes; a node without seeds has none.
+    /// The internal port, absent without seed nodes.
     pub(crate) internal: Option<InternalSockets>,
-    /// For everything that speaks plain HTTP.
+    /// The HTTP port.
     pub(crate) http: Option<HttpSocket>,
-    /// What those that speak TLS show.
+    /// The certificates of the TLS listeners.
     certificates: Option<Arc<Certificates>>,
 }
 
-/// The internal port: one number, two protocols.
+/// The TCP and UDP sockets of the internal port.
 #[derive(Debug)]
 pub(crate) struct InternalSockets {
     pub(crate) calls: Listener,
@@ -92,22 +92,22 @@ impl NodeSockets {
 }
 
 impl NodeSockets {
-    /// What is read again while the node runs.
+    /// Returns the credentials to reload while the node runs.
     pub(super) fn renewal(&self, config: &NodeConfig) -> CredentialReload {
         CredentialReload { certificates: self.certificates.clone(), tokens: config.tokens.clone() }
     }
 
-    /// Hands out the HTTP port.
+    /// Takes the HTTP socket.
     pub(super) fn http(&mut self) -> Option<HttpSocket> {
         self.http.take()
     }
 
-    /// Hands out those for clients.
+    /// Takes the client listeners.
     pub(super) fn clients(&mut self) -> Vec<Door> {
         std::mem::take(&mut self.clients)
     }
 
-    /// Writes the ports that were taken into the configuration, so that the next run of the node takes them, too.
+    /// Writes the bound ports to the configuration, so that the next run of the node reuses them.
     pub(crate) fn fix_ports(&self, config: &mut NodeConfig) {
         config.port = self.address.port();
         if let Some(internal) = &self.internal {
@@ -122,7 +122,7 @@ impl NodeSockets {
     }
 }
 
-/// Opens the HTTP port, which speaks TLS if the main listener does.
+/// Opens the HTTP port, which uses TLS if the main listener does.
 fn open_http(
     listen: &HttpListen,
     certificates: Option<&Certificates>,

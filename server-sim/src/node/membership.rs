@@ -1,4 +1,4 @@
-//! A node's place in its cluster: its right to serve, who else is there, how far it is.
+//! A node's cluster membership: its lease, the member list and its phase.
 
 use super::config::NodeConfig;
 use super::context::NodeContext;
@@ -23,53 +23,54 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// A lease that nobody renews may look alive to others for a tenth longer, and for this long at least.
+/// An unrenewed lease may look valid to other nodes for a tenth longer, and for at least this long.
 const MIN_LEASE_DRIFT: Duration = Duration::from_millis(100);
 
-/// What a start says while it takes its lease.
-const LEASE: &str = "it takes its lease, which an earlier run of this node may still have";
-/// How often a name is looked up that leads nowhere yet, and how often the log says so.
+/// The start-up step of acquiring the lease.
+const LEASE: &str = "acquiring its lease, which an earlier run of this node may still hold";
+/// Retry interval for a host name that does not resolve yet, and interval between warnings about it.
 const RESOLVE_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What connects a node with its cluster, or holds the place of that in a node that is alone.
+/// A node's session and its link to the cluster, or a stand-in for a standalone node.
 #[derive(Debug)]
 pub(super) struct Membership {
     pub(super) session: Arc<Session>,
-    /// Who is there.
+    /// The cluster members.
     pub(super) members: watch::Receiver<Members>,
     pub(super) link: Link,
 }
 
 #[derive(Debug)]
 pub(super) enum Link {
-    /// A node without seeds knows of itself only.
+    /// A node without seed nodes, which knows only itself.
     Alone(Arc<watch::Sender<Members>>),
-    /// With the listener that the internal service is to be served on.
+    /// A cluster member. `calls` is the listener for the internal service.
     Cluster { gossip: Gossip, calls: Option<Listener>, seeds: Vec<Seed>, internal: SocketAddr },
 }
 
-/// What a node needs to have a place in a cluster.
+/// The inputs of [`Membership::begin`].
 #[derive(Clone, Copy)]
 pub(super) struct MembershipStart<'a> {
     pub(super) config: &'a NodeConfig,
     pub(super) advertised: &'a Advertised,
     pub(super) meta: &'a Arc<dyn MetaStore>,
-    /// Whether the store is this process's alone.
+    /// Whether only this process can use the store.
     pub(super) exclusive: bool,
     pub(super) net: &'a Net,
     pub(super) progress: &'a Progress,
 }
 
 impl Membership {
-    /// Begins the session of this node and, if it has seeds, to gossip. Nobody is looked for yet. A node whose store is not
-    /// exclusive has a lease, whether it knows of others or not.
+    /// Starts this node's session and, if it has seed nodes, gossip. Does not contact other nodes yet. A node
+    /// on a shared store holds a lease even without seed nodes.
     pub(super) async fn begin(
         start: MembershipStart<'_>,
         internal: Option<InternalSockets>,
     ) -> Result<Membership, StartError> {
         let MembershipStart { config, advertised, meta, exclusive, net, progress } = start;
-        // An earlier run of this node, or another node on its store, may have to be waited for.
+        // The lease of an earlier run of this node, or of another node on the store, may have to expire
+        // first.
         let max_wait = 2 * config.cluster.lease;
         let node = NodeId(config.server_id);
         let describe = |generation, internal| Member {
@@ -87,7 +88,7 @@ impl Membership {
                 true => Session::exclusive(node),
                 false => {
                     let alone = check_alone(meta, node, config.cluster.lease);
-                    progress.wait("it looks whether others use its store", max_wait, alone).await??;
+                    progress.wait("checking whether other nodes use its store", max_wait, alone).await??;
                     let Address { host, port } = &advertised.main;
                     let (meta, address, lease) =
                         (meta.clone(), format!("{host}:{port}"), config.cluster.lease);
@@ -105,7 +106,7 @@ impl Membership {
         let seeds = cluster.seed_nodes.iter().map(|seed| Seed::parse(seed, address.port()));
         let seeds = seeds.collect::<Result<Vec<Seed>, _>>().map_err(StartError::Seeds)?;
         let internal = reachable(config, address, progress).await?;
-        let store_id = progress.wait("it asks which store it has", max_wait, StoreId::of(&**meta)).await?;
+        let store_id = progress.wait("reading the id of its store", max_wait, StoreId::of(&**meta)).await?;
         let store_id = store_id.map_err(StartError::Metadata)?;
         let session =
             SessionStart { meta: meta.clone(), node, address: internal.to_string(), lease: cluster.lease };
@@ -131,7 +132,7 @@ impl Membership {
         })
     }
 
-    /// Sets the node on its way to serving.
+    /// Starts bootstrapping or joining the cluster.
     pub(super) async fn bootstrap(
         &self,
         config: &NodeConfig,
@@ -157,7 +158,7 @@ impl Membership {
         Bootstrap::begin(start).await.map_err(StartError::Bootstrap)
     }
 
-    /// Lets other nodes in; nothing without seeds.
+    /// Starts the internal server. Returns `None` without seed nodes.
     pub(super) fn listen(
         &mut self,
         node: &Arc<NodeContext>,
@@ -167,7 +168,7 @@ impl Membership {
         Some(InternalServer::start(calls.take()?, gossip.service().with_calls(forwarded_calls), node))
     }
 
-    /// Looks for the others; from now on they hear how far this node is and under which session it serves.
+    /// Contacts the other nodes, and from then on publishes this node's phase and session to them.
     pub(super) async fn join(
         &self,
         bootstrap: &Bootstrap,
@@ -196,7 +197,7 @@ impl Membership {
         }
     }
 
-    /// Shows what gossip counts.
+    /// Returns the gossip statistics.
     pub(super) fn meter(&self) -> GossipMeter {
         match &self.link {
             Link::Alone(_) => GossipMeter::default(),
@@ -204,7 +205,7 @@ impl Membership {
         }
     }
 
-    /// Says goodbye.
+    /// Leaves the cluster gracefully.
     pub(super) async fn leave(&self) {
         if let Link::Cluster { gossip, .. } = &self.link {
             gossip.leave().await;
@@ -212,7 +213,7 @@ impl Membership {
     }
 }
 
-/// Who hears what changes about this node.
+/// The recipient of this node's phase changes.
 enum PhaseObserver {
     Gossip(Gossip),
     Alone(Arc<watch::Sender<Members>>),
@@ -234,7 +235,7 @@ impl PhaseObserver {
     }
 }
 
-/// Passes on what changes about this node.
+/// Publishes changes of this node's phase and lease to gossip and to health probes.
 async fn publish_phase(
     observer: PhaseObserver,
     health: Health,
@@ -243,7 +244,7 @@ async fn publish_phase(
     stop: CancellationToken,
 ) {
     let mut terms = session.terms();
-    // A node that has its store to itself has one term.
+    // A node with an exclusive store has a single term.
     let mut renewed = true;
     loop {
         let (now, term) = (*phase.borrow_and_update(), terms.borrow_and_update().clone());
@@ -260,7 +261,7 @@ async fn publish_phase(
     }
 }
 
-/// Looks whether other nodes use the store, which a node without seeds would not know of.
+/// Fails if other nodes use the store, because a node without seed nodes could not find them.
 async fn check_alone(meta: &Arc<dyn MetaStore>, node: NodeId, lease: Duration) -> Result<(), StartError> {
     match renewed_by_others(&**meta, node, lease).await.map_err(StartError::Metadata)? {
         Some((node, address)) => Err(StartError::NotAlone { node, address }),
@@ -268,8 +269,8 @@ async fn check_alone(meta: &Arc<dyn MetaStore>, node: NodeId, lease: Duration) -
     }
 }
 
-/// Where others reach the internal port. A name that leads nowhere yet is looked up until it does: behind some services a
-/// machine has its name only once others know of it.
+/// Returns the address at which other nodes reach the internal port. A name that does not resolve is retried,
+/// because some services publish a machine's name only after it has registered.
 async fn reachable(
     config: &NodeConfig,
     bound: SocketAddr,
@@ -300,7 +301,7 @@ async fn reachable(
     })
 }
 
-/// The addresses of a name, once there are any.
+/// Resolves a name, retrying until it has an address.
 async fn found<L: Future<Output = Result<Vec<SocketAddr>, String>>>(
     look_up: impl Fn() -> L,
     flag: &str,
@@ -321,17 +322,17 @@ async fn found<L: Future<Output = Result<Vec<SocketAddr>, String>>>(
         };
         if last_logged.is_none_or(|last_logged| last_logged.elapsed() >= LOG_INTERVAL) {
             last_logged = Some(Instant::now());
-            progress.note(format!("it waits until its own name can be looked up ({flag} {host}: {reason})"));
+            progress.note(format!("waiting until its own name can be looked up ({flag} {host}: {reason})"));
             tracing::warn!(
                 "{flag} {host}: {reason}; other nodes could not reach this one, which waits until the name can be looked \
-                 up. Behind a headless Service of Kubernetes that takes publishNotReadyAddresses: true"
+                 up. Behind a headless Service of Kubernetes, set publishNotReadyAddresses: true"
             );
         }
         tokio::time::sleep(RESOLVE_INTERVAL).await;
     }
 }
 
-/// The address that others are told, of the family of the socket; one bound to `::` takes IPv4, too.
+/// Picks the address to advertise, in the socket's address family. A socket bound to `::` also accepts IPv4.
 fn address_for(found: &[SocketAddr], bound: SocketAddr) -> Option<SocketAddr> {
     let same = found.iter().find(|address| address.is_ipv4() == bound.is_ipv4());
     let any = found.first().filter(|_| bound.ip() == Ipv6Addr::UNSPECIFIED);

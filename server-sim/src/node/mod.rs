@@ -1,4 +1,4 @@
-//! One node: its stores, its domain, its listener, and an orderly way in and out.
+//! A server node: start-up, its stores, services and listeners, and graceful shutdown.
 
 pub(crate) mod access;
 pub(crate) mod append;
@@ -55,20 +55,20 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-/// Appends that wait for their predecessors, over all producers.
+/// Maximum appends that wait for their predecessors, across all producers.
 const MAX_PARKED_APPENDS: usize = 256;
-/// Changes of streams and readers under way at a time; further ones wait.
+/// Maximum concurrent changes of streams and readers. Further changes wait.
 const MAX_CHANGES: usize = 1024;
 
-/// How long closing the store may take on top of a shutdown's timeout.
+/// Time allowed for closing the store, in addition to the shutdown timeout.
 const STORE_GRACE: Duration = Duration::from_secs(5);
 
-/// A running node. Dropping it stops listening at once; [`Node::shutdown`] is the orderly way.
+/// A running node. Dropping it stops listening immediately; use [`Node::shutdown`] for a graceful stop.
 #[derive(Debug)]
 pub struct Node {
     context: Arc<NodeContext>,
     address: SocketAddr,
-    /// Present when the node opened it, and closes it then.
+    /// The store, if this node opened it and must close it.
     own: Option<OwnStore>,
     membership: Membership,
     /// Serves other nodes.
@@ -77,10 +77,11 @@ pub struct Node {
     client_server: ClientServer,
 }
 
-// A crate that polls a future of an `async fn` compiles its code once more. So the large ones are boxed here, and the binary and each test
-// program need not.
+// Every crate that polls the future of an `async fn` compiles its code again. Boxing the large futures here
+// saves that in the binary and in each test program.
 impl Node {
-    /// Opens the embedded store and recovers what is in it, or connects to [`NodeConfig::store`], and starts listening.
+    /// Starts a node: opens and recovers the embedded store or connects to [`NodeConfig::store`], and starts
+    /// listening.
     ///
     /// # Errors
     /// [`StartError`].
@@ -90,18 +91,18 @@ impl Node {
 
     async fn start_alone(config: NodeConfig) -> Result<Node, StartError> {
         let net = Net::new();
-        // First of all, so that a second server on the same port leaves the data alone.
+        // Bind first, so that a second server on the same port fails before it touches the data.
         let mut sockets = NodeSockets::open(&config, &net)?;
         let client_server = ClientServer::open(&config, &mut sockets).await;
-        // It has a deadline of its own if it is shared.
-        let own = client_server.progress.work("it opens its store", open_own(&config)).await?;
+        // Opening a shared store has its own deadline.
+        let own = client_server.progress.work("opening its store", open_own(&config)).await?;
         let stores = own.stores();
         Node::open_behind(client_server, config, net, sockets, stores, Some(own)).await
     }
 
-    /// Like [`Node::start`] with an embedded store on a disk of the caller's, for tests on one that fails
-    /// ([`FaultDisk`](crate::store::disk::FaultDisk)). The disk is opened once the listeners are, and is told the data
-    /// directory.
+    /// Like [`Node::start`], with the embedded store on a custom disk, for tests with a
+    /// [`FaultDisk`](crate::store::disk::FaultDisk). `open` is called with the data directory after the
+    /// listeners are bound.
     ///
     /// # Errors
     /// [`StartError`].
@@ -117,8 +118,8 @@ impl Node {
         Node::open(config, net, sockets, stores, Some(own)).await
     }
 
-    /// Starts a node over a store that others use, too, with `net` for all its sockets. The store stays open when the
-    /// node stops.
+    /// Starts a node on a store shared with other nodes, using `net` for all its sockets. The store stays
+    /// open when the node stops.
     ///
     /// # Errors
     /// [`StartError`].
@@ -133,7 +134,7 @@ impl Node {
         })
     }
 
-    /// The same with sockets that are open already.
+    /// Like [`Node::start_over`], with sockets that are already bound.
     pub(crate) fn open(
         config: NodeConfig,
         net: Net,
@@ -183,19 +184,20 @@ impl Node {
                 Ok(Node { context, address, own, membership, internal, client_server })
             }
             Err(error) => {
-                // Others would take it for dead, and whoever starts next would wait for it.
+                // Leave the cluster and release the lease. Otherwise peers would declare this node dead, and
+                // its next run would wait for the lease.
                 let leaving = async {
                     membership.leave().await;
                     membership.session.release().await;
                 };
-                // Without the store nobody can be told.
+                // This may hang if the store is unreachable.
                 let _ = tokio::time::timeout(STORE_GRACE, leaving).await;
                 Err(error)
             }
         }
     }
 
-    /// Opens what is in the store, lets other nodes in and answers clients after them.
+    /// Loads the resources from the store, starts serving other nodes, and then starts serving clients.
     async fn serve(
         client_server: &ClientServer,
         config: NodeConfig,
@@ -208,33 +210,32 @@ impl Node {
         let unusable = |source| StartError::Catalogue { place: location_of(&config), source };
         let (progress, lease) = (&client_server.progress, config.cluster.lease);
         let identity = || StoreId::for_clients(&*stores.meta, config.copy_name.as_deref());
-        let identity = progress.read("it reads which cluster it is of", lease, identity).await?;
+        let identity = progress.read("reading the cluster id", lease, identity).await?;
         let identity = identity.map_err(StartError::Metadata)?;
         client_server.identity.set(identity);
         let ownership =
             || Ownership::start(membership.session.clone(), stores.meta.clone(), membership.members.clone());
-        let ownership = progress.read("it reads who serves what", lease, ownership).await?;
+        let ownership = progress.read("reading the owners of resources", lease, ownership).await?;
         let ownership = ownership.map_err(StartError::Metadata)?;
         let streams = || Streams::open(stores.log.clone(), stores.meta.clone());
-        let streams = progress.read("it reads the streams", lease, streams).await?.map_err(unusable)?;
+        let streams = progress.read("reading the streams", lease, streams).await?.map_err(unusable)?;
         let queries = || Queries::follow(stores.meta.clone());
-        let known = progress.read("it reads the queries", lease, queries).await?.map_err(unusable)?;
+        let known = progress.read("reading the queries", lease, queries).await?.map_err(unusable)?;
         streams.also_read_by(Arc::new(QueryReaders(known.clone())));
         if exclusive {
-            let reclaimed = progress.work("it removes what deleted streams have left", streams.reclaim());
+            let reclaimed = progress.work("removing the data of deleted streams", streams.reclaim());
             reclaimed.await.map_err(unusable)?;
         }
         let stats = Stats::new(streams.clone());
         let log = CountedLog::over(stores.log.clone(), stats.clone());
         let subscriptions =
             || Subscriptions::open(log.clone(), stores.meta.clone(), streams.clone(), ownership.clone());
-        let subscriptions = progress.read("it reads the subscriptions", lease, subscriptions).await?;
+        let subscriptions = progress.read("reading the subscriptions", lease, subscriptions).await?;
         let subscriptions = subscriptions.map_err(unusable)?;
         let responses = Budget::new(config.limits.response_memory, config.limits.stall);
         let readers =
             || PolledReaders::open(log.clone(), stores.meta.clone(), responses.clone(), ownership.clone());
-        let readers =
-            progress.read("it reads the polled readers", lease, readers).await?.map_err(unusable)?;
+        let readers = progress.read("reading the polled readers", lease, readers).await?.map_err(unusable)?;
         let connectors = || {
             Connectors::open(ConnectorsStart {
                 registry: config.connectors.clone(),
@@ -247,7 +248,7 @@ impl Node {
                 tokens: config.tokens.clone(),
             })
         };
-        let connectors = progress.read("it reads the connectors", lease, connectors).await?;
+        let connectors = progress.read("reading the connectors", lease, connectors).await?;
         let connectors = connectors.map_err(unusable)?;
 
         let queries = Queries::open(QueryContext {
@@ -263,10 +264,12 @@ impl Node {
             tokens: config.tokens.clone(),
             quiesce: Standstill::default(),
         });
-        let queries = progress.work("it looks where its queries are", queries).await.map_err(unusable)?;
+        let queries =
+            progress.work("reading the positions of its queries", queries).await.map_err(unusable)?;
 
         let bootstrap = membership.bootstrap(&config, &stores.meta);
-        let bootstrap = progress.wait("it looks whether its cluster was founded", lease, bootstrap).await??;
+        let bootstrap =
+            progress.wait("checking whether the cluster is bootstrapped", lease, bootstrap).await??;
         let context = Arc::new(NodeContext {
             identity,
             advertised,
@@ -302,7 +305,7 @@ impl Node {
             &client_server.health,
             &client_server.stop,
         );
-        progress.wait("it looks for other nodes", lease, joined).await??;
+        progress.wait("contacting other nodes", lease, joined).await??;
         client_server.serve(context.clone());
         context.bootstrap.answers_clients();
         context.as_server().connectors.start();
@@ -311,44 +314,47 @@ impl Node {
         Ok((context, internal))
     }
 
-    /// Where the node listens; with port 0 in the configuration this is the port that was taken.
+    /// Returns the address of the main listener, with the actual port if the configuration had 0.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// URL for clients of its main listener.
+    /// Returns the client URL of the main listener.
     pub fn url(&self) -> String {
         let scheme = if self.context.config.enable_tls { "hstreams" } else { "hstream" };
         format!("{scheme}://{}", self.context.advertised.main)
     }
 
-    /// URL for HTTP, if it answers that.
+    /// Returns the URL of the HTTP port, if there is one.
     pub fn http_url(&self) -> Option<String> {
         self.client_server.http.as_ref().map(|http| http.url())
     }
 
-    /// Where it answers HTTP, if it does.
+    /// Returns the address of the HTTP port, if there is one.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.client_server.http.as_ref().map(|http| http.address)
     }
 
-    /// Every address of this node, with the ports that were taken.
+    /// Returns all advertised addresses, with the actual ports.
     pub fn advertised(&self) -> &Advertised {
         &self.context.advertised
     }
 
-    /// Who is there, this node included, as it sees them now.
+    /// Returns this node's current view of the cluster members, including itself.
     pub fn members(&self) -> Members {
         self.context.members()
     }
 
-    /// Whether it serves.
+    /// Returns whether the node is serving.
     pub fn is_ready(&self) -> bool {
         self.context.bootstrap.is_ready()
     }
 
-    /// Stops: no new connections, long calls end with UNAVAILABLE, running ones get `timeout` to finish, and
-    /// the store is closed in any case, which takes at most five seconds more. Everything acknowledged is on disk with or without this.
+    /// Stops the node gracefully.
+    ///
+    /// The node accepts no new connections, ends long calls with UNAVAILABLE, and gives other calls `timeout`
+    /// to finish. It then closes the store, which takes at most five more seconds. Acknowledged data is
+    /// durable with or without this call.
     pub fn shutdown(self, timeout: Duration) -> BoxFuture<'static, ()> {
         Box::pin(self.end(timeout))
     }
@@ -356,10 +362,11 @@ impl Node {
     async fn end(mut self, timeout: Duration) {
         let deadline = Instant::now() + timeout;
         self.context.bootstrap.drain();
-        // While consumers are still there: each hears that its subscription moves once another node may serve it.
+        // Drain while consumers are still attached, so that each is told to move once another node can serve
+        // it.
         self.context.ownership.drain(timeout / 2).await;
         self.context.stop.cancel();
-        // Their programs write what they have while consumers end, and must have ended before the store is closed.
+        // Connectors and queries flush while the consumers end, and must finish before the store is closed.
         let max_wait = deadline.saturating_duration_since(Instant::now()) * 3 / 4;
         let connectors = self.context.as_server().connectors.close(max_wait);
         let queries = self.context.as_server().queries.close(max_wait);
@@ -377,7 +384,8 @@ impl Node {
         }
         let close = async {
             self.context.as_server().readers.close().await;
-            // Now that it serves nothing any more, others need not wait until they miss it.
+            // The node serves nothing now. Leave explicitly, so that peers need not wait for failure
+            // detection.
             self.membership.leave().await;
             self.membership.session.release().await;
             if let Some(store) = &self.own {

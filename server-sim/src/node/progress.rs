@@ -1,4 +1,4 @@
-//! How far a start is, for its log and for those who ask a node that does not serve yet.
+//! Tracks the current start-up step, for logging and for clients that call before the node is ready.
 
 use super::start_error::StartError;
 use crate::error::ServerError;
@@ -9,18 +9,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The log says this often what a start still waits for.
+/// Interval between log messages about a slow step.
 pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// Longest wait for something outside of this process; a start that waits longer ends, so that what watches over the process can
-/// begin anew.
+/// Timeout of a step that waits for something external. After it, start-up fails, so that the process
+/// supervisor can restart the node.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Pause before the store is asked again.
+/// Delay before retrying a store read.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// An error that may be gone at the next try.
+/// An error that a retry may resolve.
 pub(super) trait Transient: std::fmt::Display {
-    /// Whether the store has only not answered.
+    /// Returns whether the store was merely unreachable.
     fn is_transient(&self) -> bool;
 }
 
@@ -36,7 +36,7 @@ impl Transient for ServerError {
     }
 }
 
-/// What a node that starts is at.
+/// The start-up progress of a node.
 #[derive(Debug)]
 pub(crate) struct Progress {
     began: Instant,
@@ -45,31 +45,31 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(super) fn new() -> Self {
-        Progress { began: Instant::now(), step: watch::Sender::new("it opens its ports".into()) }
+        Progress { began: Instant::now(), step: watch::Sender::new("opening its ports".into()) }
     }
 
-    /// When the start began.
+    /// Returns when start-up began.
     pub(super) fn began(&self) -> Instant {
         self.began
     }
 
-    /// What it is at, as a clause.
+    /// Returns the current step, such as "opening its store".
     pub(crate) fn step(&self) -> Cow<'static, str> {
         self.step.borrow().clone()
     }
 
-    /// Notes what it is at.
+    /// Sets the current step.
     pub(super) fn note(&self, step: impl Into<Cow<'static, str>>) {
         self.step.send_replace(step.into());
     }
 
-    /// Does something that takes as long as there is to do, and says now and then that it is still at it.
+    /// Runs a step without a timeout, and logs periodically while it runs.
     pub(super) fn work<T>(
         &self,
         step: &'static str,
         work: impl Future<Output = T>,
     ) -> impl Future<Output = T> {
-        // All steps of a start are in one future, which would be too large for the stack otherwise.
+        // Boxed, because all start-up steps are in one future, which would overflow the stack.
         let mut work = Box::pin(work);
         async move {
             self.note(step);
@@ -88,10 +88,10 @@ impl Progress {
         }
     }
 
-    /// Waits for something outside of this process, for [`STEP_TIMEOUT`] and what is to be waited for `besides`.
+    /// Runs a step that waits for something external, with a timeout of [`STEP_TIMEOUT`] plus `besides`.
     ///
     /// # Errors
-    /// [`StartError::Stuck`] if that was not long enough.
+    /// [`StartError::Stuck`] on timeout.
     pub(super) fn wait<T>(
         &self,
         step: &'static str,
@@ -106,10 +106,11 @@ impl Progress {
         }
     }
 
-    /// Reads from the store, and does so again while it does not answer: one that is shared may be choosing a leader.
+    /// Runs a store read as a step, retrying while the store is unreachable. A shared store may be electing a
+    /// leader.
     ///
     /// # Errors
-    /// [`StartError::Stuck`] as [`Progress::wait`]; inside, what the store says otherwise.
+    /// [`StartError::Stuck`] as in [`Progress::wait`]. The inner result has any other store error.
     pub(super) fn read<T, E: Transient, F: Future<Output = Result<T, E>>>(
         &self,
         step: &'static str,
@@ -120,7 +121,7 @@ impl Progress {
             loop {
                 match read().await {
                     Err(error) if error.is_transient() => {
-                        tracing::warn!(%error, "this node is still starting: {step}, and asks again");
+                        tracing::warn!(%error, "this node is still starting: {step}; retrying");
                         sleep(RETRY_DELAY).await;
                     }
                     done => return done,
@@ -138,11 +139,11 @@ mod tests {
     async fn a_wait_without_end_ends_the_start_and_says_what_it_was_for() {
         let progress = Progress::new();
         let besides = Duration::from_secs(3);
-        let never = progress.wait("it takes its lease", besides, std::future::pending::<()>());
+        let never = progress.wait("acquiring its lease", besides, std::future::pending::<()>());
         let error = never.await.unwrap_err().to_string();
         assert_eq!(progress.began().elapsed(), STEP_TIMEOUT + besides);
-        assert!(error.contains("it takes its lease") && error.contains("123s"), "{error}");
-        assert_eq!(progress.step(), "it takes its lease");
+        assert!(error.contains("acquiring its lease") && error.contains("123s"), "{error}");
+        assert_eq!(progress.step(), "acquiring its lease");
         let long = progress.work("it reads its log", tokio::time::sleep(STEP_TIMEOUT * 10));
         long.await;
     }

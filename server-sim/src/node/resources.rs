@@ -8,11 +8,11 @@ use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use std::sync::Arc;
 
-/// What belongs to streams.
+/// The streams of a node and the services built on them.
 #[derive(Debug)]
 pub(crate) struct Resources {
     pub(crate) log: Arc<dyn LogStore>,
-    /// The same for looks into it that are not to count as reads of a stream.
+    /// The same log, for reads that must not count in the stream statistics.
     pub(crate) uncounted_log: Arc<dyn LogStore>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) subscriptions: Arc<Subscriptions>,

@@ -1,4 +1,4 @@
-//! Why a node did not start.
+//! The error type of node start-up.
 
 use crate::cluster::NodeId;
 use crate::cluster::bootstrap::BootstrapError;
@@ -13,51 +13,51 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Why a node did not start. Each is one sentence an operator can act on.
+/// The reason why a node did not start. Each message is one sentence that an operator can act on.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The socket could not be opened.
+    /// A client listener could not be opened.
     #[error("cannot listen on {address}: {source}{}", hint(source))]
     Listen {
-        /// What was tried.
+        /// The listen address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The internal port could not be opened.
     #[error("cannot listen on the internal port {address} (TCP and UDP): {source}{}", internal_hint(source))]
     ListenInternal {
-        /// What was tried.
+        /// The listen address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The HTTP port could not be opened.
     #[error("cannot listen on {address} for HTTP: {source}{}", http_hint(source))]
     ListenHttp {
-        /// What was tried.
+        /// The listen address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Two listeners want the same port.
+    /// Two listeners have the same port.
     #[error("--advertised-listeners: {0}")]
     Listeners(String),
-    /// TLS is asked for and cannot be offered.
+    /// The TLS configuration is unusable.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// A listener is to speak TLS, but there is no key and no certificate.
+    /// TLS is enabled for a listener, but the key or the certificate is missing.
     #[error(
         "TLS is enabled for {0}, but its key and certificate are missing: give --tls-key-path and --tls-cert-path"
     )]
     TlsEmpty(String),
-    /// The store cannot be opened.
+    /// The embedded store cannot be opened.
     #[error("cannot use the data directory {}: {source}", path.display())]
     Store {
-        /// The directory.
+        /// The data directory.
         path: PathBuf,
-        /// What the store said.
+        /// The store's error.
         source: StoreError,
     },
     /// The data directory has log segments with shards, and no metadata.
@@ -67,17 +67,17 @@ pub enum StartError {
         path.display()
     )]
     NoMetadata {
-        /// The directory.
+        /// The data directory.
         path: PathBuf,
     },
-    /// The store that nodes share cannot be used.
+    /// The shared store cannot be used.
     #[error("--store: {0}")]
     SharedStore(#[from] OpenError),
-    /// No longer returned: every server has the store on NATS.
+    /// No longer returned: every build supports the NATS store.
     #[doc(hidden)]
     #[error("--store: this server was built without the store on NATS")]
     WithoutNats,
-    /// Another node uses the store, and this one knows nobody.
+    /// Another node uses the store, and this node has no seed nodes.
     #[error(
         "node {node} at {address} uses this store, and this node has no --seed-nodes to find it by: give all nodes of a \
          cluster the same --seed-nodes, or this one another /name in --store"
@@ -85,56 +85,56 @@ pub enum StartError {
     NotAlone {
         /// The other node.
         node: NodeId,
-        /// Where it is.
+        /// The other node's address.
         address: String,
     },
-    /// A seed cannot be read.
+    /// A seed node address is invalid.
     #[error("--seed-nodes: {0}")]
     Seeds(String),
-    /// Other nodes cannot be told where this one is.
+    /// This node has no address to advertise to other nodes.
     #[error("{flag} {host}: {reason}; other nodes could not reach this one")]
     Unreachable {
-        /// What gave the address.
+        /// The flag that set the address.
         flag: &'static str,
-        /// As it was given.
+        /// The configured host.
         host: String,
-        /// What is wrong with it.
+        /// The reason why the host is unusable.
         reason: String,
     },
-    /// Something outside of this process did not come about.
+    /// A start-up step timed out while waiting for the store or other nodes.
     #[error(
-        "after {within:?} this node was still at this: {step}; look at its store and the other nodes, then start it again"
+        "after {within:?} this node was still {step}; check its store and the other nodes, then start it again"
     )]
     Stuck {
-        /// What the node was at, as a clause.
+        /// The step that timed out.
         step: &'static str,
-        /// How long it waited.
+        /// The timeout.
         within: Duration,
     },
-    /// The node has no right to serve.
+    /// The node could not acquire its lease.
     #[error(transparent)]
     Session(#[from] BeginError),
     /// The metadata cannot be read.
     #[error("cannot use the metadata of the cluster: {0}")]
     Metadata(StoreError),
-    /// The node cannot take part in its cluster.
+    /// Gossip could not be started.
     #[error(transparent)]
     Gossip(#[from] GossipError),
-    /// The node cannot found or join its cluster.
+    /// The node cannot bootstrap or join its cluster.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// What the store holds cannot be used.
+    /// The resources in the store cannot be loaded.
     #[error("cannot load the streams and subscriptions in {place}: {source}")]
     Catalogue {
-        /// The directory, or the address of the store.
+        /// The data directory, or the URL of the store.
         place: String,
-        /// What was wrong.
+        /// The cause.
         source: ServerError,
     },
 }
 
 impl StartError {
-    /// Whether somebody else has a port that was asked for.
+    /// Returns whether a requested port is already in use.
     pub(crate) fn is_port_taken(&self) -> bool {
         matches!(self, StartError::Listen { source, .. } | StartError::ListenInternal { source, .. } | StartError::ListenHttp { source, .. }
             if source.kind() == io::ErrorKind::AddrInUse)

@@ -1,6 +1,7 @@
-//! What clients meet from the moment on in which a node has its ports.
+//! Serves the client ports from the moment they are bound.
 //!
-//! Calls wait until it can serve them, for a while, and are then told what it is still at. Probes are answered at once.
+//! During start-up, calls wait for a limited time and then fail with the current start-up step. Health probes
+//! get an immediate response.
 
 use super::config::NodeConfig;
 use super::grpc_only::GrpcOnly;
@@ -34,17 +35,18 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tower::{Layer as _, Service};
 
-/// Largest message taken from a client, unless batches may be larger.
+/// Maximum request size, unless the batch size limit needs more.
 pub(super) const MAX_REQUEST_BYTES: usize = 4 * 1024 * 1024;
-/// What a request holds besides its batch.
+/// Allowance for the fields of a request other than its batch.
 const REQUEST_SLACK: usize = 64 * 1024;
 const KEEPALIVE: Keepalive =
     Keepalive { interval: Duration::from_secs(30), timeout: Duration::from_secs(20) };
-/// Calls that come while a node starts wait until its start has taken this long, which most do not, and for a moment at least.
+/// A call during start-up waits until this long after start-up began, and at least `MIN_STARTUP_WAIT`. Most
+/// nodes start faster.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
 const MIN_STARTUP_WAIT: Duration = Duration::from_secs(2);
 
-/// The ports for clients, served.
+/// The gRPC and HTTP servers for clients.
 #[derive(Debug)]
 pub(super) struct ClientServer {
     pub(super) progress: Arc<Progress>,
@@ -52,10 +54,10 @@ pub(super) struct ClientServer {
     pub(super) identity: Identity,
     /// Cancelled when the node stops.
     pub(super) stop: CancellationToken,
-    /// Ends when clients are no longer served.
+    /// Completes when the gRPC server has stopped.
     pub(super) server: Serving,
     pub(super) http: Option<HttpPort>,
-    /// What clients take of this node.
+    /// Limits on client calls.
     pub(super) calls: CallLimits,
     pub(super) connections: Arc<Places>,
     max_request_bytes: usize,
@@ -65,7 +67,7 @@ pub(super) struct ClientServer {
 }
 
 impl ClientServer {
-    /// Lets clients in.
+    /// Starts accepting client connections.
     pub(super) async fn open(config: &NodeConfig, sockets: &mut NodeSockets) -> ClientServer {
         let (progress, health) = (Arc::new(Progress::new()), Health::new().await);
         let (opened, stop) = (Arc::new(SetOnce::new()), CancellationToken::new());
@@ -116,9 +118,9 @@ impl ClientServer {
         }
     }
 
-    /// Answers calls from now on, those that wait first.
+    /// Opens the gate for waiting and future calls.
     pub(super) fn serve(&self, context: Arc<NodeContext>) {
-        // There is one start, and with it one context.
+        // A node starts once, so these are set once.
         let _ = self.node.set(context.clone());
         let _ = self.opened.set(RawService::new(Api::new(context), self.max_request_bytes));
     }
@@ -131,7 +133,7 @@ impl Drop for ClientServer {
     }
 }
 
-/// The service, which is there once the node has started.
+/// Holds calls until the node has started and the service exists.
 struct StartupGate<S> {
     opened: Arc<SetOnce<S>>,
     progress: Arc<Progress>,
@@ -169,7 +171,7 @@ where
     type Future = Either<S::Future, BoxFuture<'static, Result<http::Response<Body>, Infallible>>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        // The service behind it always is.
+        // The inner service is always ready.
         Poll::Ready(Ok(()))
     }
 
@@ -184,11 +186,11 @@ where
                 biased;
                 service = opened.wait() => match identity.check(request.headers()) {
                     Ok(()) => service.clone().call(request).await,
-                    // It came before the node knew which cluster it is of.
+                    // The call arrived before the node knew its cluster id.
                     Err(refused) => Ok(refused.into_http()),
                 },
                 () = tokio::time::sleep_until(until) => {
-                    let text = format!("this node is starting: {}; go on with another node or later", progress.step());
+                    let text = format!("this node is starting: {}; retry on another node or later", progress.step());
                     Ok(status(ServerError::new(Class::ServerNotAvailable, text)).into_http())
                 }
             }

@@ -1,4 +1,4 @@
-//! What a node stands on.
+//! Opens the log store and the metadata store of a node.
 
 use super::config::NodeConfig;
 use super::start_error::StartError;
@@ -10,17 +10,17 @@ use crate::store::{LogStore, MetaStore, StoreError};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The store of a cluster as one of its nodes reaches it. All nodes of a cluster stand on the same one.
+/// A node's handles to the store. All nodes of a cluster use the same store.
 #[derive(Debug, Clone)]
 pub struct Stores {
     /// The records of every shard.
     pub log: Arc<dyn LogStore>,
-    /// Everything else.
+    /// The metadata.
     pub meta: Arc<dyn MetaStore>,
 }
 
 impl Stores {
-    /// The two halves of an embedded store.
+    /// Returns the log and metadata handles of an embedded store.
     pub fn of(store: &EmbeddedStore) -> Stores {
         Stores { log: store.log(), meta: store.meta() }
     }
@@ -29,14 +29,14 @@ impl Stores {
 /// A store that the node opened itself, and closes when it stops.
 #[derive(Debug)]
 pub(crate) enum OwnStore {
-    /// In its data directory: nobody else can use it.
+    /// In the data directory, exclusive to this process.
     Embedded(EmbeddedStore),
-    /// Others may use it at the same time.
+    /// Shared with other nodes.
     Shared(JetStreamStore),
 }
 
 impl OwnStore {
-    /// Both halves.
+    /// Returns the log and metadata handles.
     pub(crate) fn stores(&self) -> Stores {
         match self {
             OwnStore::Embedded(store) => Stores::of(store),
@@ -44,12 +44,12 @@ impl OwnStore {
         }
     }
 
-    /// Whether nobody else can use it.
+    /// Returns whether only this process can use the store.
     pub(crate) fn is_exclusive(&self) -> bool {
         matches!(self, OwnStore::Embedded(_))
     }
 
-    /// Ends after all that was accepted is done.
+    /// Closes the store after all accepted operations have completed.
     pub(crate) async fn close(&self) {
         match self {
             OwnStore::Embedded(store) => store.close().await,
@@ -58,7 +58,7 @@ impl OwnStore {
     }
 }
 
-/// Where the data of a node are, for those who read its errors.
+/// Returns the store's URL or directory, for error messages.
 pub(crate) fn location_of(config: &NodeConfig) -> String {
     match &config.store {
         Some(store) => store.url.to_string(),
@@ -66,7 +66,7 @@ pub(crate) fn location_of(config: &NodeConfig) -> String {
     }
 }
 
-/// Opens the store that a node of this configuration stands on.
+/// Opens the store that the configuration selects.
 pub(crate) async fn open_own(config: &NodeConfig) -> Result<OwnStore, StartError> {
     match &config.store {
         None => {
@@ -84,7 +84,7 @@ pub(crate) async fn open_own(config: &NodeConfig) -> Result<OwnStore, StartError
     }
 }
 
-/// Opens the embedded store in the data directory, which nobody else has open then.
+/// Opens the embedded store in the data directory, exclusively.
 pub(crate) async fn open_embedded(
     config: &NodeConfig,
     open: impl FnOnce(&Path) -> Result<Arc<dyn Disk>, StoreError>,

@@ -1,4 +1,4 @@
-//! All queries of the store in memory, whichever node owns them.
+//! An in-memory mirror of all stored queries, regardless of their owner.
 
 use super::definition::{DEFINITIONS, Definition, is_push};
 use super::report::Report;
@@ -14,17 +14,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Prefix of what owners tell about their queries.
+/// Key prefix of the status reports that query owners write.
 const REPORTS: &str = "query/status/";
-/// Prefix of what nodes say about themselves.
+/// Key prefix of the nodes' SQL capabilities.
 const NODES: &str = "query/node/";
-/// Prefix of when temporary queries were last of use, in milliseconds since 1970.
+/// Key prefix of the last-use times of temporary and push queries, in milliseconds since 1970.
 const USES: &str = "query/used/";
 /// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
 const CLOSED: &str = "query/closed/";
-/// Prefixes that it follows.
+/// The key prefixes that the catalog mirrors.
 pub(super) const PREFIXES: [&str; 5] = [DEFINITIONS, REPORTS, NODES, USES, CLOSED];
-/// How often a node writes that a temporary or push query is in use, in milliseconds.
+/// Interval at which a node records that a temporary or push query is in use, in milliseconds.
 const RENEW_USE_MS: u64 = 60_000;
 /// Such a query expires this long after its last recorded use, so that all of it is gone within five minutes.
 const EXPIRES_AFTER_MS: u64 = 240_000;
@@ -41,14 +41,15 @@ pub(super) fn use_key(id: &str) -> String {
     format!("{USES}{id}")
 }
 
-/// What a node of a release with queries says. Nodes of earlier releases say nothing, and would let clients trim journals.
+/// The capabilities that a node with query support publishes. Nodes of earlier releases publish none, and
+/// would let clients trim journals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SqlCapability {
-    /// Its session: what an earlier process has said does not count.
+    /// The node's session. Entries of earlier sessions are ignored.
     pub session: u64,
-    /// Whether it knows SQL.
+    /// Whether the node has a SQL engine.
     pub sql: bool,
-    /// Whether its release has push queries.
+    /// Whether the node's release supports push queries.
     #[serde(default)]
     pub push: bool,
 }
@@ -64,7 +65,7 @@ impl SqlCapability {
     }
 }
 
-/// Definitions and reports by the name of their query, and what nodes say.
+/// Definitions and reports by query name, and the capabilities of the nodes.
 #[derive(Debug, Default)]
 pub struct Catalog {
     definitions: BTreeMap<String, Arc<Definition>>,
@@ -77,7 +78,7 @@ pub struct Catalog {
 impl Mirror for Catalog {
     type Error = StoreError;
 
-    /// A definition that this release cannot read must not keep the node from all others.
+    /// Skips a definition that this release cannot read, so that the other queries still run.
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
         if let Some(id) = key.strip_prefix(REPORTS) {
             match value {
@@ -127,7 +128,7 @@ impl TaskCatalog for Catalog {
 }
 
 impl Catalog {
-    /// One definition, also if its query is being deleted.
+    /// Returns a definition, even if its query is being deleted.
     pub fn definition(&self, id: &str) -> Option<&Arc<Definition>> {
         self.definitions.get(id)
     }
@@ -137,19 +138,19 @@ impl Catalog {
         self.definitions.values()
     }
 
-    /// The query that fills the view of this name.
+    /// Returns the query that maintains this view.
     pub fn view(&self, name: &str) -> Option<&Arc<Definition>> {
         self.views(name).next()
     }
 
-    /// Those that fill a view of this name: several only while they are created at the same time.
+    /// Returns all queries that maintain this view. There are several only during concurrent creation.
     pub(super) fn views(&self, name: &str) -> impl Iterator<Item = &Arc<Definition>> {
         self.definitions().filter(move |one| {
             one.is_view && one.result.name == name && one.intent.wanted != DesiredState::Deleted
         })
     }
 
-    /// What the owner of a query has written last.
+    /// Returns the last report that the query's owner wrote.
     pub fn report(&self, id: &str) -> Option<&Arc<Report>> {
         self.reports.get(id)
     }
@@ -177,12 +178,12 @@ impl Catalog {
         uses.chain(self.closed.iter().filter(is_orphan).map(|id| closed_key(id))).collect()
     }
 
-    /// What a node has said under its newest session.
+    /// Returns the capabilities that a node published in its latest session.
     pub(super) fn capability(&self, Candidate { node, session }: Candidate) -> Option<SqlCapability> {
         self.nodes.get(&node).copied().filter(|capability| Some(capability.session) >= session)
     }
 
-    /// What a node can do for a query.
+    /// Returns whether a node can run a query, only answer calls about it, or neither.
     pub(super) fn fitness(&self, id: &str, node: Candidate) -> Fitness {
         match self.capability(node) {
             None => Fitness::Useless,
@@ -192,7 +193,7 @@ impl Catalog {
         }
     }
 
-    /// The query through which what is written into these streams comes back to one of `sources`, if there is one.
+    /// Returns a query through which writes to `written` flow back to one of `sources`, if there is one.
     pub(super) fn cycle(&self, written: Vec<StreamId>, sources: &[StreamId]) -> Option<&str> {
         let (mut reached, mut next) = (BTreeSet::from_iter(written.iter().copied()), written);
         while let Some(stream) = next.pop() {
@@ -213,7 +214,7 @@ impl Catalog {
     }
 }
 
-/// Tells the streams which of them a query reads.
+/// Tells the stream catalog which streams a query reads.
 #[derive(Debug)]
 pub struct QueryReaders(pub Arc<Follower<Catalog>>);
 

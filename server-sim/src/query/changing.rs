@@ -1,4 +1,4 @@
-//! What users do with queries that exist.
+//! Pauses, resumes, terminates and deletes queries.
 
 use super::definition::Definition;
 use super::manager::{Queries, STOP_GRACE};
@@ -6,15 +6,16 @@ use crate::error::{Class, Result, ServerError};
 use crate::task::{Activity, DesiredState, TaskHandle as _};
 
 impl Queries {
-    /// Ends a query, which keeps its place. It can be deleted then, or go on with [`Queries::resume`].
+    /// Terminates a query, keeping its position. It can then be deleted, or continued with
+    /// [`Queries::resume`].
     ///
     /// # Errors
-    /// [`Class::QueryNotFound`]; [`Class::QueryNotRunning`] if it has ended; what the store reports.
+    /// [`Class::QueryNotFound`]; [`Class::QueryNotRunning`] if it has already ended; store errors.
     pub async fn terminate(&self, id: &str) -> Result<()> {
         self.stop(id, true).await
     }
 
-    /// Stops a query, which keeps its place.
+    /// Pauses a query, keeping its position.
     ///
     /// # Errors
     /// As [`Queries::terminate`].
@@ -22,7 +23,7 @@ impl Queries {
         self.stop(id, false).await
     }
 
-    /// Whether no run follows before its user says something.
+    /// Returns whether the query has failed and will not restart without user action.
     pub(super) fn has_failed(&self, definition: &Definition) -> bool {
         let task = self.report_of(&definition.id).task;
         task.revision == definition.intent.revision && task.is_final()
@@ -50,10 +51,12 @@ impl Queries {
         Ok(())
     }
 
-    /// Starts a query where it stopped. One that runs goes on. One whose result stream is gone gets another one of that name.
+    /// Resumes a query from its saved position. Does nothing if it is running. If its result stream was
+    /// deleted, it uses a new one with the same name.
     ///
     /// # Errors
-    /// [`Class::QueryNotFound`]; [`Class::StreamNotFound`] if there is no result stream and none can be made; what the stores report.
+    /// [`Class::QueryNotFound`]; [`Class::StreamNotFound`] if the result stream is missing and cannot be
+    /// created; store errors.
     pub async fn resume(&self, id: &str) -> Result<()> {
         self.context.engine()?;
         self.manager.find(id).await?;
@@ -79,11 +82,11 @@ impl Queries {
         Ok(())
     }
 
-    /// Removes a query that does not run. What it wrote stays.
+    /// Deletes a query that is not running. The records that it wrote remain.
     ///
     /// # Errors
-    /// [`Class::QueryNotFound`]; [`Class::QueryNotTerminated`]; [`Class::FoundAssociatedView`]; what the store reports: then it may be deleted, and what is left of it
-    /// goes later.
+    /// [`Class::QueryNotFound`]; [`Class::QueryNotTerminated`]; [`Class::FoundAssociatedView`]; store errors.
+    /// After a store error the query may be deleted, and its remaining data is removed later.
     pub async fn delete(&self, id: &str) -> Result<()> {
         let definition = self.manager.find(id).await?;
         if definition.is_view {
@@ -92,7 +95,7 @@ impl Queries {
         self.delete_if(id, false).await
     }
 
-    /// Removes the query of a view, and so the view; one that runs only if `runs` says so.
+    /// Deletes a view by deleting its query. With `runs`, the query may still be running.
     ///
     /// # Errors
     /// As [`Queries::delete`].
@@ -100,7 +103,7 @@ impl Queries {
         self.delete_if(id, runs).await
     }
 
-    /// The same also if it runs.
+    /// Deletes a query. With `runs`, it may still be running.
     pub(super) async fn delete_if(&self, id: &str, runs: bool) -> Result<()> {
         self.manager.find(id).await?;
         let query = self.manager.entry(id);
@@ -111,7 +114,7 @@ impl Queries {
             if definition.intent.wanted == DesiredState::Running && !self.has_failed(&definition) && !runs {
                 return Err(ServerError::new(Class::QueryNotTerminated, id));
             }
-            // From here on it is deleted, whatever happens to this node.
+            // Once this is written, the query is deleted even if this node fails.
             let change = query.change(&claim, |definition| {
                 definition.intent.want(DesiredState::Deleted);
                 Ok(())
@@ -120,7 +123,7 @@ impl Queries {
             query.end(STOP_GRACE).await;
             self.remove(&query, &definition, &claim).await?;
             if let Err(error) = self.context.ownership.forget(&claim).await {
-                tracing::warn!(query = id, %error, "who owned a deleted query is still written");
+                tracing::warn!(query = id, %error, "cannot remove the owner record of a deleted query");
             }
         }
         self.manager.forget(&query);

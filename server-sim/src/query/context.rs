@@ -1,4 +1,4 @@
-//! What all queries of a node share.
+//! The services that all queries of a node share.
 
 use super::catalog::{Catalog, report_key};
 use super::definition::Definition;
@@ -17,35 +17,35 @@ use hstream_query::{Engine, QuiesceGate};
 use std::sync::Arc;
 use tonic::Code;
 
-/// What queries stand on.
+/// The dependencies of queries.
 #[derive(Debug)]
 pub struct QueryContext {
-    /// What knows SQL, if anything does.
+    /// The SQL engine, if there is one.
     pub engine: Option<Arc<dyn Engine>>,
-    /// The records of every stream, through the door that counts.
+    /// The log of all streams, with statistics (`CountedLog`).
     pub records: Arc<dyn LogStore>,
-    /// The same with the journals, which clients cannot reach.
+    /// The underlying log, which includes the journals that clients cannot reach.
     pub journals: Arc<dyn LogStore>,
-    /// Everything else.
+    /// The metadata store.
     pub meta: Arc<dyn MetaStore>,
-    /// The catalogue of streams.
+    /// The stream catalog.
     pub streams: Arc<Streams>,
-    /// Who reads streams besides queries.
+    /// The subscriptions, which also read streams.
     pub subscriptions: Arc<Subscriptions>,
-    /// Who serves what.
+    /// Resource ownership.
     pub ownership: Arc<Ownership>,
     /// All queries of the store.
     pub catalog: Arc<Follower<Catalog>>,
-    /// Largest encoded batch in bytes.
+    /// Maximum size of an encoded batch in bytes.
     pub max_record_size: usize,
-    /// What those may do that make queries.
+    /// The tokens whose rights queries run with.
     pub tokens: Tokens,
-    /// What lets them stand still for a backup.
+    /// Quiesces queries for a backup.
     pub quiesce: QuiesceGate,
 }
 
 impl QueryContext {
-    /// What knows SQL.
+    /// Returns the SQL engine.
     ///
     /// # Errors
     /// `UNIMPLEMENTED` if the node has no engine.
@@ -57,7 +57,7 @@ impl QueryContext {
         })
     }
 
-    /// Writes a definition as the owner of its query; durable on return, and in the catalogue.
+    /// Writes a definition as the query's owner. On return it is durable and visible in the catalog.
     pub async fn write(&self, claim: &Claim, definition: &Definition) -> Result<(), StoreError> {
         let key = Definition::key(&definition.id);
         let values = vec![(key.clone(), definition.encode()?)];
@@ -66,18 +66,19 @@ impl QueryContext {
         Ok(())
     }
 
-    /// Writes what a query tells, as its owner.
+    /// Writes a status report as the query's owner.
     pub async fn write_report(&self, claim: &Claim, id: &str, report: &Report) -> Result<(), StoreError> {
         let values = vec![(report_key(id), report.encode()?)];
         self.ownership.write(claim, &*self.meta, values).await
     }
 
-    /// What the runs of a query keep, for its owner.
+    /// Returns the checkpoint store of a query, for its owner.
     pub fn saved(&self, claim: &Claim, definition: &Definition) -> CheckpointStore {
         CheckpointStore::new(self.meta.clone(), self.ownership.clone(), claim.clone(), definition.saved())
     }
 
-    /// The log for a query with these shards of hidden streams: what it does with other streams is counted.
+    /// Returns the log for a query with these hidden shards. Access to all other shards counts in the stream
+    /// statistics.
     pub fn log(&self, hidden: Vec<ShardId>) -> Arc<dyn LogStore> {
         Arc::new(Layered(QueryLog { records: self.records.clone(), journals: self.journals.clone(), hidden }))
     }

@@ -1,8 +1,8 @@
-//! How queries come about, and how one goes on with another statement.
+//! Creates queries and replaces their statements.
 //!
-//! The places from which a query reads stand in its definition, which is written before the caller has an answer: what is appended after
-//! that is seen, whenever and wherever the first run begins. How that goes together with the deletion of a source on another node is told
-//! in [`Streams`]'s module.
+//! The start positions of a query are part of its definition, which is written before the caller gets a
+//! response. The query therefore sees every later append, whenever and wherever its first run starts. The
+//! module of [`Streams`] explains the race with deleting a source on another node.
 
 use super::context::QueryContext;
 use super::definition::{Definition, PUSH_RESULTS, Source, Target};
@@ -21,16 +21,16 @@ use hstream_query::engine::{Options, SqlError};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a stream that is made for a query keeps records, unless the statement says otherwise.
+/// Default retention of a stream that is created for a query.
 const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Queries {
-    /// Creates a query, or gives the one of this name another statement if that says `OR REPLACE`. What is appended to its sources after
-    /// the answer is read.
+    /// Creates a query or, with `OR REPLACE`, replaces the statement of the query with this name. The query
+    /// reads everything appended to its sources after this returns.
     ///
     /// # Errors
-    /// [`Class::QueryExists`], [`Class::InvalidQuerySql`], [`Class::WrongExecutionPlan`], [`Class::StreamNotFound`],
-    /// [`Class::StreamExists`], [`Class::PermissionDenied`]; what the stores report.
+    /// [`Class::QueryExists`], [`Class::InvalidQuerySql`], [`Class::WrongExecutionPlan`],
+    /// [`Class::StreamNotFound`], [`Class::StreamExists`], [`Class::PermissionDenied`]; store errors.
     pub async fn create(&self, caller: &Principal, new: NewQuery) -> Result<QueryDetails> {
         self.context.engine()?;
         let query = self.manager.entry(&new.id);
@@ -51,7 +51,7 @@ impl Queries {
                     if made.is_err()
                         && let Err(error) = self.context.ownership.forget(&claim).await
                     {
-                        tracing::debug!(query = new.id, %error, "who owned a query that was not made is still written");
+                        tracing::debug!(query = new.id, %error, "cannot remove the owner record of a query that was not created");
                     }
                     made
                 }
@@ -114,7 +114,8 @@ impl Queries {
         let written = async {
             let new = NewStream {
                 name: journal.clone(),
-                // A stream with fewer copies must not stop the query of another one.
+                // Replicate the journal like the metadata, so that losing a stream with fewer replicas does
+                // not stop unrelated queries.
                 replication_factor: Some(ShardSpec::AS_METADATA),
                 backlog_secs: 0,
                 shard_count: 1,
@@ -132,7 +133,8 @@ impl Queries {
         Ok(())
     }
 
-    /// Gives a query another statement: it goes on where it is, and reads new sources from where the statement says.
+    /// Replaces the statement of a query. Existing sources keep their position, and new sources start where
+    /// the statement says.
     async fn replace(
         &self,
         caller: &Principal,
@@ -152,7 +154,7 @@ impl Queries {
         after.belongs_to(caller);
         after.terminated = false;
         self.check_cycle(&after)?;
-        // Its journal knows how far it is once the run has ended.
+        // Once the run has ended, the journal has its final position.
         query.end(STOP_GRACE).await;
         let changed = query.change(&claim, |definition| {
             after.intent = definition.intent;
@@ -162,7 +164,7 @@ impl Queries {
         });
         let changed = changed.await?;
         if let Err(error) = self.confirm(&changed).await {
-            // It goes on as it was: who looks after queries starts it again.
+            // Restore the old definition. The supervisor restarts the query.
             let undone = query.change(&claim, |definition| {
                 let mut as_before = (*before).clone();
                 as_before.intent = definition.intent;
@@ -175,16 +177,16 @@ impl Queries {
         }
         let earlier = self.report_of(&new.id).task;
         self.manager.start(query, claim, earlier, changed.intent.revision);
-        tracing::info!(query = new.id, "a query has another statement");
+        tracing::info!(query = new.id, "the statement of a query was replaced");
         let is_read = |source: &&Source| changed.sources.iter().any(|one| one.stream == source.stream);
-        // The query has its new statement, whatever comes of this.
+        // The new statement is in effect even if this fails.
         if let Err(error) = self.release(before.sources.iter().filter(|source| !is_read(source))).await {
-            tracing::warn!(query = new.id, %error, "a stream that it does not read any more may keep its data");
+            tracing::warn!(query = new.id, %error, "the data of a stream that the query no longer reads may remain");
         }
         Ok(())
     }
 
-    /// Refuses queries while nodes are there that would let clients trim journals.
+    /// Rejects new queries while the cluster has nodes that would let clients trim journals.
     fn check_nodes(&self) -> Result<()> {
         let ownership = &self.context.ownership;
         if ownership.session().is_exclusive() {
@@ -203,7 +205,7 @@ impl Queries {
         Err(ServerError::new(Class::WrongExecutionPlan, text))
     }
 
-    /// The streams that a statement names, and where reading them begins. Those that were read `before` go on.
+    /// Resolves the sources of a statement and their start positions. Sources in `before` keep theirs.
     async fn sources(
         &self,
         caller: &Principal,
@@ -226,7 +228,7 @@ impl Queries {
         Ok(sources)
     }
 
-    /// The first batch to be read of each shard.
+    /// Returns the first batch to read in each shard.
     pub(super) async fn start_of(&self, stream: &Stream, from_earliest: bool) -> Result<Vec<(ShardId, Lsn)>> {
         let log = &self.context.records;
         let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
@@ -239,7 +241,7 @@ impl Queries {
         starts.collect()
     }
 
-    /// The stream for records with which something goes wrong, if a statement names one.
+    /// Resolves the dead-letter stream, if the statement names one.
     async fn dead_letters(&self, caller: &Principal, read: &NewStatement) -> Result<Option<Target>> {
         let Some(name) = read.options.dead_letters.clone() else { return Ok(None) };
         caller.check(Right::Write, &name)?;
@@ -249,7 +251,7 @@ impl Queries {
         }
     }
 
-    /// Refuses a query that would read what it writes.
+    /// Rejects a query that would read its own results.
     fn check_cycle(&self, query: &Definition) -> Result<()> {
         let read: Vec<StreamId> = query.sources.iter().map(|source| source.stream).collect();
         let written: Vec<StreamId> = query.written().collect();
@@ -265,7 +267,7 @@ impl Queries {
         Err(invalid_sql(&SqlError { class: "Codegen", at: None, text }))
     }
 
-    /// Refuses a second view of one name.
+    /// Rejects a second view with the same name.
     fn check_view(&self, query: &Definition) -> Result<()> {
         match self.context.catalog.read().views(&query.result.name).any(|one| one.id != query.id) {
             true => Err(ServerError::new(Class::ViewExists, query.result.name.as_str())),
@@ -273,8 +275,8 @@ impl Queries {
         }
     }
 
-    /// Makes sure that the sources of a query are still there, now that a node that deletes one sees the query, and that no other query was
-    /// made at the same time which closes a circle with it or fills its view.
+    /// Repeats the checks once the definition is visible to other nodes: the sources must still exist, and no
+    /// concurrently created query may form a cycle with this one or maintain the same view.
     async fn confirm(&self, definition: &Definition) -> Result<()> {
         for source in &definition.sources {
             if !self.context.streams.confirm(&source.name, source.stream).await? {
@@ -288,7 +290,7 @@ impl Queries {
         self.check_cycle(definition)
     }
 
-    /// Takes back what was made for a query that could not be created.
+    /// Removes the streams and metadata of a query whose creation failed.
     async fn roll_back(
         &self,
         definition: &Definition,
@@ -304,14 +306,14 @@ impl Queries {
             }
         };
         if let Err(error) = taken.await {
-            tracing::warn!(query = definition.id, %error, "a query that could not be created has left something");
+            tracing::warn!(query = definition.id, %error, "cannot clean up after a query that was not created");
         }
     }
 
-    /// Gives a query other streams to write into for those that are gone.
+    /// Replaces a query's deleted output streams with streams of the same name.
     ///
     /// # Errors
-    /// [`Class::StreamNotFound`] if there is none of the name and none can be made; what the stores report.
+    /// [`Class::StreamNotFound`] if such a stream does not exist and cannot be created; store errors.
     pub(super) async fn renew_targets(&self, definition: &mut Definition) -> Result<()> {
         let streams = &self.context.streams;
         let is_there = |target: &Target| streams.by_id(target.stream).is_some_and(|stream| !stream.archived);
@@ -335,7 +337,7 @@ impl Queries {
     }
 }
 
-/// Copies, seconds and shards of a stream that is made.
+/// Returns the replication factor, retention in seconds and shard count of a new result stream.
 fn made_as(options: &Options) -> (Option<u32>, u32, u32) {
     let kept = options.duration.unwrap_or(DEFAULT_RETENTION).as_secs();
     let kept = u32::try_from(kept.max(1)).unwrap_or(u32::MAX);

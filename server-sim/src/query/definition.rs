@@ -1,4 +1,4 @@
-//! What is stored about one query: its statement, what it reads and writes, and what its user wants of it.
+//! The stored definition of a query: its statement, sources, outputs and desired state.
 
 use crate::store::{Lsn, ShardId, StoreError};
 use crate::stream::StreamId;
@@ -7,11 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// Prefix of all definitions.
+/// Key prefix of all definitions.
 pub(super) const DEFINITIONS: &str = "query/def/";
-/// Prefix of all that runs of queries keep.
+/// Key prefix of the checkpoints of queries.
 const TASKS: &str = "query/task/";
-/// How definitions are written. A release that reads a higher number leaves the query alone.
+/// Format version of definitions. A release ignores queries with a higher version than it knows.
 const FORMAT: u32 = 1;
 /// The format of push queries. Releases that know only [`FORMAT`] would list them, and could not write their results.
 const PUSH_FORMAT: u32 = 2;
@@ -19,66 +19,67 @@ const PUSH_FORMAT: u32 = 2;
 pub(super) const PUSH_QUERIES: &str = ".push-";
 /// Prefix of the hidden streams that hold the rows of push queries.
 pub(super) const PUSH_RESULTS: &str = ".results-";
-/// Names with which clients begin what they need for a while only.
+/// Name prefix that clients use for temporary queries and their streams.
 const TEMPORARY: &str = "cli_generated_";
 
 /// A query as it is stored. Only its owner writes it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Definition {
     format: u32,
-    /// Its name.
+    /// The query name.
     pub id: String,
-    /// The statement as its user has written it.
+    /// The statement as the user wrote it.
     pub sql: String,
-    /// The streams that it reads, in the order in which the statement names them.
+    /// The source streams, in statement order.
     pub sources: Vec<Source>,
-    /// The stream that it writes into; the name of its view, if it fills one.
+    /// The result stream or, for a view, the view's name.
     pub result: Target,
-    /// Whether it fills a view.
+    /// Whether the query maintains a view.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_view: bool,
-    /// The stream for records with which something went wrong, if its user wants them.
+    /// The dead-letter stream for records that fail, if configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<Target>,
-    /// The stream with its journal.
+    /// The journal stream.
     pub journal: StreamId,
-    /// Identity of what it keeps: a query created again under the same name has another one.
+    /// Unique id of the query's state. A query recreated with the same name gets a new one.
     pub task: String,
-    /// Milliseconds since 1970.
+    /// Creation time in milliseconds since 1970.
     pub created_ms: u64,
-    /// What its user wants.
+    /// The desired state.
     #[serde(flatten)]
     pub intent: Intent,
-    /// Whether its user has ended it, and not only paused it.
+    /// Whether the user terminated the query rather than pausing it.
     #[serde(default)]
     pub terminated: bool,
-    /// The token with whose rights it runs; none if that allowed everything.
+    /// Name of the token whose rights the query runs with; `None` if that token had all rights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) maker: Option<String>,
-    /// What a later release has added; kept when this one changes something.
+    /// Fields added by later releases, preserved when this release rewrites the definition.
     #[serde(flatten)]
     others: Map<String, Value>,
 }
 
-/// A stream that is read.
+/// A source stream.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Source {
-    /// Its name when the query was written.
+    /// The stream's name when the query was created.
     pub name: String,
-    /// Its identity.
+    /// The stream id.
     pub stream: StreamId,
-    /// The first batch to be read of each shard, unless the journal knows better.
+    /// The first batch to read in each shard, unless the journal has a later position.
     pub start: Vec<(ShardId, Lsn)>,
 }
 
-/// The stream that is written into.
+/// An output stream.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Target {
-    /// Its name.
+    /// The stream name.
     pub name: String,
-    /// Its identity.
+    /// The stream id.
     pub stream: StreamId,
-    /// Whether it was made for the query, with so many copies, if that was chosen, seconds and shards; it can be made again then.
+    /// Set if the stream was created for the query, so that it can be recreated: the replication factor (if
+    /// chosen), retention in seconds and shard count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made: Option<(Option<u32>, u32, u32)>,
 }
@@ -94,7 +95,7 @@ impl TaskDefinition for Definition {
 }
 
 impl Definition {
-    /// A query that is to run, whose journal is the stream of the name that belongs to `task`.
+    /// Creates a definition in the running state. `journal` is the journal stream of `task`.
     pub fn new(id: String, sql: String, task: String, journal: StreamId, created_ms: u64) -> Definition {
         let (sources, others) = (Vec::new(), Map::new());
         let result = Target { name: String::new(), stream: journal, made: None };
@@ -118,34 +119,35 @@ impl Definition {
         }
     }
 
-    /// Identity of a new query, and the name of the stream for its journal.
+    /// Generates a task id and the name of its journal stream.
     pub fn new_journal() -> (String, String) {
         let task = new_task();
         let journal = format!("{JOURNALS}{task}");
         (task, journal)
     }
 
-    /// Key of a query's definition.
+    /// Returns the key of a query's definition.
     pub fn key(id: &str) -> String {
         format!("{DEFINITIONS}{id}")
     }
 
-    /// Prefix of what its runs keep.
+    /// Returns the key prefix of the query's checkpoints.
     pub fn saved(&self) -> String {
         format!("{TASKS}{}/", self.task)
     }
 
-    /// Name of the stream with its journal.
+    /// Returns the name of the journal stream.
     pub fn journal_name(&self) -> String {
         format!("{JOURNALS}{}", self.task)
     }
 
-    /// Id of the stamps of its results and of its journal.
+    /// Returns the producer id that stamps the query's results and journal.
     pub fn producer(&self) -> u128 {
         producer(&self.task)
     }
 
-    /// Whether it goes with the program that has made it: clients make such queries for what they show as it comes.
+    /// Returns whether this is a temporary query, which a client creates to display live results and which
+    /// expires after that client.
     pub fn is_temporary(&self) -> bool {
         self.id.starts_with(TEMPORARY) && self.result.name.starts_with(TEMPORARY)
     }
@@ -169,7 +171,7 @@ impl Definition {
         decode_definition(key, value, PUSH_FORMAT, "query")
     }
 
-    /// The streams that it writes into.
+    /// Returns the streams that the query writes to.
     pub fn written(&self) -> impl Iterator<Item = StreamId> {
         let result = (!self.is_view).then_some(&self.result);
         result.into_iter().chain(&self.dead_letters).map(|target| target.stream)
@@ -181,7 +183,7 @@ pub(super) fn is_push(id: &str) -> bool {
     id.starts_with(PUSH_QUERIES)
 }
 
-/// Beginning of the names of streams with journals, which no client can name.
+/// Name prefix of journal streams. Clients cannot use such names.
 pub(super) const JOURNALS: &str = ".journal-";
 
 #[cfg(test)]

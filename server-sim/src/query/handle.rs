@@ -1,4 +1,4 @@
-//! One query on the node that serves it.
+//! The handle of one query on its owner.
 
 use super::context::QueryContext;
 use super::definition::Definition;
@@ -18,12 +18,12 @@ use tokio::sync::mpsc;
 pub(super) struct QueryHandle {
     id: String,
     context: Arc<QueryContext>,
-    /// Held while it is created, started, stopped or deleted.
+    /// Held while the query is created, started, stopped or deleted.
     pub turn: tokio::sync::Mutex<()>,
     runs: Mutex<Option<Running>>,
 }
 
-/// The runs of a query, as others see them.
+/// The handles to a query's run loop.
 #[derive(Debug, Clone)]
 struct Running {
     runner: Arc<Runner>,
@@ -31,7 +31,7 @@ struct Running {
     view_reads: mpsc::Sender<ViewRead>,
 }
 
-/// Reads of a view that wait for it.
+/// Maximum queued reads of a view.
 const MAX_QUEUED_VIEW_READS: usize = 256;
 
 impl TaskHandle for QueryHandle {
@@ -66,13 +66,13 @@ impl QueryHandle {
         self.runs.lock().clone()
     }
 
-    /// What it tells, if this node knows best.
+    /// Returns the live report, if this node's run is the current one.
     pub fn report(&self) -> Option<Report> {
         let Running { runner, stats, .. } = self.runs()?;
         runner.is_current().then(|| Report::now(runner.progress().status(), &stats))
     }
 
-    /// Starts its runs after `pause`. None is under way. The caller has its turn.
+    /// Starts the run loop after the delay `pause`. No run may be active, and the caller must hold `turn`.
     pub fn start(&self, claim: Claim, earlier: Status, pause: Duration) {
         let (progress, stats) = (Arc::new(Progress::after(earlier)), QueryStats::default());
         let (view_reads, asked) = mpsc::channel(MAX_QUEUED_VIEW_READS);
@@ -86,24 +86,25 @@ impl QueryHandle {
         *self.runs.lock() = Some(running);
     }
 
-    /// Where reads of the view that it fills go, while it runs here.
+    /// Returns the queue for reads of the query's view, while the query runs on this node.
     pub fn view_reads(&self) -> Option<mpsc::Sender<ViewRead>> {
         self.runs()
             .filter(|runs| runs.runner.is_active() && runs.runner.is_current())
             .map(|runs| runs.view_reads)
     }
 
-    /// Changes its definition as its owner; durable on return. The caller has its turn.
+    /// Changes the definition as the query's owner. The change is durable on return. The caller must hold
+    /// `turn`.
     ///
     /// # Errors
-    /// Those of `change`: nothing is written then. [`Class::QueryNotFound`]; what the store reports.
+    /// Those of `change`, in which case nothing is written; [`Class::QueryNotFound`]; store errors.
     pub async fn change(
         &self,
         claim: &Claim,
         change: impl FnOnce(&mut Definition) -> Result<()>,
     ) -> Result<Arc<Definition>> {
         let QueryContext { ownership, catalog, .. } = &*self.context;
-        // An earlier change whose answer was lost has come, or never will.
+        // Make sure that an earlier write with a lost response is either applied or can no longer be.
         ownership.settle(claim).await?;
         catalog.fetch(&Definition::key(&self.id)).await?;
         let found = catalog.read().definition(&self.id).cloned();

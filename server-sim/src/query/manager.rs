@@ -1,4 +1,4 @@
-//! The queries of this store, and those that this node runs.
+//! The query manager: lookups, statistics, cleanup and shutdown.
 
 use super::catalog::{Catalog, PREFIXES, SqlCapability, closed_key, report_key, use_key};
 use super::context::QueryContext;
@@ -18,14 +18,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Time for a run to write what it has when its query moves, stops or changes.
+/// Time that a run gets to flush when its query moves, stops or changes.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(5);
-/// How long a deletion waits for results that the journal may still hold.
+/// Maximum time that a deletion spends writing the results still in the journal.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shown in place of the details of a dropped row.
-const HIDDEN_REASON: &str = "the details take the right to read the query's sources";
+const HIDDEN_REASON: &str = "the details require the right to read the query's sources";
 
-/// See the module.
+/// Manages all queries of the store, and runs those that this node owns.
 #[derive(Debug)]
 pub struct Queries {
     pub(super) context: Arc<QueryContext>,
@@ -59,13 +59,13 @@ impl ManagedTask for QueryHandle {
 /// A query as users see it.
 #[derive(Debug, Clone)]
 pub struct QueryDetails {
-    /// What it is.
+    /// The stored definition.
     pub definition: Arc<Definition>,
-    /// What it tells.
+    /// The latest status report.
     pub report: Report,
-    /// The node that serves it, if one does.
+    /// The node that serves the query, if any.
     pub node: Option<NodeId>,
-    /// Rows that it has not read.
+    /// The rows that the query has not read.
     pub behind: Lag,
 }
 
@@ -80,18 +80,18 @@ impl QueryDetails {
 }
 
 impl Queries {
-    /// Reads which queries there are, and follows them.
+    /// Loads the query catalog and keeps it up to date.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Store errors.
     pub async fn follow(meta: Arc<dyn MetaStore>) -> Result<Arc<Follower<Catalog>>> {
         Ok(Follower::open(meta, &PREFIXES, Catalog::default()).await?)
     }
 
-    /// The queries of this store. None runs before [`Queries::start`].
+    /// Opens the query manager. No query runs before [`Queries::start`].
     ///
     /// # Errors
-    /// What the store reports.
+    /// Store errors.
     pub async fn open(start: QueryContext) -> Result<Arc<Queries>> {
         let read: Vec<(ShardId, Lsn)> = {
             let catalog = start.catalog.read();
@@ -102,12 +102,12 @@ impl Queries {
             });
             places.map(|(shard, next)| (shard, next.saturating_sub(1))).collect()
         };
-        // A store that has lost its end gives no place out again that a query has read.
+        // A store that lost its tail must not reuse positions that a query has already read.
         start.journals.outgrow(&read).await?;
         let context = Arc::new(start);
         let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
         let queries = Arc::new(Queries { context, manager });
-        // Before other nodes hear that this one serves.
+        // Publish before other nodes learn that this node is serving.
         if let Err(error) = queries.publish_capabilities().await {
             tracing::warn!(%error, "the other nodes do not know yet whether this one runs queries");
         }
@@ -116,7 +116,8 @@ impl Queries {
         Ok(queries)
     }
 
-    /// Writes whether this node knows SQL, unless that is written. A node that has its store to itself writes nothing.
+    /// Publishes this node's SQL capabilities unless they are up to date. A node with an exclusive store
+    /// skips this.
     pub(super) async fn publish_capabilities(&self) -> Result<(), StoreError> {
         let QueryContext { ownership, catalog, engine, .. } = &*self.context;
         let (session, me) = (ownership.session(), ownership.me());
@@ -132,7 +133,7 @@ impl Queries {
         Ok(())
     }
 
-    /// What queries stand on.
+    /// Returns the shared context.
     pub fn context(&self) -> &QueryContext {
         &self.context
     }
@@ -148,10 +149,10 @@ impl Queries {
         shown
     }
 
-    /// One query; every node knows it.
+    /// Returns a query. Works on any node.
     ///
     /// # Errors
-    /// [`Class::QueryNotFound`]; what the store reports.
+    /// [`Class::QueryNotFound`]; store errors.
     pub async fn get(&self, id: &str) -> Result<QueryDetails> {
         Ok(self.show(self.manager.find(id).await?).await)
     }
@@ -174,19 +175,19 @@ impl Queries {
         }
         let behind = |(shard, next): (ShardId, Lsn)| journals.lag(shard, next.saturating_sub(1)).ok();
         let behind = positions.into_iter().filter_map(behind).sum();
-        // A node that is alone owns everything, and stores nothing about that.
+        // A standalone node owns everything and stores no owners.
         let node = ownership.owner_of(Kind::Query, &definition.id).await.ok();
         QueryDetails { report, node, behind, definition }
     }
 
-    /// What is known of a query's last runs.
+    /// Returns the live report of a query if this node runs it, otherwise the stored one.
     pub(super) fn report_of(&self, id: &str) -> Report {
         let stored = || self.context.catalog.read().report(id).map(|report| (**report).clone());
         self.manager.known(id).and_then(|query| query.report()).or_else(stored).unwrap_or_default()
     }
 
-    /// Removes what a deleted query has left, after the results that its journal may still hold have left; its definition goes last, so
-    /// that a stop half-way is made good by its next owner. The caller has its turn.
+    /// Writes the results still in a deleted query's journal, then removes its data. The definition is
+    /// removed last, so that the next owner can finish an interrupted removal. The caller must hold `turn`.
     pub(super) async fn remove(
         &self,
         query: &QueryHandle,
@@ -212,7 +213,7 @@ impl Queries {
         self.release(definition.sources.iter()).await
     }
 
-    /// Gives up streams that a query has read: the data of deleted ones may have stayed for it alone.
+    /// Releases a query's sources. A deleted stream may have kept its data only for this query.
     pub(super) async fn release(&self, sources: impl Iterator<Item = &Source>) -> Result<()> {
         let QueryContext { streams, subscriptions, .. } = &*self.context;
         for source in sources {
@@ -223,7 +224,7 @@ impl Queries {
         Ok(())
     }
 
-    /// Removes a stream that was made for a query, if it is there.
+    /// Deletes a stream that was created for a query, if it exists.
     pub(super) async fn drop_stream(&self, name: &str) -> Result<()> {
         let read_by_none = |_| Box::pin(async { Ok(false) }) as _;
         match self.context.streams.delete(name, true, read_by_none).await {
@@ -232,7 +233,7 @@ impl Queries {
         }
     }
 
-    /// Ends all runs in order, within `grace`, and then all the same. None starts any more.
+    /// Stops all runs gracefully, and aborts those that take longer than `grace`. No run starts afterwards.
     pub async fn close(&self, grace: Duration) {
         self.manager.close(grace).await;
     }
@@ -244,7 +245,7 @@ impl Keeper for Queries {
         self.context.catalog.read().fitness(id, node)
     }
 
-    /// The next node goes on where this one has stopped.
+    /// Always true: the next owner continues where this one stopped.
     fn is_idle(&self, _id: &str) -> bool {
         true
     }

@@ -1,23 +1,23 @@
-//! Queries in SQL that run without end: which there are, which node runs them, and what becomes of them.
+//! Continuous SQL queries: their catalog, placement and lifecycle.
 //!
-//! How a query reads and writes each result once is the business of [`hstream_query`]. What any long-running task needs is in
-//! [`task`](crate::task).
+//! [`hstream_query`] implements reading and exactly-once writing. The `hstream-task` crate has the parts
+//! common to all long-running tasks.
 //!
-//! | file | what |
+//! | file | job |
 //! | --- | --- |
-//! | `manager` | the queries of the store: look-ups, what they leave, closing |
-//! | `statement` | what a text says that makes a query |
-//! | `creating`, `changing` | what users do with them |
+//! | `manager` | lookups, cleanup and shutdown |
+//! | `statement` | parses statements that create a query |
+//! | `creating`, `changing` | create, replace, pause, resume, terminate and delete |
 //! | `views` | reads of views |
-//! | `supervision` | which of them this node is to run |
-//! | `rights` | the rights that all of this takes |
+//! | `supervision` | starts the queries that this node owns |
+//! | `rights` | authorisation |
 //! | `push` | push queries: hidden queries whose rows go to one client |
-//! | `temporary` | push queries of published and earlier clients, which create a query, a stream and a subscription |
-//! | `transient` | results for a caller that waits for them |
-//! | `quiesce` | a moment in which no query writes, for a backup |
-//! | `handle`, `run_loop` | one query on the node that owns it; one run after the other |
-//! | `definition`, `report` | what is stored about one; what it tells about itself |
-//! | `catalog`, `context` | all of them in memory; what they share |
+//! | `temporary` | push queries of upstream and earlier clients, which create a query, a stream and a subscription |
+//! | `transient` | queries that last for one call |
+//! | `quiesce` | suspends all queries for a backup |
+//! | `handle`, `run_loop` | one query on its owner; restarts it after failures |
+//! | `definition`, `report` | the stored definition and status of a query |
+//! | `catalog`, `context` | all queries in memory; the services that they share |
 
 mod catalog;
 mod changing;

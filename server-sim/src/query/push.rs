@@ -23,9 +23,10 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-/// Length of a resume token in bytes. A shorter one could be guessed.
+/// Allowed length of a resume token in bytes. A shorter one could be guessed.
 const TOKEN_BYTES: RangeInclusive<usize> = 16..=64;
-/// Push queries of one token that does not have all rights. Each has two hidden streams, and outlives a lost connection.
+/// Maximum push queries per token without full rights. Each has two hidden streams and outlives a lost
+/// connection.
 const MAX_PER_TOKEN: usize = 1024;
 /// Interval at which a call trims received rows and checks its query.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
@@ -57,8 +58,8 @@ impl Queries {
     /// Starts a push query for a `SELECT`, unless an earlier call has started it.
     ///
     /// # Errors
-    /// [`Class::Unimplemented`] while the cluster has nodes without push queries; [`Class::ResourceExhausted`]; those of
-    /// [`Queries::create`].
+    /// [`Class::Unimplemented`] while the cluster has nodes without push queries;
+    /// [`Class::ResourceExhausted`]; those of [`Queries::create`].
     pub async fn start_push(&self, caller: &Principal, PushId(id): &PushId, select: &str) -> Result<()> {
         self.context.engine()?;
         match self.manager.find(id).await {
@@ -111,10 +112,10 @@ impl Queries {
         self.context.catalog.read().definitions().filter(|one| one.is_push()).count()
     }
 
-    /// The rows of a push query, for a caller that may read its sources.
+    /// Opens the rows of a push query, for a caller that may read its sources.
     ///
     /// # Errors
-    /// [`Class::QueryNotFound`], [`Class::PermissionDenied`]; what the stores report.
+    /// [`Class::QueryNotFound`], [`Class::PermissionDenied`]; store errors.
     pub async fn push_results(
         self: &Arc<Self>,
         caller: &Principal,
@@ -140,7 +141,7 @@ impl Queries {
     /// Closes a push query and waits until its owner has deleted it. Closing one that is gone succeeds.
     ///
     /// # Errors
-    /// [`Class::ServerNotAvailable`] if the owner does not delete it in time; what the store reports.
+    /// [`Class::ServerNotAvailable`] if the owner does not delete it in time; store errors.
     pub async fn close_push(&self, PushId(id): &PushId) -> Result<()> {
         let catalog = &self.context.catalog;
         let mut changes = catalog.changes();
@@ -152,7 +153,7 @@ impl Queries {
         catalog.put(&marker, Bytes::from_static(b"closed"), Expect::Any).await?;
         let deleted = async {
             while catalog.read().definition(id).is_some() {
-                // It cannot fail: this node holds the catalogue.
+                // Cannot fail: this node holds the catalog.
                 let _ = changes.changed().await;
             }
         };
@@ -193,10 +194,10 @@ impl PushResults {
         self.received.fetch_max(batch, Ordering::Relaxed);
     }
 
-    /// The shard of the rows, and the range that the client has not received.
+    /// Returns the shard of the rows, and the range that the client has not received.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Store errors.
     pub fn unreceived(&self) -> Result<(ShardId, ShardRange)> {
         let start = match self.received.load(Ordering::Relaxed) {
             0 => self.queries.context.journals.trim_point(self.shard)?,
@@ -215,13 +216,13 @@ impl PushResults {
                 Ok(None) => {}
                 Ok(Some(end)) => return end,
                 Err(error) => {
-                    tracing::debug!(query = self.definition.id, %error, "the upkeep of a push query failed")
+                    tracing::debug!(query = self.definition.id, %error, "the maintenance of a push query failed")
                 }
             }
         }
     }
 
-    /// One round of [`PushResults::maintain`]; gives the reason if the query has ended.
+    /// Runs one round of [`PushResults::maintain`]. Returns the reason if the query has ended.
     async fn maintenance(&self, trimmed: &mut Lsn) -> Result<Option<ServerError>> {
         let QueryContext { catalog, journals, tokens, .. } = &*self.queries.context;
         let id = &self.definition.id;

@@ -1,8 +1,9 @@
-//! A moment in which no query of the cluster writes anything, so that a backup can take the journals, sources and results of all queries as
-//! they belong together.
+//! Suspends all queries of the cluster, so that a backup gets a consistent snapshot of their journals,
+//! sources and results.
 //!
-//! Who makes the backup writes a request into the metadata; every node follows it and lets its queries stand still between two steps. Nobody
-//! answers: the backup sees in the journals whether it was so.
+//! The backup writes a request to the metadata store. Every node watches that key and suspends its queries
+//! between two steps. Nodes do not confirm: the backup checks the journals to see whether all queries were
+//! suspended.
 
 use super::definition::JOURNALS;
 use crate::store::{Expect, MetaChange, MetaStore, MetaWatch, Seen, ShardId, StoreError};
@@ -14,14 +15,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-/// Key of the request. What it holds is a number made by chance.
+/// Key of the request. Its value is a random number.
 pub(super) const REQUEST: &str = "query/standstill";
-/// How long queries stand still at most: the backup may be gone.
+/// Maximum time that queries stay suspended, in case the backup has died.
 const MAX_QUIESCE_TIME: Duration = Duration::from_secs(5);
-/// How long journals keep everything from then on: they are copied after the moment.
+/// Time after a request during which journals are not trimmed. The backup copies them after the snapshot
+/// point.
 const JOURNAL_RETENTION: Duration = Duration::from_secs(120);
 
-/// Does what is asked of this node until it is closed.
+/// Handles quiesce requests until `closed` is cancelled.
 pub(super) async fn follow(mut requests: MetaWatch, quiesce: QuiesceGate, closed: CancellationToken) {
     let mut next = None;
     loop {
@@ -35,11 +37,11 @@ pub(super) async fn follow(mut requests: MetaWatch, quiesce: QuiesceGate, closed
                 },
             },
         };
-        // The journals tell of a request that was missed.
+        // The backup detects a missed request from the journals.
         let Seen::Change(MetaChange { value: Some(_), .. }) = seen else { continue };
         let until = Instant::now() + MAX_QUIESCE_TIME;
         let Ok(_still) = timeout_at(until, quiesce.begin(JOURNAL_RETENTION)).await else { continue };
-        // The next change takes this request back.
+        // The next change withdraws this request.
         tokio::select! {
             () = closed.cancelled() => return,
             seen = requests.next() => next = seen,
@@ -48,39 +50,39 @@ pub(super) async fn follow(mut requests: MetaWatch, quiesce: QuiesceGate, closed
     }
 }
 
-/// A request to all nodes.
+/// An active request to all nodes to quiesce their queries.
 #[derive(Debug)]
 pub(crate) struct QuiesceRequest(Arc<dyn MetaStore>);
 
 impl QuiesceRequest {
-    /// Asks all nodes to let their queries stand still.
+    /// Asks all nodes to suspend their queries.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Store errors.
     pub async fn new(meta: Arc<dyn MetaStore>) -> Result<QuiesceRequest, StoreError> {
         let number = Bytes::from(rand::random::<u64>().to_string());
         meta.put(REQUEST, number, Expect::Any).await?;
         Ok(QuiesceRequest(meta))
     }
 
-    /// Lets the queries go on. Without this they do so by themselves, after some seconds.
+    /// Resumes the queries. Without this call they resume after a few seconds.
     ///
     /// # Errors
-    /// What the store reports.
+    /// Store errors.
     pub async fn withdraw(self) -> Result<(), StoreError> {
         self.0.delete(REQUEST, Expect::Any).await
     }
 
-    /// Whether the journals have kept everything since a request of that time.
+    /// Returns whether the journals are still untrimmed after a request made at `since`.
     pub fn journals_are_kept(since: Instant) -> bool {
         since.elapsed() < JOURNAL_RETENTION
     }
 }
 
-/// Shards with journals.
+/// Lists the shards of all journals.
 ///
 /// # Errors
-/// What the store reports.
+/// Store errors.
 pub(crate) async fn journals(meta: &dyn MetaStore) -> Result<Vec<ShardId>, StoreError> {
     let found = meta.list(&format!("stream/{JOURNALS}")).await?;
     let streams = found.iter().map(|(key, found)| {
@@ -111,7 +113,7 @@ mod tests {
         publish(Some("1"), 1);
         sleep(moment).await;
         let asked = Instant::now();
-        // Like a step, this waits until no other one holds the queries.
+        // Like a step, this waits until the queries are not suspended.
         drop(quiesce.begin(Duration::ZERO).await);
         assert_eq!(asked.elapsed() + moment, MAX_QUIESCE_TIME);
 
@@ -123,7 +125,7 @@ mod tests {
         assert!(asked.elapsed() <= moment, "{:?}", asked.elapsed());
     }
 
-    /// A backup is taken while its request is there, so a restored store has it.
+    /// A backup is taken while its request exists, so a restored store contains the request.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_node_follows_no_request_that_is_older_than_its_start() {
         let url = Nats::shared().unwrap().store_url(&format!("standstill_{}", std::process::id()));

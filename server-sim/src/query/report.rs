@@ -1,4 +1,4 @@
-//! What a query tells about itself, as its owner stores it and as others read it.
+//! The status report of a query, which its owner stores for other nodes to read.
 
 use crate::store::{Lsn, ShardId, StoreError};
 use crate::task::{Activity, DesiredState, Intent, Status};
@@ -8,21 +8,21 @@ use hstreamdb_proto::api::TaskStatusPb;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// The status, counters and positions of a query.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// What it does.
+    /// The task status.
     pub task: Status,
-    /// Rows that were read, over all its runs.
+    /// Rows read, across all runs.
     pub read: u64,
-    /// Results that were written.
+    /// Results written.
     pub written: u64,
-    /// Rows that gave no result although they might have, by reason.
+    /// Dropped rows, by reason.
     pub dropped: BTreeMap<String, Dropped>,
-    /// The next batch that it reads of each shard.
+    /// The next batch to read in each shard.
     pub positions: Vec<(ShardId, Lsn)>,
-    /// Bytes of its states.
+    /// Size of the query's state in bytes.
     pub held_bytes: u64,
 }
 
@@ -30,17 +30,17 @@ pub struct Report {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Dropped {
-    /// How many.
+    /// The number of rows.
     pub rows: u64,
-    /// The id of the last one, if it was a single record.
+    /// The id of the last dropped row, if it was a single record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<String>,
-    /// What was wrong with that one.
+    /// The error of the last dropped row.
     pub why: String,
 }
 
 impl Report {
-    /// What a run tells at this moment.
+    /// Builds the report of a running query.
     pub fn now(task: Status, stats: &engine::QueryStats) -> Report {
         let now = stats.now();
         let dropped = now.dropped.into_iter().map(|(reason, loss)| {
@@ -63,12 +63,12 @@ impl Report {
         text.map(Bytes::from).map_err(|error| StoreError::Io(format!("the status of a query: {error}")))
     }
 
-    /// One that cannot be read says as little as none.
+    /// Decodes a report. An unreadable report is treated as empty.
     pub fn decode(value: &[u8]) -> Report {
         serde_json::from_slice(value).unwrap_or_default()
     }
 
-    /// The state as clients know it.
+    /// Returns the state in the form that the protocol uses.
     pub fn state(&self, intent: Intent, terminated: bool) -> TaskStatusPb {
         match (intent.wanted, self.task.activity) {
             (DesiredState::Paused, _) if terminated => TaskStatusPb::TaskTerminated,
@@ -81,7 +81,7 @@ impl Report {
         }
     }
 
-    /// What a person should know beyond the state, as a clause; `None` if all is well.
+    /// Returns the reason why the query is stalled or has failed, as a clause, or `None` if it is healthy.
     pub fn trouble(&self) -> Option<String> {
         if let Some((what, _)) = &self.task.waits_for {
             return Some(format!("waits: {what}"));

@@ -51,16 +51,16 @@ impl Definition {
         if self.result.made.is_some() { caller.check(Right::Manage, &self.result.name) } else { Ok(()) }
     }
 
-    /// Notes with whose rights it runs from now on.
+    /// Sets the token whose rights the query runs with.
     pub fn belongs_to(&mut self, caller: &Principal) {
-        // A token that allows everything may go, and its queries stay.
+        // Queries of a token with all rights keep running if that token is removed.
         self.maker = (!caller.rights().are_all()).then(|| caller.name().to_owned());
     }
 
-    /// Checks that it may run.
+    /// Checks that the query's token still has the rights to run it.
     ///
     /// # Errors
-    /// Why not, and what to do, as a sentence.
+    /// A sentence with the reason and the remedy.
     pub fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
         let Some(name) = &self.maker else { return Ok(()) };
         let remedy = "give the right to the token, or create the query again with another one";

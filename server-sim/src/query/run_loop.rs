@@ -1,4 +1,4 @@
-//! One query while this node owns it: one run after the other, each from where the last one has stopped.
+//! Runs a query while this node owns it, and restarts it from its last position after a failure.
 
 use super::context::QueryContext;
 use super::definition::{Definition, Source, Target};
@@ -15,13 +15,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// How often what a running query tells is written, if it has changed.
+/// Interval at which a changed status report is written.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
-/// When it is written for the first time, for nodes that would take the query for one that has not begun.
+/// Delay of the first report, which is short so that other nodes see that the query has started.
 const FIRST_STATUS_DELAY: Duration = Duration::from_secs(1);
-/// Longest pause after a failure.
+/// Maximum back-off after a failure.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Runs that follow when the engine fails again and again at the same place.
+/// Maximum retries when the engine keeps failing at the same position.
 const MAX_ENGINE_RETRIES: u32 = 5;
 
 /// The runs of one query.
@@ -32,15 +32,15 @@ pub(super) struct RunLoop {
     pub progress: Arc<Progress>,
     pub stats: QueryStats,
     pub stop_signal: StopSignal,
-    /// Reads of the view that it fills.
+    /// Queued reads of the query's view.
     pub view_reads: mpsc::Receiver<ViewRead>,
 }
 
-/// Why a run has ended that was not told to.
+/// The reason why a run ended without being stopped.
 struct RunError {
-    /// A sentence.
+    /// The error message.
     why: String,
-    /// How many further runs make sense before its user does something; `None` for any number.
+    /// Retries allowed before the user must intervene; `None` for unlimited.
     tries: Option<u32>,
 }
 
@@ -81,7 +81,7 @@ impl From<SqlError> for RunError {
 impl RunLoop {
     pub async fn run_all(mut self, mut pause: Duration) {
         let mut failures = self.progress.status().failures;
-        // The definition for which the maker lacked a right after the last run.
+        // Set if the query's token lacked a right after the last run.
         let mut denied: Option<Arc<Definition>> = None;
         loop {
             let is_allowed =
@@ -95,7 +95,7 @@ impl RunLoop {
             let definition = self.context.catalog.read().definition(&self.id).cloned();
             let Some(definition) = definition else { break };
             let read = self.stats.now().read;
-            // Nothing of a run is left when it ends, so the next one may have them.
+            // Lend the queue to this run, and take it back for the next one.
             let mut view_reads = std::mem::replace(&mut self.view_reads, mpsc::channel(1).1);
             let ended = tokio::select! {
                 biased;
@@ -108,7 +108,7 @@ impl RunLoop {
                 () = self.stop_signal.cut.cancelled() => break,
             };
             self.view_reads = view_reads;
-            // It ends without a failure only if it was told to.
+            // A run ends without an error only if it was stopped.
             let Err(RunError { why, tries }) = ended else { break };
             if self.stop_signal.stop.is_cancelled() {
                 break;
@@ -127,7 +127,7 @@ impl RunLoop {
             }
             denied = definition.check_maker(&self.context.tokens).is_err().then_some(definition);
             if denied.is_some() {
-                // No run lasts long enough to tell the other nodes why.
+                // Write the status now, because no run will last long enough to write it.
                 self.write().await;
             }
         }
@@ -164,7 +164,7 @@ impl RunLoop {
         }
     }
 
-    /// Writes what it tells as long as the run lasts.
+    /// Writes the status report periodically, until it is dropped.
     async fn keep_writing(&self) -> std::convert::Infallible {
         let (mut written, mut pause) = (None, FIRST_STATUS_DELAY);
         loop {
@@ -185,7 +185,7 @@ impl RunLoop {
         match self.context.write_report(&self.claim, &self.id, &self.report()).await {
             Ok(()) | Err(StoreError::Conflict { .. }) => true,
             Err(error) => {
-                tracing::debug!(query = self.id, %error, "its status is not written");
+                tracing::debug!(query = self.id, %error, "cannot write the status of a query");
                 false
             }
         }
@@ -204,13 +204,13 @@ fn no_dead_letters(definition: &Definition) -> RunError {
     ))
 }
 
-/// The shards of a stream that is written into, if it is there.
+/// Returns the shards of an output stream, if it exists.
 fn target(context: &QueryContext, target: &Target) -> Option<Shards> {
     let stream = context.streams.by_id(target.stream).filter(|stream| !stream.archived)?;
     Some(stream.shards.iter().map(|shard| (shard.end, shard.id)).collect())
 }
 
-/// What a new run is given.
+/// Builds the inputs and the operator of a new run.
 async fn prepare(
     context: &QueryContext,
     claim: &Claim,
@@ -263,7 +263,7 @@ async fn prepare(
     Ok((start, operator))
 }
 
-/// Sends the results that the journal of a query that does not run any more may still hold.
+/// Writes the results that remain in the journal of a stopped query.
 pub(super) async fn flush_results(context: &QueryContext, claim: &Claim, definition: &Definition) {
     let sent = async {
         let (start, operator) = prepare(context, claim, definition, QueryStats::default()).await?;

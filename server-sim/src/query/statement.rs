@@ -1,4 +1,4 @@
-//! What a text says that makes a query.
+//! Parses and validates statements that create a query.
 
 use super::definition::{Definition, is_push};
 use super::manager::Queries;
@@ -7,49 +7,49 @@ use crate::task::DesiredState;
 use hstream_query::engine::{Options, Query, SqlError, Statement};
 use std::sync::Arc;
 
-/// Most streams that a query reads.
+/// Maximum source streams of a query.
 const MAX_SOURCES: usize = 16;
 /// A push query is stored as this text followed by its `SELECT`. The name of the stream is not used.
 pub(super) const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
 
-/// What a creator asks for.
+/// A request to create a query.
 #[derive(Debug, Clone)]
 pub struct NewQuery {
     /// Name of the query, already validated.
     pub id: String,
     /// `CREATE STREAM … AS SELECT …` or `INSERT INTO … SELECT …`.
     pub sql: String,
-    /// What stands before the names of streams in the statement.
+    /// Prefix for the stream names in the statement.
     pub namespace: String,
 }
 
-/// A statement that makes a query, with the names of its namespace.
+/// A parsed statement that creates a query, with the namespace applied to its names.
 pub(super) struct NewStatement {
     pub query: Query,
-    /// The name of the stream or view that it fills.
+    /// The name of the result stream or view.
     pub result: String,
     pub into: QueryTarget,
     pub options: Options,
     or_replace: bool,
 }
 
-/// What a query fills.
+/// The kind of output of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum QueryTarget {
-    /// A stream that exists.
+    /// An existing stream.
     Stream,
-    /// A stream that is made for it.
+    /// A stream that is created for the query.
     NewStream,
     /// A view.
     View,
 }
 
-/// What the author of a text is told that is no SQL, or none that runs.
+/// Converts the error of an invalid or unsupported statement for the client.
 pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
     ServerError::new(Class::InvalidQuerySql, error.to_string())
 }
 
-/// The error with its position in the text that follows a prefix of so many columns.
+/// Adjusts an error position to exclude a prefix of `columns` characters.
 fn without_prefix(error: SqlError, columns: usize) -> SqlError {
     match error.at {
         Some((1, column)) => SqlError { at: Some((1, column.saturating_sub(columns).max(1))), ..error },
@@ -58,7 +58,7 @@ fn without_prefix(error: SqlError, columns: usize) -> SqlError {
 }
 
 impl NewStatement {
-    /// Nothing for a statement that makes no query.
+    /// Returns `None` for a statement that creates no query.
     fn of(statement: Statement) -> Option<NewStatement> {
         let (query, result, into, options, or_replace) = match statement {
             Statement::CreateStreamAs { name, query, options, or_replace } => {
@@ -75,7 +75,7 @@ impl NewStatement {
         Some(NewStatement { query, result, into, options, or_replace })
     }
 
-    /// Whether it gives this query another statement.
+    /// Returns whether this statement replaces that of `existing`.
     pub fn replaces(&self, existing: &Definition) -> bool {
         let is_same = match self.into {
             QueryTarget::Stream => false,
@@ -87,10 +87,10 @@ impl NewStatement {
 }
 
 impl Queries {
-    /// The query in the text of a definition.
+    /// Parses and plans the statement of a new query.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Fails if the statement is invalid, creates no query or has too many sources.
     pub(super) fn read(&self, new: &NewQuery) -> Result<NewStatement> {
         let engine = self.context.engine()?;
         let prefix = if is_push(&new.id) { PUSH_PREFIX.len() } else { 0 };
@@ -100,7 +100,7 @@ impl Queries {
             let text = "a query is made by CREATE STREAM … AS SELECT …, CREATE VIEW … AS SELECT … or INSERT INTO … SELECT …";
             ServerError::new(Class::WrongExecutionPlan, text)
         })?;
-        // What cannot run is refused now, and not by the first run.
+        // Plan now, so that a query that cannot run fails at creation and not in its first run.
         engine.begin(&read.query).map_err(wrong)?;
         let written = [&mut read.result].into_iter().chain(&mut read.options.dead_letters);
         for name in read.query.sources.iter_mut().chain(written) {
@@ -113,7 +113,7 @@ impl Queries {
         Ok(read)
     }
 
-    /// The query that a statement with `OR REPLACE` is about: the one that fills its stream or view.
+    /// Returns the query that an `OR REPLACE` statement replaces: the one that writes its stream or view.
     pub fn replaced_by(&self, sql: &str, namespace: &str) -> Option<String> {
         let mut read = NewStatement::of(self.context.engine().ok()?.read(sql).ok()?)?;
         read.result.insert_str(0, namespace);

@@ -1,4 +1,4 @@
-//! Queries that this node is to run.
+//! Starts the queries that this node owns, and removes orphaned query data.
 
 use super::context::QueryContext;
 use super::definition::{Definition, JOURNALS, PUSH_RESULTS};
@@ -12,13 +12,13 @@ use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A journal without a query is left by a creation that never came to its end once it is this old.
+/// A journal of this age without a query is the remains of an interrupted creation.
 const ORPHAN_AGE: Duration = Duration::from_secs(600);
-/// How often a node says again what it can run.
+/// Interval at which a node republishes its capabilities.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Queries {
-    /// Runs what this node owns from now on, until it is closed.
+    /// Starts running the queries that this node owns, until the manager is closed.
     pub fn start(self: &Arc<Self>) {
         let closed = self.manager.closed();
         background::spawn(self.manager.supervise(Arc::downgrade(self)));
@@ -33,13 +33,13 @@ impl Queries {
             if let Some(queries) = queries.upgrade()
                 && let Err(error) = queries.clean().await
             {
-                tracing::warn!(%error, "what queries have left remains until the next start");
+                tracing::warn!(%error, "cannot remove orphaned query data; it remains until the next start");
             }
             loop {
                 terms.mark_unchanged();
                 let Some(queries) = queries.upgrade() else { return };
                 if let Err(error) = queries.publish_capabilities().await {
-                    tracing::debug!(%error, "what this node can run is not written, trying again");
+                    tracing::debug!(%error, "cannot publish this node's SQL capabilities, retrying");
                 }
                 drop(queries);
                 tokio::select! {
@@ -51,7 +51,7 @@ impl Queries {
         });
     }
 
-    /// Removes hidden streams whose query was never made, and keys whose query is gone.
+    /// Removes hidden streams whose query was never created, and keys whose query is gone.
     async fn clean(&self) -> Result<()> {
         let QueryContext { streams, catalog, .. } = &*self.context;
         let old = now_ms().saturating_sub(u64::try_from(ORPHAN_AGE.as_millis()).unwrap_or(u64::MAX));
@@ -77,7 +77,7 @@ impl Queries {
         definition.is_push() && self.context.catalog.read().is_over(definition)
     }
 
-    /// Whether something is to be done about a query by the node that owns it.
+    /// Returns whether the query's owner must start or delete it.
     fn is_to_do(&self, definition: &Definition) -> bool {
         let is_active = self.manager.known(&definition.id).is_some_and(|query| query.is_active());
         self.is_finished_push(definition)
@@ -103,7 +103,7 @@ impl Tasks for Queries {
 
     async fn take(&self, id: &str) -> Result<()> {
         let query = self.manager.entry(id);
-        // Another call is at work on it.
+        // Another call is changing the query.
         let Ok(turn) = query.turn.try_lock() else { return Ok(()) };
         let claim = self.manager.take_over(id).await?;
         let Some(mut definition) = self.manager.definition(id).filter(|one| self.is_to_do(one)) else {
@@ -129,6 +129,6 @@ impl Tasks for Queries {
         Ok(())
     }
 
-    /// Queries have nothing on the disk of their node.
+    /// Queries keep no files on the node's disk.
     async fn tidy(&self) {}
 }

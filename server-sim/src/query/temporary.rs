@@ -1,7 +1,8 @@
-//! Queries that clients make for what they show as it comes: each goes with the program that has made it.
+//! Expires the temporary queries that clients create to display live results.
 //!
-//! Such a query is of use while a consumer is attached to its results. Each node writes that down for those that it serves consumers of. The
-//! owner removes a query that was of no use for a while, with its stream and the subscriptions to that.
+//! A temporary query is in use while a consumer is attached to its result stream. Each node records that use
+//! for the consumers that it serves. Once a query has been unused for a while, its owner deletes it with its
+//! stream and subscriptions.
 
 use super::catalog::use_key;
 use super::definition::Definition;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// How often a node looks after such queries.
+/// Interval between checks of temporary queries.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 15 });
 
 pub(super) async fn sweep(queries: Weak<Queries>, closed: CancellationToken) {
@@ -26,7 +27,7 @@ pub(super) async fn sweep(queries: Weak<Queries>, closed: CancellationToken) {
         let Some(queries) = queries.upgrade() else { return };
         for definition in queries.temporary() {
             if let Err(error) = queries.maintain_temporary(&definition).await {
-                tracing::debug!(query = definition.id, %error, "a temporary query could not be looked after");
+                tracing::debug!(query = definition.id, %error, "the maintenance of a temporary query failed");
             }
         }
     }
@@ -67,7 +68,7 @@ impl Queries {
                 subscriptions.delete(reader, true).await?;
             }
         }
-        // Those of other nodes go first.
+        // Wait until other nodes have deleted their subscriptions.
         if ownership.is_here(Kind::Query, id) && !subscriptions.is_read(definition.result.stream).await? {
             match self.terminate(id).await {
                 Err(error) if error.class() != Some(Class::QueryNotRunning) => return Err(error),
@@ -75,7 +76,7 @@ impl Queries {
             }
             self.drop_stream(&definition.result.name).await?;
             self.delete_if(id, true).await?;
-            tracing::info!(query = id, "a temporary query was of no use any more and is removed");
+            tracing::info!(query = id, "a temporary query was no longer in use and was removed");
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Results for a caller that waits for them here.
+//! Transient queries, which run on the called node for the duration of one call.
 
 use super::manager::Queries;
 use super::statement::invalid_sql;
@@ -9,17 +9,20 @@ use hstream_query::engine::Statement;
 use std::collections::BTreeMap;
 
 impl Queries {
-    /// The results of `SELECT … EMIT CHANGES` for what is appended from now on, or from the beginning of what is there with
-    /// `WITH (START = EARLIEST)`. Nothing is left of the query when its reader goes. The names of its sources come with it.
+    /// Starts a `SELECT … EMIT CHANGES` over new records, or over all records with `WITH (START = EARLIEST)`.
+    /// Returns the query and the names of its sources. The query leaves no state behind when it is dropped.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`], [`Class::InvalidSqlStatement`], [`Class::StreamNotFound`], [`Class::PermissionDenied`]; what the
-    /// store reports.
+    /// [`Class::InvalidQuerySql`], [`Class::InvalidSqlStatement`], [`Class::StreamNotFound`],
+    /// [`Class::PermissionDenied`]; store errors.
     pub async fn watch(&self, caller: &Principal, sql: &str) -> Result<(TransientQuery, Vec<String>)> {
         let engine = self.context.engine()?;
         let wrong = |error| invalid_sql(&error);
         let Statement::Select { query, emits: true, options } = engine.read(sql).map_err(wrong)? else {
-            return Err(ServerError::new(Class::InvalidSqlStatement, "it is no SELECT … EMIT CHANGES"));
+            return Err(ServerError::new(
+                Class::InvalidSqlStatement,
+                "the statement is not a SELECT … EMIT CHANGES",
+            ));
         };
         let operator = engine.begin(&query).map_err(wrong)?;
         let mut sources = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Reads of views. A view is what a query with groups knows at the moment.
+//! Reads of views. A view is the current state of a grouping query.
 
 use super::definition::Definition;
 use super::manager::Queries;
@@ -13,18 +13,18 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Longest wait for a view that begins, or that has not read yet what its reader may have appended.
+/// Maximum wait for a view to start and to catch up with earlier appends.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause before a view that does not run yet is looked for again.
+/// Poll interval while a view's query is not running yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Most bytes of an answer: what our clients take unless they are told otherwise, with some room.
+/// Maximum response size: slightly less than the default limit of our clients.
 const MAX_RESPONSE_BYTES: usize = 30 << 20;
 
 impl Queries {
-    /// The query that fills a view; the store is asked before it is said that there is none.
+    /// Returns the query that maintains a view. Refreshes the catalog before reporting it missing.
     ///
     /// # Errors
-    /// [`Class::ViewNotFound`]; what the store reports.
+    /// [`Class::ViewNotFound`]; store errors.
     pub async fn view(&self, name: &str) -> Result<Arc<Definition>> {
         let known = || self.context.catalog.read().view(name).cloned();
         if let Some(known) = known() {
@@ -34,10 +34,12 @@ impl Queries {
         known().ok_or_else(|| ServerError::new(Class::ViewNotFound, name))
     }
 
-    /// The rows of a view that this node serves, each an encoded `Struct`, once it has read all that was appended before this call.
+    /// Reads the rows of a view that this node serves, each an encoded `Struct`. The rows reflect all earlier
+    /// appends.
     ///
     /// # Errors
-    /// [`Class::ViewNotFound`], [`Class::InvalidQuerySql`]; [`Class::ServerNotAvailable`] if the view does not come that far in time.
+    /// [`Class::ViewNotFound`], [`Class::InvalidQuerySql`]; [`Class::ServerNotAvailable`] if the view does
+    /// not catch up in time.
     pub async fn select(&self, view: &str, select: &Query) -> Result<Vec<Bytes>> {
         let definition = self.view(view).await?;
         let read = self.appended(&definition).await?;
@@ -47,7 +49,7 @@ impl Queries {
             {
                 let (answer, answered) = oneshot::channel();
                 let view_read = ViewRead { select: select.clone(), read: read.clone(), answer };
-                // It is dropped if the run ends. The next one answers.
+                // The read is dropped if the run ends, and is retried with the next run.
                 if let Ok(Ok(Ok(rows))) = timeout_at(deadline, async {
                     view_reads.send(view_read).await.map_err(drop)?;
                     Ok::<_, ()>(answered.await)
@@ -60,7 +62,7 @@ impl Queries {
             }
             if Instant::now() >= deadline {
                 let why = self.report_of(&definition.id).trouble();
-                let why = why.unwrap_or_else(|| "it has not read yet what was appended before".to_owned());
+                let why = why.unwrap_or_else(|| "it has not caught up with earlier appends yet".to_owned());
                 let text = format!("view {view} is not ready: {why}; try again");
                 return Err(ServerError::new(Class::ServerNotAvailable, text));
             }
@@ -68,7 +70,7 @@ impl Queries {
         }
     }
 
-    /// The last batch of each shard that a query reads.
+    /// Returns the last batch of each source shard.
     async fn appended(&self, definition: &Definition) -> Result<Vec<(ShardId, Lsn)>> {
         let log = &self.context.records;
         let shards =

@@ -1,8 +1,9 @@
-//! `--for-tests`: a server for the test that started it.
+//! `--for-tests`: a supervised server for the test that started it.
 //!
-//! The process that the test starts keeps port and folder and runs the server as its child. So a test can kill, pause and restart the
-//! server, and nothing is left when the test ends, however it ends. The test kits of all languages talk to it through stdin and stdout;
-//! `docs/testing.md` describes that for others.
+//! The process that the test starts reserves the ports and the folder, and runs the server as its child. A
+//! test can therefore kill, pause and restart the server, and nothing remains after the test, however it
+//! ends. The test kits of all languages control it through stdin and stdout; `docs/testing.md` describes the
+//! protocol.
 
 mod ports;
 mod supervised;
@@ -19,36 +20,39 @@ use supervised::Supervised;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// How often it is checked that the test's process still runs. A process that the test has forked may keep stdin open.
+/// Interval between checks that the test's process is alive. A process that the test forked may keep stdin
+/// open.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The variable for `--no-sync`.
+/// The environment variable of `--no-sync`.
 pub(crate) const NO_SYNC: &str = "HSTREAM_NO_SYNC";
 
-/// What a test asks for.
+/// The settings of a test server.
 #[derive(Debug)]
 pub struct TestServer {
     /// The server's command line.
     pub flags: Vec<OsString>,
-    /// Variables of the environment that the server would take for its settings.
+    /// Environment variables that the server would read as settings, and that are removed for it.
     pub variables: Vec<OsString>,
-    /// Where it listens.
+    /// The listen address.
     pub address: IpAddr,
-    /// Its port, 0 for a free one.
+    /// The client port; 0 picks a free one.
     pub port: u16,
-    /// Nodes in its process.
+    /// The number of nodes in the server process.
     pub nodes: u32,
-    /// Its data; without one they are in a temporary folder.
+    /// The data directory. `None` uses a temporary folder.
     pub data_dir: Option<PathBuf>,
 }
 
-/// Runs a server and does what stdin says until that closes, the test's process ends or a signal comes.
+/// Runs a server and executes commands from stdin until stdin closes, the test's process exits or a signal
+/// arrives.
 ///
 /// # Errors
-/// Why the server could not be started for the first time; stdout says it, too.
+/// The reason why the first start failed, which is also written to stdout.
 pub fn run(server: TestServer) -> Result<(), String> {
     if !std::io::stdin().is_terminal() {
-        // Ctrl-C is meant for the test, which then still wants to clean up what it has on the server.
+        // Leave the process group: Ctrl-C is meant for the test, which may still need the server for its
+        // cleanup.
         let _ = rustix::process::setpgid(None, None);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -84,13 +88,13 @@ async fn supervise(server: TestServer) -> Result<(), String> {
     for variable in &server.variables {
         command.env_remove(variable);
     }
-    // Flags win over these.
+    // Flags override these.
     command
         .env("HSTREAM_HTTP_PORT", http.first.to_string())
         .env("HSTREAM_INTERNAL_PORT", "0")
         .env(NO_SYNC, "true")
         .env("HSTREAM_DATA_DIR", &data_dir)
-        // The one of this machine is not meant for tests.
+        // This machine's configuration file is not meant for tests.
         .env("HSTREAM_CONFIG_PATH", "/dev/null");
     let mut supervised = Supervised::new(command, ports.first, data_dir, folder.path().join("server.log"));
 
@@ -124,13 +128,13 @@ async fn supervise(server: TestServer) -> Result<(), String> {
             other => answer(Err(format!("{other:?} is not one of kill, pause, resume, restart and stop"))),
         }
     }
-    // The folder can only be removed once nothing writes there any more.
+    // Kill the server first, so that nothing writes to the folder while it is removed.
     let killed = supervised.kill();
     drop(folder);
     killed
 }
 
-/// The lines of stdin; the channel closes with it.
+/// Returns a channel of the lines of stdin, which closes when stdin does.
 fn read_commands() -> mpsc::UnboundedReceiver<String> {
     let (sender, commands) = mpsc::unbounded_channel();
     std::thread::spawn(move || {
@@ -143,7 +147,7 @@ fn read_commands() -> mpsc::UnboundedReceiver<String> {
     commands
 }
 
-/// Lines of names and values, the last one `ok`; or lines of an error, the last one `failed`.
+/// Writes a response: name-value lines followed by `ok`, or error lines followed by `failed`.
 fn answer(outcome: Result<String, String>) {
     let text = match outcome {
         Ok(text) => format!("{text}ok\n"),
@@ -152,17 +156,17 @@ fn answer(outcome: Result<String, String>) {
         }
     };
     let mut stdout = std::io::stdout().lock();
-    // Without a reader there is no test any more, which stdin will tell.
+    // If this fails, the test has exited, and stdin is about to close.
     let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
 }
 
-/// Of the server itself: tells its supervisor how it is reached, and ends with it.
+/// Reports this server's URLs to its supervisor. Called in the child process.
 pub fn tell_supervisor(url: &str, http: Option<&str>) {
     let http = http.map(|http| format!("http {http}\n")).unwrap_or_default();
     answer(Ok(format!("url {url}\n{http}")));
 }
 
-/// Ends this process when its supervisor has ended, which holds the other end of stdin.
+/// Exits this process when its supervisor, which holds the other end of stdin, has exited.
 pub fn end_with_supervisor() {
     std::thread::spawn(|| {
         let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());

@@ -1,29 +1,29 @@
-//! Ports that stay with a test while its server is away.
+//! Reserves a test server's ports across restarts.
 
 use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-/// Nodes of one process have ports in steps of this.
+/// Port offset between the nodes of one process.
 const PORT_STEP: u16 = 10;
-/// How often free ports are looked for that have this distance.
+/// Maximum attempts to find free ports with that spacing.
 const MAX_ATTEMPTS: usize = 64;
 
-/// Ports that no socket gets that asks for any free one. Servers listen on them, go away and come back.
+/// Reserved ports. The system does not hand them out as free ports, but the server can bind them repeatedly.
 #[derive(Debug)]
 pub(super) struct Ports {
-    /// The lowest.
+    /// The lowest port.
     pub(super) first: u16,
-    /// Bound and never listening. Linux lets a server listen beside them, as both allow that an address is used again; other systems
-    /// do not, and there the ports are only chosen.
+    /// Bound but not listening. Linux lets a server listen on the same ports, because both set
+    /// `SO_REUSEADDR`. Other systems do not, so there the ports are only chosen, not reserved.
     _kept: Vec<Socket>,
 }
 
 impl Ports {
-    /// One for each node, from `port` on, or from a free one if that is 0.
+    /// Reserves one port per node, starting at `port`, or at a free port if that is 0.
     ///
     /// # Errors
-    /// What the operating system reports: the port is taken, the address is not of this machine.
+    /// Operating system errors, such as a port in use or a non-local address.
     pub(super) fn keep(address: IpAddr, port: u16, nodes: u32) -> io::Result<Ports> {
         let mut tries = if port == 0 && nodes > 1 { MAX_ATTEMPTS } else { 1 };
         loop {
@@ -44,7 +44,7 @@ impl Ports {
                 .ok()
                 .and_then(|number| number.checked_mul(PORT_STEP)?.checked_add(first));
             let port = port.ok_or_else(|| {
-                io::Error::other("the nodes need ports in steps of 10, and there are not so many")
+                io::Error::other("the nodes need ports in steps of 10, which would exceed the highest port")
             })?;
             kept.push(keep_one(address, port)?);
         }

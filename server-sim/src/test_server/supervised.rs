@@ -1,4 +1,4 @@
-//! The server process behind a test.
+//! Starts, pauses, kills and restarts the child process of a test server.
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::fs::File;
@@ -9,16 +9,16 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long a server may take until it serves, recovery included.
+/// Timeout until the server is serving, including recovery.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it may take to stop in order; then it is killed.
+/// Timeout of a graceful stop, after which the server is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often is looked whether it has stopped.
+/// Interval between checks that the server has exited.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The end of its log that an error contains.
+/// Bytes from the end of the server's log to include in an error.
 const LOG_TAIL_BYTES: u64 = 2048;
 
-/// A server that can be started again and again with one command.
+/// A server process that can be restarted with the same command.
 #[derive(Debug)]
 pub(super) struct Supervised {
     command: Command,
@@ -33,11 +33,11 @@ impl Supervised {
         Supervised { command, child: None, port, data_dir, log }
     }
 
-    /// Starts it and waits until it serves; how it is reached.
+    /// Starts the server and waits until it is serving. Returns the lines that describe how to reach it.
     pub(super) async fn start(&mut self) -> Result<String, String> {
         let log = File::options().create(true).append(true).open(&self.log);
         let log = log.map_err(|error| format!("cannot write to {}: {error}", self.log.display()))?;
-        // The other end of its stdin stays open in `child` as long as this process lives.
+        // `child` keeps the other end of the server's stdin open for as long as this process lives.
         let child = self.command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn();
         let mut child = child.map_err(|error| format!("cannot start the server: {error}"))?;
         let (sender, told) = oneshot::channel();
@@ -66,14 +66,14 @@ impl Supervised {
         }
     }
 
-    /// SIGKILL; good if it has ended already.
+    /// Sends SIGKILL. Succeeds if the server has already exited.
     pub(super) fn kill(&mut self) -> Result<(), String> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         let killed = child.kill().and_then(|()| child.wait());
         killed.map(drop).map_err(|error| format!("cannot kill the server: {error}"))
     }
 
-    /// SIGSTOP; returns when all of its threads stand still.
+    /// Sends SIGSTOP and waits until all threads have stopped.
     pub(super) fn pause(&mut self) -> Result<(), String> {
         let pid = self.running()?;
         self.signal(pid, Signal::STOP)?;
@@ -82,17 +82,17 @@ impl Supervised {
         self.running().map(drop)
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub(super) fn resume(&mut self) -> Result<(), String> {
         let pid = self.running()?;
         self.signal(pid, Signal::CONT)
     }
 
-    /// Stops it in order if it runs, and starts it on the same port and data.
+    /// Stops the server gracefully if it is running, and starts it with the same port and data.
     pub(super) async fn restart(&mut self) -> Result<String, String> {
         if let Ok(pid) = self.running() {
             self.signal(pid, Signal::TERM)?;
-            // A paused one only sees the other signal then.
+            // A paused server handles SIGTERM only after SIGCONT.
             self.signal(pid, Signal::CONT)?;
             let end = Instant::now() + STOP_TIMEOUT;
             while self.ended()?.is_none() && Instant::now() < end {
@@ -107,7 +107,7 @@ impl Supervised {
         kill_process(pid, signal).map_err(|error| format!("cannot send the server {signal:?}: {error}"))
     }
 
-    /// How it has ended, if it has.
+    /// Returns the exit status, if the server has exited.
     fn ended(&mut self) -> Result<Option<ExitStatus>, String> {
         let Some(child) = &mut self.child else { return Ok(None) };
         child.try_wait().map_err(|error| format!("cannot tell whether the server runs: {error}"))

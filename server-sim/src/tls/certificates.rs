@@ -1,7 +1,7 @@
-//! Certificates that are read again while the server runs.
+//! TLS certificates that are reloaded while the server runs.
 //!
-//! Listeners keep their acceptors; what these ask for the key and for the authorities is exchanged behind them. Connections that
-//! are open stay open.
+//! Listeners keep their acceptors, and the key and CA certificates behind them are swapped. Open connections
+//! are not affected.
 
 use super::error::TlsError;
 use super::files::TlsFiles;
@@ -25,11 +25,11 @@ use tokio_rustls::rustls::{
     SignatureScheme,
 };
 
-/// What the files of a node hold, shared by its listeners.
+/// The loaded TLS files of a node, shared by its listeners.
 #[derive(Debug)]
 pub(crate) struct Certificates {
     files: TlsFiles,
-    /// What was read last, to notice what is new.
+    /// The last contents read, to detect changes.
     contents: Mutex<Contents>,
     key: Arc<Current<CertifiedKey>>,
     authorities: Option<Arc<Current<dyn ClientCertVerifier>>>,
@@ -48,7 +48,7 @@ impl Debug for Contents {
     }
 }
 
-/// Something that is exchanged while others use it.
+/// A value that can be swapped while it is in use.
 #[derive(Debug)]
 struct Current<T: ?Sized>(RwLock<Arc<T>>);
 
@@ -66,7 +66,7 @@ impl Certificates {
     /// Reads the files.
     ///
     /// # Errors
-    /// One sentence with the flag of the file that cannot be used, and why.
+    /// A one-sentence message with the flag of the unusable file and the reason.
     pub(crate) fn read(files: &TlsFiles) -> Result<Certificates, TlsError> {
         let contents = Contents::read(files)?;
         let key = Arc::new(Current(RwLock::new(contents.key(files)?)));
@@ -75,7 +75,7 @@ impl Certificates {
         Ok(Certificates { files: files.clone(), contents: Mutex::new(contents), key, authorities })
     }
 
-    /// Takes what the files hold now; whether that is new. Without a usable key and certificate everything stays as it was.
+    /// Reloads the files and returns whether they changed. On an error, the current certificates stay in use.
     ///
     /// # Errors
     /// As [`Certificates::read`].
@@ -94,10 +94,10 @@ impl Certificates {
         Ok(true)
     }
 
-    /// Opens connections that agree on one of these protocols.
+    /// Builds an acceptor that negotiates one of these ALPN protocols.
     ///
     /// # Errors
-    /// Why TLS cannot be spoken at all.
+    /// Fails if the crypto provider supports no TLS version.
     pub(crate) fn acceptor(&self, protocols: &[&[u8]]) -> Result<TlsAcceptor, TlsError> {
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -109,7 +109,7 @@ impl Certificates {
         let mut config = builder.with_cert_resolver(Arc::new(Resolver(self.key.clone())));
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         if self.authorities.is_some() {
-            // A resumed session would let clients in whose authority is gone.
+            // Disable session resumption, which would admit clients whose CA has been removed.
             config.session_storage = Arc::new(NoServerSessionStorage {});
         }
         Ok(TlsAcceptor::from(Arc::new(config)))
@@ -180,7 +180,7 @@ fn wrong(flag: &str, path: &Path, reason: &str) -> TlsError {
     TlsError(format!("cannot use {flag} {}: {reason}; it must be a PEM file", path.display()))
 }
 
-/// Shows clients the current certificate.
+/// Presents the current certificate.
 #[derive(Debug)]
 struct Resolver(Arc<Current<CertifiedKey>>);
 
@@ -190,12 +190,12 @@ impl ResolvesServerCert for Resolver {
     }
 }
 
-/// Asks the current authorities.
+/// Verifies client certificates against the current CAs.
 #[derive(Debug)]
 struct Verifier(Arc<Current<dyn ClientCertVerifier>>);
 
 impl ClientCertVerifier for Verifier {
-    /// None: a client then shows the certificate it has, also one of an authority that is new.
+    /// Sends no hints, so that a client presents its certificate even if its CA was added recently.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

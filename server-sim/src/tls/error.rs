@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Why TLS cannot be offered.
+/// The reason why the TLS configuration is unusable.
 #[derive(Debug)]
 pub struct TlsError(pub(super) String);
 

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-/// Where key and certificates lie. All TLS listeners of a node share them.
+/// The paths of the key and certificates, shared by all TLS listeners of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     /// PEM file with the private key.
     pub key: PathBuf,
-    /// PEM file with the certificate and what leads from it to an authority clients know.
+    /// PEM file with the certificate and its chain.
     pub certificate: PathBuf,
-    /// PEM file with authorities; clients must then show a certificate that one of them signed.
+    /// PEM file with CA certificates. Clients must then present a certificate signed by one of them.
     pub client_authorities: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! TLS of the server: its certificate, and whom it lets in.
+//! Server-side TLS: the server certificate and client certificate verification.
 
 mod certificates;
 mod error;
@@ -10,16 +10,16 @@ pub use files::TlsFiles;
 
 use tokio_rustls::TlsAcceptor;
 
-/// What gRPC speaks over TLS.
+/// The ALPN protocols of gRPC listeners.
 pub(crate) const GRPC: &[&[u8]] = &[b"h2"];
-/// What the HTTP port speaks there.
+/// The ALPN protocols of the HTTP port.
 pub(crate) const HTTP: &[&[u8]] = &[b"h2", b"http/1.1"];
 
 impl TlsFiles {
-    /// Reads the files; this acceptor does not read them again, a node's listeners do.
+    /// Reads the files and builds an acceptor. Unlike a node's listeners, this acceptor never reloads them.
     ///
     /// # Errors
-    /// One sentence with the flag of the file that cannot be used, and why.
+    /// A one-sentence message with the flag of the unusable file and the reason.
     pub fn load(&self) -> Result<TlsAcceptor, TlsError> {
         Certificates::read(self)?.acceptor(GRPC)
     }

@@ -1,4 +1,4 @@
-//! What becomes of clients whose node does not reach the store.
+//! Tests of clients whose node cannot reach the store.
 
 use crate::lookups::clients;
 use crate::node_status::{describe, states, usable};
@@ -90,7 +90,7 @@ async fn appends_do_not_wait_for_a_store_that_other_nodes_reach() {
         cluster.cut_off_store(1).await.unwrap();
         let lost = clients[0].append(stamped(shard, 0, 0, "0")).await.unwrap_err();
         assert_eq!(lost.code(), Code::Unavailable, "{lost:?}");
-        lost.message().contains("another one does; go on there")
+        lost.message().contains("another node does; retry there")
     })
     .await;
     let (code, body) = refusal(clients[0].append(stamped(shard, 0, 0, "0")).await);
