@@ -1,4 +1,4 @@
-//! How fast a test cluster is there and gone again: `cargo bench -p hstream-server --bench cluster`.
+//! Measures how fast a test cluster starts and stops: `cargo bench -p hstream-server --bench cluster`.
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use hstream_server::local_cluster::TestCluster;

@@ -1,4 +1,4 @@
-//! What counting costs on the append path, and what a stream's counters take in memory:
+//! Measures the cost of statistics on the append path, and the memory of a stream's counters:
 //! `cargo bench -p hstream-server --bench stats`.
 
 use hstream_server::stats::{Histogram, Series, StreamStats};

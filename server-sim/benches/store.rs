@@ -1,13 +1,13 @@
-//! Figures of the storage engine on this machine, each beside the ceiling measured in the same run.
+//! Benchmarks the storage engine, and compares each result with the hardware limit measured in the same run.
 //!
 //! `cargo bench -p hstream-server --bench store [-- SECTION ...]` with sections `append`, `read`, `open` and
-//! `idle`; all without one. Everything goes to a directory below `HSTREAM_BENCH_DIR` (default: the system's
+//! `idle` (default: all). Data goes to a directory below `HSTREAM_BENCH_DIR` (default: the system's
 //! temporary directory; it must be on a real disk) and is removed afterwards.
 //!
 //! | variable | default | meaning |
 //! | --- | --- | --- |
 //! | `HSTREAM_BENCH_MIB` | 256 | MiB appended per round of `append` and `read` |
-//! | `HSTREAM_BENCH_ROUNDS` | 3 | rounds; the alternatives take turns and the median counts |
+//! | `HSTREAM_BENCH_ROUNDS` | 3 | rounds; the alternatives are interleaved and the median is reported |
 //! | `HSTREAM_BENCH_OPEN_MIB` | 1024 | MiB in the log that `open` opens |
 
 use bytes::Bytes;

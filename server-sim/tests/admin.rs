@@ -1,4 +1,4 @@
-//! The operator's command line over the wire: every command, its headers, rows and errors.
+//! Tests of the admin commands over gRPC: headers, rows and errors of every command.
 
 use crate::support::fetch::{Consumer, attach, subscribe, wait_for_consumers};
 use crate::support::*;

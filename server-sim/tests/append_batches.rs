@@ -1,4 +1,4 @@
-//! Batches for several shards in one call.
+//! Tests of `AppendBatches`, which appends to several shards in one call.
 
 use crate::support::*;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Appends over the wire: limits, order, exactly once.
+//! Tests of appends over gRPC: limits, ordering and exactly-once semantics.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

@@ -1,4 +1,5 @@
-//! Whatever happens at once, somebody wins, the others are told why, and a restart changes nothing about it.
+//! Tests of concurrent changes: one caller wins, the others get an error, and a restart preserves the
+//! outcome.
 
 use crate::support::fetch::{attach, subscription, unsubscribe, wait_for_consumers};
 use crate::support::*;

@@ -1,4 +1,4 @@
-//! A node on a data directory in which a clock that was ahead has dated records.
+//! Tests of a node whose data directory has records timestamped by a clock that was ahead.
 
 use crate::support::*;
 use hstream_server::store::NewBatch;

@@ -1,4 +1,5 @@
-//! A cluster leaves nothing behind, however its nodes were when it was dropped. Alone in its process, because it counts.
+//! Tests that a dropped cluster leaks nothing, whatever state its nodes were in. This test has its own
+//! process, because it counts process-wide resources.
 
 use hstream_server::cluster::MemberState;
 use hstream_server::local_cluster::TestCluster;

@@ -1,5 +1,5 @@
-//! Nodes of an earlier release and of this one over the same data. `dev/upgrade.sh` builds the older servers, names one after the other
-//! in `HSTREAM_OLD_SERVER` and runs these tests.
+//! Upgrade tests: nodes of an earlier release and of this one on the same data. `dev/upgrade.sh` builds the
+//! older servers and runs these tests with each in `HSTREAM_OLD_SERVER`.
 
 #[path = "upgrade/queries.rs"]
 mod queries;

@@ -1,4 +1,4 @@
-//! Connections that come to nothing: too many, too slow, not HTTP/2.
+//! Tests of rejected connections: too many, too slow, or not HTTP/2.
 
 use crate::support::*;
 use bytes::{BufMut as _, Bytes, BytesMut};

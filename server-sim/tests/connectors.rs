@@ -1,6 +1,6 @@
-//! HStream IO with real programs: a node, the source and the destination of `connectors/fixtures/`, and what arrives.
+//! End-to-end tests of connectors, with a node and the source and destination in `connectors/fixtures/`.
 //!
-//! `dev/connectors.sh` runs what is in `published`, with connectors that others have published.
+//! `dev/connectors.sh` runs the tests in `published`, which use third-party connectors.
 #![cfg(target_os = "linux")]
 
 mod support;

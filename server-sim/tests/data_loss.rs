@@ -1,4 +1,4 @@
-//! How each way of reading tells of acknowledged records that the disk has lost.
+//! Tests of how each read API reports acknowledged records that the disk has lost.
 
 use crate::support::fetch::{attach, subscribe};
 use crate::support::*;

@@ -1,4 +1,4 @@
-//! What becomes of the subscriptions of a stream that is deleted by force, and perhaps made again.
+//! Tests of subscriptions whose stream is force-deleted and possibly recreated.
 
 use crate::subscription_faults::Stack;
 use crate::support::fetch::{Consumer, attach, subscribe, subscription, unsubscribe};

@@ -1,4 +1,4 @@
-//! Clients that take and do not give: they get their part and nobody else suffers.
+//! Tests that clients that hold on to resources get only their share and do not affect other clients.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! What survives restarts, and what goes with a deleted stream.
+//! Tests of which data survives a restart, and which is removed with a deleted stream.
 
 use crate::support::*;
 use hstream_server::auth::Tokens;

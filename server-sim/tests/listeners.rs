@@ -1,4 +1,4 @@
-//! Extra listeners with their addresses, TLS, and tokens on every way in, over real connections.
+//! Tests of extra listeners, their advertised addresses, TLS and tokens, over real connections.
 
 use crate::support::*;
 use hstream_server::auth::Tokens;

@@ -1,4 +1,4 @@
-//! A server and the machine it runs on: other users, limits of the system, a disk without room.
+//! Tests of the server against its machine: other users, system limits and a full disk.
 
 use super::*;
 use hstream_server::store::disk::FaultDisk;

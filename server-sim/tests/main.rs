@@ -1,8 +1,8 @@
-//! What a node does, seen from outside: nodes in this process, over real sockets.
+//! Black-box tests of in-process nodes, over real sockets.
 //!
-//! One program, as each links the whole server. Tests that start processes are in programs of their own: a process being born
-//! holds the locks of its parent for a moment, and tests here open data directories again. So are those that look at this
-//! process as a whole.
+//! The tests share one program, because each program links the whole server. Tests that spawn processes have
+//! their own programs: a child briefly holds its parent's file locks, and the tests here reopen data
+//! directories. So do tests that measure the whole process.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! What offsets select, against the definition of each on a list of all batches.
+//! Tests which batches each offset selects, against a reference model over all batches.
 
 use bytes::Bytes;
 use hstream_server::error::Class;

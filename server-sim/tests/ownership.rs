@@ -1,4 +1,5 @@
-//! Subscriptions and polled readers of two nodes over one store, of which each can be cut off. No network.
+//! Tests of subscriptions and polled readers on two nodes that share a store and can each be cut off from it.
+//! They use no network.
 
 use crate::support::DEADLINE;
 use crate::support::consumer::{Consumer, fetch_request};

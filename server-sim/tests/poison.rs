@@ -1,4 +1,4 @@
-//! Batches that their writer spoilt: every way of reading survives them, and nobody loses what is good around them.
+//! Tests of corrupt batches: every read API survives them and returns the valid records around them.
 
 use crate::support::fetch::{attach, subscription};
 use crate::support::*;

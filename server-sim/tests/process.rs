@@ -1,4 +1,4 @@
-//! The real binary: start-up, clear refusals, signals, and nothing acknowledged is lost by SIGKILL.
+//! Tests of the real binary: start-up, error messages, signals, and durability after SIGKILL.
 #![cfg(unix)]
 
 mod http_manual;

@@ -1,4 +1,4 @@
-//! The call `PushQuery` on the wire, and what the store holds for it.
+//! Tests of the `PushQuery` RPC and of the data that it keeps in the store.
 
 use crate::support::*;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Queries on one node: what calls about them answer, and that what is appended after an answer is read.
+//! Tests of queries on one node: the RPC responses, and that a query reads all appends after its creation.
 
 use crate::support::*;
 use hstream_query::numbering::{Numbering, check};

@@ -1,4 +1,4 @@
-//! Polled readers on a disk that loses power.
+//! Tests of polled readers on a disk that loses power.
 
 use bytes::Bytes;
 use hstream_server::cluster::NodeId;

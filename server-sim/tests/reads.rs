@@ -1,4 +1,4 @@
-//! Streaming and polled reads over the wire.
+//! Tests of streaming and polled reads over gRPC.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

@@ -1,6 +1,6 @@
-//! Every call and every path, for a caller whose token allows everything with other streams and nothing with this one.
+//! Tests every RPC and HTTP path with a token that has all rights on other streams and none on the target.
 //!
-//! What is called comes from the descriptor of the protocol and from `/openapi.json`: new calls are among it by themselves.
+//! The calls come from the protocol descriptor and `/openapi.json`, so new calls are covered automatically.
 
 use crate::http::{ask, with_http};
 use crate::support::*;

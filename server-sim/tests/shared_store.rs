@@ -1,4 +1,5 @@
-//! Nodes that keep their data on NATS: alone, as processes that find each other, and several in one process.
+//! Tests of nodes that store their data on NATS: standalone, as separate processes, and several in one
+//! process.
 
 mod support;
 

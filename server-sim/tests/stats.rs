@@ -1,4 +1,4 @@
-//! The statistics rpcs over the wire.
+//! Tests of the statistics RPCs.
 
 use crate::support::fetch::{attach, subscribe, subscription, unsubscribe};
 use crate::support::*;

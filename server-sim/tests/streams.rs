@@ -1,4 +1,4 @@
-//! Streams and shards over the wire.
+//! Tests of the stream and shard RPCs.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

@@ -1,4 +1,4 @@
-//! Subscriptions on a disk that fails or loses power.
+//! Tests of subscriptions on a disk that fails or loses power.
 
 use crate::support::DEADLINE;
 use crate::support::consumer::{Consumer, fetch_request};

@@ -1,4 +1,4 @@
-//! Subscriptions that are moved to another position.
+//! Tests of seeking a subscription to another position.
 
 use crate::subscription_faults::Stack;
 use hstream_server::api::subscription::create;

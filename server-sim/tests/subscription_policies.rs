@@ -1,4 +1,4 @@
-//! What a subscription can do beyond the published protocol.
+//! Tests of the subscription features that extend the upstream protocol.
 
 use crate::support::consumer::Consumer;
 use crate::support::fetch::subscription;

@@ -1,4 +1,4 @@
-//! Subscriptions over the wire.
+//! Tests of the subscription RPCs.
 
 use crate::support::consumer::Consumer;
 use crate::support::fetch::{attach, consumers, subscribe, subscription, unsubscribe, wait_for_consumers};

@@ -1,4 +1,4 @@
-//! The temporary folders of `--for-tests`, also of servers that were killed.
+//! Tests of the temporary folders of `--for-tests`, including those of killed servers.
 
 use super::*;
 use std::io::{Lines, Write as _};

@@ -1,5 +1,5 @@
-//! `hstreamdb_erl` 0.5: user and password as `authorization`, `Echo` as sign of life, errors of reads by key in
-//! the trailers of a call that has begun.
+//! Emulates `hstreamdb_erl` 0.5: user and password in `authorization`, `Echo` as a liveness probe, and errors
+//! of reads by key in the trailers of a started call.
 
 use super::connect_as;
 use crate::support::*;

@@ -1,5 +1,5 @@
-//! Package `hstream`: `authorization` whether or not anybody asked for it, no deadlines, no look at the JSON of
-//! errors, as many record ids as `batchSize` in whatever arrives.
+//! Emulates the Go package `hstream`: it always sends `authorization`, sets no deadlines, ignores the JSON of
+//! errors, and expects `batchSize` record ids in every batch.
 
 use super::connect_as;
 use crate::support::fetch::{attach, subscription};

@@ -1,5 +1,5 @@
-//! `io.hstream` 0.17: user agent `hstreamdb-java/…`, a deadline of five seconds on every unary call, the status
-//! message parsed as JSON with exactly three members, record ids parsed as signed 64-bit numbers.
+//! Emulates `io.hstream` 0.17: user agent `hstreamdb-java/…`, a five-second deadline on every unary call,
+//! status messages parsed as JSON with exactly three fields, and record ids parsed as signed 64-bit numbers.
 
 use super::connect_as;
 use crate::support::fetch::{Consumer, attach, consumers, subscription, wait_for_consumers};

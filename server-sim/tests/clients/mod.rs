@@ -1,5 +1,5 @@
-//! The published clients that cannot run here, by their wire use: the sequences of calls each of them makes, with
-//! the metadata, deadlines and parsing it depends on, played over raw gRPC.
+//! Emulates upstream clients that cannot run here. Each test replays a client's calls over raw gRPC, with the
+//! metadata, deadlines and parsing that it depends on.
 
 mod erlang;
 mod go;

@@ -1,5 +1,5 @@
-//! Crate `hstreamdb` 0.2 and the Erlang NIF on top of it: only nodes that are Running, a call per record to
-//! acknowledge, zstd without content size, calls to whatever node comes first.
+//! Emulates the crate `hstreamdb` 0.2 and its Erlang NIF: it uses only Running nodes, acknowledges one record
+//! per call, sends zstd without a content size, and calls whichever node is listed first.
 
 use super::connect_as;
 use crate::support::fetch::{attach, subscription, wait_for_consumers};

@@ -1,4 +1,4 @@
-//! All nodes see one catalogue.
+//! Tests that all nodes see the same catalog.
 
 use crate::lookups::{clients, owner};
 use crate::wire::{Client, append, create, payloads, poll, read_all, shards, stream};

@@ -1,4 +1,4 @@
-//! What happens to nodes, and what the others see of it.
+//! Tests of node failures, and of how the other nodes detect them.
 
 use crate::support::{DEADLINE, cluster};
 use hstream_server::cluster::MemberState;

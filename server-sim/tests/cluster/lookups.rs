@@ -1,4 +1,4 @@
-//! Which node is told to serve what, and what the others say when they are asked nevertheless.
+//! Tests of lookups, and of calls that reach a node other than the owner.
 
 use crate::node_status::{client, command};
 use crate::wire::consumer::Consumer;

@@ -1,4 +1,4 @@
-//! What a cluster does, seen from outside: real nodes, real sockets, the real client.
+//! Black-box tests of a cluster, with real nodes, sockets and the real client.
 
 #[path = "../support/mod.rs"]
 mod wire;

@@ -1,4 +1,4 @@
-//! Nodes of one cluster that are not set up alike.
+//! Tests of a cluster whose nodes are configured differently.
 
 use crate::lookups::{owner, subscribe};
 use crate::node_status::{client, describe, usable};

@@ -1,4 +1,4 @@
-//! What clients and operators see of the nodes, and what they say to them.
+//! Tests of the node states that clients and operators see, and of the admin commands for nodes.
 
 use crate::wire::{Client, DEADLINE, connect, on_chosen_store, poll};
 use hstream_server::cluster::{GossipSettings, MemberState};

@@ -1,4 +1,4 @@
-//! Consumers that come to a node that does not serve their subscription.
+//! Tests of consumers that connect to a node that does not own their subscription.
 
 use crate::lookups::{another, clients, owner, subscribe};
 use crate::wire::consumer::{Consumer, fetch_request};

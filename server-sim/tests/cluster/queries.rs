@@ -1,4 +1,4 @@
-//! Queries when nodes fail: another one goes on, and each result is written once.
+//! Tests of query failover: another node continues, and each result is written exactly once.
 
 use crate::subscriptions::texts;
 use crate::support::DEADLINE;

@@ -1,4 +1,4 @@
-//! Metadata that a later release has written.
+//! Tests with metadata written by a later release.
 
 use crate::support::DEADLINE;
 use crate::wire::consumer::Consumer;

@@ -1,4 +1,4 @@
-//! What clients have of several nodes.
+//! Tests of clients that use several nodes.
 
 use crate::support::{DEADLINE, append, cluster, wires};
 use hstreamdb::{Client, Record, StreamOptions};

@@ -1,4 +1,4 @@
-//! What becomes of subscriptions when nodes fail: somebody serves them again, and what was acknowledged stays so.
+//! Tests of subscription failover: another node takes over, and acknowledgements are preserved.
 
 use crate::support::{DEADLINE, cluster, wire};
 use hstream_server::local_cluster::TestCluster;

@@ -1,4 +1,4 @@
-//! What these tests share.
+//! Helpers for the cluster tests.
 
 use crate::wire::on_chosen_store;
 use hstream_server::local_cluster::{TestCluster, TestClusterBuilder};

@@ -1,4 +1,4 @@
-//! What a destination gets that behaves badly.
+//! Tests of destinations that misbehave.
 
 use super::io_node::{IoNode, append_items, up_to};
 use crate::support::create;

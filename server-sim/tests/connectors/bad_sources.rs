@@ -1,4 +1,4 @@
-//! What a source gets that behaves badly.
+//! Tests of sources that misbehave.
 
 use super::io_node::{IoNode, fixture, python, up_to};
 use hstream_testkit::Store;

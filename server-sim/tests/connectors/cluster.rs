@@ -1,4 +1,4 @@
-//! Connectors in a cluster over NATS: owners die, stop or stand still, and not every node has every program.
+//! Tests of connectors in a cluster on NATS: owners die, stop or freeze, and some nodes lack a program.
 
 use super::io_node::{TARGET, TIMEOUT, allowed, id_of, up_to};
 use super::kills::{check, endless, plan};

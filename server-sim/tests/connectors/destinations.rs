@@ -1,4 +1,4 @@
-//! From streams into a program: contents, schemas, offsets, and what a destination may do with our states.
+//! Tests of sink connectors: contents, schemas, offsets, and the handling of state messages.
 
 use super::io_node::{Delivered, IoNode, append_items, append_texts, up_to};
 use crate::support::create;

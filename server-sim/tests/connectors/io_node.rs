@@ -1,4 +1,4 @@
-//! A node whose operator allows the source and the destination of the tests.
+//! A node configured with the test source and destination.
 
 use super::notes::{Notes, processes_below};
 use crate::support::*;

@@ -1,5 +1,5 @@
-//! Kills at random: a connector, its node, the node with all of its connectors. Every record arrives, and extra ones come only
-//! after a kill.
+//! Tests that randomly kill a connector, its node, or the node with all its connectors. Every record must
+//! arrive, and duplicates may appear only after a kill.
 
 use super::io_node::{IoNode, Stored, TIMEOUT, id_of, up_to};
 use super::notes::Notes;

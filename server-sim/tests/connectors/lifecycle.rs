@@ -1,4 +1,4 @@
-//! Pause, resume, change, delete; errors of the calls; a node that dies and comes back.
+//! Tests of the connector lifecycle: pause, resume, alter, delete, their errors, and a node restart.
 
 use super::io_node::{IoNode, TARGET, up_to};
 use hstreamdb_proto::api::*;

@@ -1,4 +1,4 @@
-//! The server's memory stays where it was, however fast a source and however slow a destination is.
+//! Tests that the server's memory stays bounded with a fast source or a slow destination.
 
 use super::io_node::{IoNode, TIMEOUT, append_texts, counted};
 use crate::support::create;

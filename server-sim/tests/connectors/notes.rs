@@ -1,4 +1,4 @@
-//! What the fixtures leave for the test: notes, and processes.
+//! Reads the notes and finds the processes that the fixture programs leave.
 
 use serde_json::Value;
 use std::fs;

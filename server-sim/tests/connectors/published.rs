@@ -1,4 +1,4 @@
-//! Connectors that others have published, unmodified: from the source through a stream into the destination.
+//! Tests with unmodified third-party connectors, from a source through a stream to a destination.
 //! `dev/connectors.sh` installs them and runs these tests.
 
 use super::io_node::{Delivered, IoNode, fixture, python};

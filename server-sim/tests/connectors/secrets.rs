@@ -1,4 +1,4 @@
-//! What a program is given besides its configuration, and where a secret can be seen.
+//! Tests of a program's environment, and of where secrets are visible.
 
 use super::io_node::{IoNode, TIMEOUT};
 use hstreamdb_proto::api::ListConnectorsRequest;

@@ -1,4 +1,4 @@
-//! From a program into streams: texts, keys, names, states of every kind, intervals.
+//! Tests of source connectors: payloads, keys, names, all kinds of state, and intervals.
 
 use super::io_node::{IoNode, TIMEOUT, append_items, up_to};
 use crate::support::create;

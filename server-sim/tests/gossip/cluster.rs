@@ -1,4 +1,4 @@
-//! Nodes, the network between them, and what the test does to both.
+//! A cluster of gossip processes and its network, with the faults that tests inject.
 
 use crate::DEADLINE;
 use crate::namespaces::Namespaces;

@@ -1,7 +1,7 @@
-//! Gossip between real processes, each in a network namespace of its own. All that they tell each other goes through a
-//! relay in one more namespace, which delays, loses and blocks it.
+//! Tests of gossip between real processes, each in its own network namespace. All traffic passes through a
+//! relay in another namespace, which delays, drops and blocks it.
 //!
-//! Skipped, with a line that says why, where namespaces cannot be made.
+//! The tests are skipped, with a message, if namespaces cannot be created.
 #![cfg(target_os = "linux")]
 
 mod cluster;

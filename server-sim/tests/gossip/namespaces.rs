@@ -1,4 +1,4 @@
-//! Network namespaces: one for the relay, one per node, with a cable between the relay and each node.
+//! Network namespaces: one for the relay and one per node, each linked to the relay.
 
 use std::net::Ipv4Addr;
 use std::path::Path;

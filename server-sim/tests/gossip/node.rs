@@ -1,4 +1,4 @@
-//! A process that gossips and does nothing else.
+//! A process that runs only gossip.
 
 use crate::namespaces::{address, known_as};
 use crate::process::say;

@@ -1,4 +1,4 @@
-//! The test executable once more, in another namespace and in another part.
+//! Re-executes the test program in another namespace and role.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};

@@ -1,4 +1,4 @@
-//! The network between the nodes: has the addresses by which they know each other, and passes on what comes there.
+//! The relay between the nodes: it owns their advertised addresses and forwards their traffic.
 
 use crate::namespaces::{address, known_as};
 use crate::node::PORT;

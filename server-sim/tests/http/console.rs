@@ -1,4 +1,4 @@
-//! The page of the console, and what it asks for.
+//! Tests of the console page and its JSON endpoints.
 
 use super::{Answer, ask, with_http};
 use crate::support::consumer::Consumer;

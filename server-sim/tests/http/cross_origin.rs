@@ -1,4 +1,4 @@
-//! What web pages may ask, here and through reverse proxies, and what browsers are told about the answers.
+//! Tests of cross-origin protection, directly and behind reverse proxies, and of the security headers.
 
 use super::{ask, status, with_http};
 use crate::support::*;

@@ -1,4 +1,4 @@
-//! Records that are small on the wire and large as JSON, and clients that do not do their part.
+//! Tests of records that are small on the wire but large as JSON, and of clients that stall.
 
 use super::{Answer, ask, with_http};
 use crate::support::fetch::subscribe;

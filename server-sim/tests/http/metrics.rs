@@ -1,4 +1,4 @@
-//! `/metrics`, and the names that others are told of.
+//! Tests of `/metrics` and of the metric names that other files refer to.
 
 use super::{Answer, ask, with_http};
 use crate::support::consumer::Consumer;

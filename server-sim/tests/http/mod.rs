@@ -1,4 +1,4 @@
-//! The HTTP port of a node, over real connections.
+//! Tests of a node's HTTP port, over real connections.
 
 mod console;
 mod cross_origin;

@@ -1,4 +1,4 @@
-//! Requests over HTTP, each over a connection of its own.
+//! A test HTTP client that opens one connection per request.
 
 use crate::support::DEADLINE;
 use axum::body::Body;

@@ -1,4 +1,4 @@
-//! The REST calls, as programs make them that speak plain HTTP.
+//! Tests of the REST API with plain HTTP requests.
 
 use super::{Answer, Blocks, ask, with_http};
 use crate::support::*;

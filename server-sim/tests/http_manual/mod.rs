@@ -1,4 +1,4 @@
-//! The examples of `docs/http.md` work as typed.
+//! Tests that the examples in `docs/http.md` work as written.
 
 mod queries;
 

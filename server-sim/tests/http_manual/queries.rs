@@ -1,4 +1,4 @@
-//! Queries at the HTTP port of the server program: REST calls, metrics and the console.
+//! Tests of queries on the server program's HTTP port: REST calls, metrics and the console.
 
 #[path = "../http/request.rs"]
 mod request;

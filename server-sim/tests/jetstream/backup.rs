@@ -1,4 +1,4 @@
-//! Backups of a cluster under load, made and restored by the commands.
+//! Tests of the `backup` and `restore` commands on a cluster under load.
 
 use crate::support::DEADLINE;
 use hstream_query::numbering::{Numbering, check};

@@ -1,4 +1,4 @@
-//! Nodes that start at the same time over new servers.
+//! Tests of nodes that start concurrently on new NATS servers.
 
 use crate::subscribing::subscribe;
 use futures::StreamExt as _;

@@ -1,4 +1,4 @@
-//! `deploy/jetstream/cluster.sh` as somebody runs it: three peers, three nodes, the loss of one of each.
+//! Tests `deploy/jetstream/cluster.sh`: three NATS peers, three nodes, and the loss of one of each.
 
 use crate::support::{self, DEADLINE, append, connect, payloads, read_all, shards, stream};
 use hstream_testkit::{end_with_this_process, eventually, nats::nats_binary};

@@ -1,4 +1,4 @@
-//! The store is lost and comes back.
+//! Tests of a store outage and its recovery.
 
 use crate::replicas::one_copy;
 use crate::support::*;

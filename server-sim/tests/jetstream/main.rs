@@ -1,4 +1,4 @@
-//! Nodes on JetStream, seen from outside: real NATS servers, real processes.
+//! Black-box tests of nodes on JetStream, with real NATS servers and processes.
 
 #[path = "../support/subscribing.rs"]
 mod subscribing;

@@ -1,4 +1,4 @@
-//! An account of NATS that is almost full.
+//! Tests with a NATS account that is almost full.
 
 use crate::support::*;
 use hstream_server::node::NodeConfig;

@@ -1,4 +1,4 @@
-//! How many copies streams get, and what is told of those that are missing.
+//! Tests of the replica count of streams, and of reports about missing replicas.
 
 use crate::support::*;
 use hstream_server::node::NodeConfig;

@@ -1,4 +1,4 @@
-//! A node of three is killed, and the others do not wait for its lease.
+//! Tests that when one of three nodes is killed, the others take over before its lease expires.
 
 use crate::support::*;
 use hstream_testkit::nats::{Nats, NatsOptions};

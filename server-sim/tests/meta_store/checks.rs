@@ -1,4 +1,4 @@
-//! What is wrong is said at the start, in one sentence, by servers that are really set up so.
+//! Tests that start-up reports each misconfiguration of real NATS servers in one sentence.
 
 use crate::engines::{DEADLINE, namespace, nats, options, value};
 use hstream_server::store::Expect;

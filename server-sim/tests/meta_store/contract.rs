@@ -1,4 +1,4 @@
-//! What every engine promises, whoever asks whom.
+//! Tests of the contract that every metadata store must meet, from any node.
 
 use crate::engines::{DEADLINE, Engine, all, change, value};
 use bytes::Bytes;

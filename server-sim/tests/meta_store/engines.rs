@@ -1,4 +1,4 @@
-//! The engines under test.
+//! The metadata store implementations under test.
 
 use bytes::Bytes;
 use hstream_server::store::disk::FaultDisk;

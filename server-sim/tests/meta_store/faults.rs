@@ -1,4 +1,4 @@
-//! One node behind a bad network, and data that are not as they were written.
+//! Tests of a node with a faulty network, and of corrupted data.
 
 use crate::engines::{DEADLINE, all, namespace, nats, open, options, value};
 use crate::subscribing::subscribe;

@@ -1,4 +1,4 @@
-//! Leases and owner records (docs/decisions/0019) over servers behind a network.
+//! Tests of leases and owner records (docs/decisions/0019) on a remote store.
 
 use crate::engines::{DEADLINE, namespace, nats, open, value};
 use hstream_server::cluster::ownership::{Claim, Kind, Ownership, Session, SessionStart};

@@ -1,4 +1,4 @@
-//! The metadata of both engines: one contract, and what only servers behind a network can do wrong.
+//! Tests of both metadata stores: their common contract, and the faults that only a remote store has.
 
 mod checks;
 mod contract;

@@ -1,4 +1,4 @@
-//! Three peers whose leaders die, stand still and come back.
+//! Tests with three NATS peers whose leaders die, freeze and return.
 
 use crate::engines::{DEADLINE, namespace, open, options, value};
 use hstream_server::store::jetstream::JetStreamStore;

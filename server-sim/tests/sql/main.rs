@@ -1,4 +1,4 @@
-//! SQL against real server processes, some of which are killed.
+//! Tests of SQL against real server processes, some of which are killed.
 
 mod push_queries;
 mod revocation;

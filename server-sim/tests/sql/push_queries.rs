@@ -1,4 +1,4 @@
-//! Push queries of our client: who sees them, what they leave behind, and their rows when servers fail.
+//! Tests of our client's push queries: visibility, cleanup, and their rows when servers fail.
 
 use crate::TIMEOUT;
 use crate::with_tokens::{ADMIN, Server};

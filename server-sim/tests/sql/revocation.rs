@@ -1,4 +1,4 @@
-//! Queries, connectors and open calls when the token file changes.
+//! Tests of queries, connectors and open calls when the token file changes.
 
 use crate::with_tokens::{ADMIN, Body, Server};
 use crate::{TIMEOUT, results};

@@ -1,5 +1,5 @@
-//! Every SQL statement against every right. A new kind of statement does not compile until `kinds!` lists it, and then fails until
-//! [`cases`] says which rights it takes.
+//! Tests every SQL statement against every right. A new kind of statement does not compile until `kinds!`
+//! lists it, and then fails until [`cases`] gives the rights that it requires.
 
 use crate::with_tokens::{ADMIN, Server};
 use hstream_query::engine::{Engine as _, Kind, Statement};

@@ -1,4 +1,4 @@
-//! A consumer that speaks the wire, or whatever else gives it batches.
+//! A test consumer over raw gRPC or any other source of batches.
 
 use super::{Client, DEADLINE, payloads};
 use futures::{Stream, StreamExt as _};

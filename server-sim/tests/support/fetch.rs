@@ -1,4 +1,4 @@
-//! What most tests of subscriptions need around a consumer.
+//! Consumer helpers for subscription tests.
 
 pub use super::consumer::{Consumer, fetch_request};
 use super::{Client, DEADLINE};

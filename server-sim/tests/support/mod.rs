@@ -1,4 +1,4 @@
-//! A node in this process and a bare gRPC client, for tests that speak the wire.
+//! An in-process node and a raw gRPC client for protocol tests.
 #![allow(dead_code, reason = "every test file uses its own part")]
 
 pub mod consumer;

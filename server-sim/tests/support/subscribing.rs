@@ -1,4 +1,4 @@
-//! A subscription at NATS servers that is in force before the test goes on.
+//! Subscribes to NATS and waits until the subscription is active.
 
 use async_nats::{Client, Subscriber};
 use futures::StreamExt as _;

@@ -1,4 +1,4 @@
-//! Appending: what is looked at and what is not.
+//! Upstream behaviour of appends: which fields are validated and which are ignored.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

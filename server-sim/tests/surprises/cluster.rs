@@ -1,4 +1,4 @@
-//! What one node shows of a cluster.
+//! Upstream behaviour of the cluster RPCs, as far as one node shows it.
 
 use crate::support::*;
 use hstream_server::auth::Tokens;

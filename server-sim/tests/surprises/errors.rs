@@ -1,4 +1,4 @@
-//! How errors look on the wire.
+//! Upstream encoding of errors.
 
 use crate::support::fetch::{self, attach, subscribe};
 use crate::support::*;

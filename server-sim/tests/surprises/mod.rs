@@ -1,11 +1,11 @@
-//! What implementers of this protocol get wrong: the forty surprises of the original server, each a test named
-//! after it. Most are copied because clients depend on them; the names say where this server does better.
+//! Tests of forty surprising behaviours of the upstream server, each test named after one. This server copies
+//! most of them, because clients depend on them; the test names say where it differs.
 //!
-//! Number 23 needs the real binary and is in `process.rs`: a test that starts processes must not share one with tests
-//! that open a data directory again, because a process being born holds the locks of its parent for a moment.
+//! Number 23 needs the real binary and is in `process.rs`. A test that spawns processes must not share a
+//! program with tests that reopen a data directory, because a child briefly holds its parent's file locks.
 //!
-//! The tests of SQL cover 31 (sources and results of queries), 32 (integers in SQL results),
-//! 33 (NULL, MIN, MAX, AVG, outer joins). Of 23 to 25, which are about clusters, what one node can show.
+//! The SQL tests cover 31 (sources and results of queries), 32 (integers in SQL results) and 33 (NULL, MIN,
+//! MAX, AVG, outer joins). Numbers 23 to 25 concern clusters, and are covered as far as one node shows them.
 
 mod appends;
 mod cluster;

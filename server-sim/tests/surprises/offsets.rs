@@ -1,4 +1,4 @@
-//! Every start with every end, by every call that takes them.
+//! Tests every start offset with every end offset, in every RPC that takes them.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

@@ -1,4 +1,4 @@
-//! Polled readers.
+//! Upstream behaviour of polled readers.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

@@ -1,4 +1,4 @@
-//! Offsets and reads.
+//! Upstream behaviour of offsets and reads.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

@@ -1,4 +1,4 @@
-//! Streams, shards and names.
+//! Upstream behaviour of streams, shards and names.
 
 use crate::support::fetch::{self, attach, subscribe, unsubscribe};
 use crate::support::*;

@@ -1,4 +1,4 @@
-//! Delivery and acknowledgements.
+//! Upstream behaviour of delivery and acknowledgements.
 
 use crate::support::fetch::{
     Consumer, attach, fetch_request, refused, subscribe, subscription, unsubscribe, wait_for_consumers,

@@ -1,4 +1,4 @@
-//! What a trim point takes with it.
+//! Upstream behaviour of trim points: which batches they delete.
 
 use crate::support::*;
 use hstreamdb_proto::api::*;

@@ -1,4 +1,4 @@
-//! Delivery reports through a relaying node of the earlier release.
+//! Tests of delivery reports through a relaying node of the earlier release.
 
 use crate::support::{connect, poll};
 use crate::{DEADLINE, old_server, seats};

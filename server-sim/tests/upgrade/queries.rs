@@ -1,4 +1,4 @@
-//! Queries, views and push queries through an upgrade.
+//! Tests of queries, views and push queries across an upgrade.
 
 use crate::support::{connect, poll};
 use crate::{DEADLINE, NodeSlot, old_server, seats};
