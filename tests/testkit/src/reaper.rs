@@ -77,7 +77,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     /// Runs in a process of its own: see the tests below.
-    const PART: &str = "leash::tests::part_that_leaves_a_process_behind";
+    const PART: &str = "reaper::tests::part_that_leaves_a_process_behind";
 
     #[test]
     #[ignore = "a part of the tests below"]
