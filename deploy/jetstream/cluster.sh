@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Three NATS peers and three hstream-server nodes as plain processes of this machine.
+# Runs three NATS peers and three hstream-server nodes as local processes.
 #
-#   cluster.sh start     starts what does not run, waits until all of it serves and prints the address for clients
-#   cluster.sh status    what runs
-#   cluster.sh stop      stops nodes, then peers; the data stay
-#   cluster.sh clean     stops all of it and removes the data
+#   cluster.sh start     starts missing processes, waits until all are ready and prints the client URL
+#   cluster.sh status    shows which processes are running
+#   cluster.sh stop      stops nodes, then peers, and keeps the data
+#   cluster.sh clean     stops everything and removes the data
 #
-# From the environment:
+# Environment variables:
 #   HSTREAM_DEPLOY_DIR     data, logs and process ids            [default: ./hstream-jetstream]
 #   HSTREAM_SERVER_BINARY  hstream-server    [default: the newer one of target/{dist,release,debug}, or on the PATH]
 #   HSTREAM_NATS_SERVER    nats-server       [default: .setup/py/bin/nats-server (make setup), or on the PATH]
@@ -49,10 +49,11 @@ nats_binary() {
     printf '%s\n' "$found"
 }
 
-# began PID: when a process began, as a time of day.
+# began PID: prints the wall-clock start time of a process.
 began() { ps -o lstart= -p "$1" | xargs; }
 
-# mark PID: what tells a process from a later one with its number. On Linux the time of day is not enough: it moves when the clock is set.
+# mark PID: prints a value that distinguishes a process from a later one with the same pid. On Linux the wall-clock start time is
+# not enough, because it changes when the clock is set.
 mark() {
     if [ -r "/proc/$1/stat" ]; then
         echo "$(cat /proc/sys/kernel/random/boot_id) $(sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f 20)"
@@ -61,16 +62,15 @@ mark() {
     fi
 }
 
-# runs WHAT: whether the process that was started under this name is still there.
+# runs WHAT: succeeds if the process that was started under this name is still running.
 runs() {
     local pid since
     { read -r pid && read -r since; } 2>/dev/null <"$dir/$1.pid" || return 1
-    # A number that somebody else has by now is none of ours, and one that has ended does not run, awaited or not.
-    # Release 0.6 wrote the time of day.
+    # A reused pid and a zombie both count as not running. Release 0.6 stored the wall-clock start time.
     { [ "$(mark "$pid")" = "$since" ] || [ "$(began "$pid")" = "$since" ]; } && ! ps -o stat= -p "$pid" | grep -q Z
 }
 
-# launch WHAT COMMAND...: in the background, on its own, with a log and a file with its number.
+# launch WHAT COMMAND...: starts a detached process with a log file and a pid file.
 launch() {
     local what=$1
     shift
@@ -78,7 +78,7 @@ launch() {
     printf '%s\n%s\n' $! "$(mark $!)" >"$dir/$what.pid"
 }
 
-# ask PORT PATH: the answer to a GET, with nothing but bash.
+# ask PORT PATH: sends an HTTP GET using only bash, and prints the response.
 ask() {
     exec 3<>"/dev/tcp/127.0.0.1/$1" || return 1
     printf 'GET %s HTTP/1.0\r\n\r\n' "$2" >&3
@@ -86,7 +86,7 @@ ask() {
     exec 3>&-
 } 2>/dev/null
 
-# wait_for WHAT COMMAND...: until the command succeeds, as long as the process is there.
+# wait_for WHAT COMMAND...: retries the command until it succeeds. Fails if the process exits.
 wait_for() {
     local what=$1 end=$((SECONDS + ready_within))
     shift
@@ -162,7 +162,7 @@ stop() {
     [ -d "$dir" ] || return 0
     dir=$(cd "$dir" && pwd)
     local number
-    # One after the other: each hands over what it serves. Peers go when nobody needs them any more.
+    # Stop the nodes one at a time, so that each can hand over its resources. Stop the peers last.
     for number in 1 2 3; do end "node-$number"; done
     for number in 1 2 3; do end "nats-$number"; done
 }

@@ -1,17 +1,17 @@
-# Three NATS peers with JetStream and three hstream-server nodes over them.
+# Three NATS peers with JetStream, and three hstream-server nodes that use them as their store.
 #
 #   docker compose -f deploy/jetstream/compose.yaml up --build -d
 #   hstream --service-url hstream://127.0.0.1:6570,127.0.0.1:6580,127.0.0.1:6590 …
 #
-# On one machine this survives the loss of any peer, any node, or one of each; for the loss of a machine, run one peer and
-# one node on each of three.
+# On one machine, this survives the loss of any peer, any node, or one of each. To survive the loss of a machine, run one peer and
+# one node on each of three machines.
 name: hstream-jetstream
 
 x-nats: &nats
   image: nats:2.15-alpine
   command: ["--config", "/etc/nats/nats.conf"]
   restart: unless-stopped
-  # Consumers and streams are handed over before it ends.
+  # Time for the peer to hand over its consumers and streams.
   stop_grace_period: 60s
   networks: [hstream]
   healthcheck:
@@ -34,7 +34,7 @@ x-node: &node
     dockerfile: deploy/jetstream/Containerfile
   image: hstream-server:local
   restart: unless-stopped
-  # It hands over what it serves and finishes calls: ten seconds at most.
+  # A node hands over its resources and finishes open calls within ten seconds.
   stop_grace_period: 20s
   networks: [hstream]
   depends_on:
@@ -59,8 +59,8 @@ services:
     environment: { <<: *nats-environment, NATS_NAME: nats-3 }
     volumes: ["./nats.conf:/etc/nats/nats.conf:ro", "nats-3:/data"]
 
-  # Clients outside are told the address of the listener they come in through: `public` is what this machine publishes,
-  # the main listener is for clients in the network `hstream`.
+  # A node advertises the address of the listener that the client connected to. `public` is for the ports published on this
+  # machine, and the main listener is for clients in the `hstream` network.
   hstream-1:
     <<: *node
     hostname: hstream-1

@@ -1,4 +1,4 @@
-# `promtool test rules deploy/prometheus/alerts.test.yaml`: what must raise an alert, and how long it stays.
+# Tests when each alert fires and for how long. Run with `promtool test rules deploy/prometheus/alerts.test.yaml`.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -113,7 +113,7 @@ tests:
   - name: a NATS peer that is down or behind is an alert of its own, and no node
     interval: 1m
     input_series:
-      # The first peer runs, the second one is gone, and of the third one only the exporter is left.
+      # The first peer is running, the second is gone, and only the exporter of the third is left.
       - series: up{job="prod/hstream-nats",instance="a",pod="hstream-nats-0"}
         values: "1x60"
       - series: up{job="prod/hstream-nats",instance="b",pod="hstream-nats-1"}

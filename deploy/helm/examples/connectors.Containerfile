@@ -1,4 +1,4 @@
-# The server's image with a connector in Python. Each connector has an environment of its own.
+# The server image plus a Python connector. Each connector has its own virtual environment.
 #   docker build -f connectors.Containerfile -t registry.example.com/hstream-server:0.6.0-faker .
 FROM registry.example.com/hstream-server:0.6.0
 USER root

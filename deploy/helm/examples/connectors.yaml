@@ -1,5 +1,5 @@
-# Programs for connectors. Those in Python stand in the server's image, which connectors.Containerfile makes larger. One that brings
-# all it needs can have an image of its own, whose folder is copied into the nodes when they start.
+# Connector programs. Python connectors are added to the server image by connectors.Containerfile. A self-contained connector can
+# have its own image; its folder is copied into the node pods when they start.
 image:
   repository: registry.example.com/hstream-server
   tag: 0.6.0-faker
@@ -15,7 +15,7 @@ connectors:
     postgresql:
       command: hstream-destination
       memory: 512MiB
-  # More room for working files than machines have.
+  # For working files that do not fit on the machines' own disks.
   volume:
     ephemeral:
       volumeClaimTemplate:

@@ -1,4 +1,5 @@
-# Metrics of nodes and NATS peers, alerts and the dashboard, for the chart kube-prometheus-stack. `release` is what it looks for.
+# Metrics of the nodes and NATS peers, alerts and the dashboard, for kube-prometheus-stack. That chart selects objects by the
+# `release` label.
 monitoring:
   serviceMonitor: true
   alerts: true

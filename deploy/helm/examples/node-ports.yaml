@@ -1,5 +1,5 @@
-# Clients outside of Kubernetes without load balancers: the nodes are at hstream.example.com:31580, :31581 and :31582, which is a name of some
-# machines of the Kubernetes cluster. cert-manager makes the certificate; `internal-authority` is an issuer of yours.
+# Access from outside Kubernetes without load balancers. The nodes are at hstream.example.com:31580, :31581 and :31582; that name
+# must resolve to machines of the Kubernetes cluster. cert-manager creates the certificate from your issuer `internal-authority`.
 outside:
   type: NodePort
   domain: hstream.example.com

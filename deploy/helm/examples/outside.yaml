@@ -1,4 +1,4 @@
-# Clients outside of Kubernetes, over TLS: a load balancer and a name for each node.
+# Access from outside Kubernetes over TLS, with a load balancer and a host name for each node.
 outside:
   domain: hstream.example.com
   port: 6580

@@ -1,4 +1,4 @@
-# TLS and tokens for clients, ports between pods that are closed to others, a machine of its own for each pod, and Secrets that are made outside of the chart:
+# TLS and tokens for clients, restricted internal ports, one machine per pod, and Secrets that you create yourself:
 #   kubectl create secret generic hstream-tokens --from-literal=token="$(openssl rand -hex 32)"
 #   kubectl create secret generic hstream-internal --from-literal=gossip-key="$(openssl rand -hex 32)" \
 #       --from-literal=nats-password="n$(openssl rand -hex 32)"
@@ -10,7 +10,7 @@ tls:
   secret: hstream-tls
 networkPolicy:
   enabled: true
-  # Prometheus, if it looks at NATS, too.
+  # Lets Prometheus reach NATS, too.
   natsFrom:
     - namespaceSelector:
         matchLabels: { kubernetes.io/metadata.name: monitoring }

@@ -1,4 +1,4 @@
-# One node that keeps everything on a volume of its own, without NATS.
+# A single node that stores everything on its own volume, without NATS.
 replicaCount: 1
 store:
   type: volume

@@ -1,63 +1,63 @@
-# What each value is for, and how a cluster is run: docs/kubernetes.md
+# Default values of the chart. docs/kubernetes.md explains them and describes how to operate a cluster.
 
-# Nodes of HStream. With two or more, others take over when one is lost.
+# Number of HStream nodes. With two or more, the others take over when a node fails.
 replicaCount: 3
 
 image:
   # Built from deploy/helm/Containerfile.
   repository: hstream-server
-  # Default: the release that the chart is for.
+  # Default: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
-# Names of Secrets for a registry that asks who pulls.
+# Names of Secrets with the credentials for a private registry.
 imagePullSecrets: []
 
-# Where records and metadata are kept. It cannot be changed later.
+# The store for records and metadata. It cannot be changed after installation.
 store:
   # nats      NATS JetStream, run by this chart (see nats below)
-  # external  a NATS JetStream cluster that is there already
+  # external  an existing NATS JetStream cluster
   # volume    one node and its volume, without NATS
   type: nats
-  # What everything in NATS is called after. Clusters with different names can share one NATS. Stop the nodes before you change it.
+  # Prefix of all names in NATS. Clusters with different names can share one NATS cluster. Stop the nodes before you change it.
   name: hstream
-  # Copies of new streams whose creator has not chosen, 1 to 5. Default: as many as the metadata have, three on three NATS peers.
+  # Default replica count of new streams, 1 to 5. Default: the replica count of the metadata, which is 3 on three NATS peers.
   streamReplicas: null
-  # Fewest copies of new streams: requests for fewer get as many. Default: 1.
+  # Minimum replica count of new streams. Lower requests are raised to it. Default: 1.
   minStreamReplicas: null
   external:
-    # nats://host,host:4222 or tls://…, without a user. With a user and a password it goes into a Secret instead, as `url`.
+    # nats://host,host:4222 or tls://…, without credentials. Put a URL with a user and password into the key `url` of urlSecret.
     url: ""
     urlSecret: ""
     # Secret with a NATS credentials file as `nats.creds`, instead of a user and a password.
     credentialsSecret: ""
-    # Secret with ca.crt, the authority of the NATS servers.
+    # Secret whose ca.crt is the certificate authority of the NATS servers.
     tlsSecret: ""
-    # Show tls.crt and tls.key of that Secret to them.
+    # Present tls.crt and tls.key from tlsSecret as a client certificate.
     clientCertificate: false
   volume:
     size: 20Gi
-    # Default: the one of the Kubernetes cluster.
+    # Default: the default storage class of the Kubernetes cluster.
     storageClassName: ""
 
-# For store.type nats.
+# The NATS cluster that the chart runs when store.type is nats.
 nats:
-  # One or three, or five to survive the loss of two. The only later change is from three to five.
+  # Number of peers: 1, 3, or 5 to survive the loss of two. After installation it can only be changed from 3 to 5.
   replicaCount: 3
   image:
     repository: nats
     tag: 2.15-alpine
     pullPolicy: IfNotPresent
   volume:
-    # Of each peer.
+    # Volume size of each peer.
     size: 20Gi
     storageClassName: ""
   resources:
     requests: { cpu: 250m, memory: 512Mi }
-  # GOMEMLIMIT of each peer, as 3GiB. Default: 85 % of resources.limits.memory, if that is set.
+  # GOMEMLIMIT of each peer, such as 3GiB. Default: 85 % of resources.limits.memory, if that is set.
   goMemLimit: ""
-  # Keys of the Secret whose passwords are valid; the nodes use the first. To change the password see docs/kubernetes.md.
+  # Keys of the Secret that hold valid passwords. The nodes use the first. See docs/kubernetes.md to rotate the password.
   passwordKeys: [nats-password]
-  # Metrics of each peer at port 7777, from a second container (docs/metrics.md).
+  # A sidecar container that serves each peer's metrics on port 7777 (docs/metrics.md).
   exporter:
     enabled: false
     image:
@@ -69,116 +69,118 @@ nats:
 
 # A CronJob that backs up a store on NATS. To restore see docs/kubernetes.md.
 backup:
-  # As "15 2 * * *". Default: no backups.
+  # Cron schedule, such as "15 2 * * *". Default: no backups.
   schedule: ""
-  # As Europe/Berlin. Default: that of the Kubernetes controller manager.
+  # Time zone of the schedule, such as Europe/Berlin. Default: that of the Kubernetes controller manager.
   timeZone: ""
-  # Backups that stay on the volume. It needs space for one more.
+  # Number of backups to keep. The volume needs space for one more.
   keep: 7
   # A backup that takes longer is stopped and counts as failed.
   timeoutSeconds: 21600
-  # The claim that the chart creates. It stays when the release is removed.
+  # The PersistentVolumeClaim that the chart creates. It is kept when the release is uninstalled.
   volume:
     size: 100Gi
     storageClassName: ""
-  # A claim of your own instead.
+  # Name of an existing claim to use instead.
   existingClaim: ""
   resources:
     requests: { cpu: 250m, memory: 256Mi }
 
-# Secret with what pods prove themselves with to each other: `gossip-key` and, for store.type nats, `nats-password`.
-# Default: the chart makes one at the first install and keeps it. Needed where charts are rendered away from the cluster (Argo CD).
+# Secret with the credentials that pods use between each other: `gossip-key` and, for store.type nats, `nats-password`.
+# Default: the chart generates one on installation and keeps it.
+# Required if the chart is rendered without access to the cluster, as in Argo CD.
 existingSecret: ""
 
-# Callers must present one of these tokens. Default: everybody may call.
+# Token authentication for clients. Default: no authentication.
 tokens:
   secret: ""
-  # Those keys of the Secret that hold a token.
+  # Keys of the Secret that hold a token.
   keys: [token]
 
 # TLS for clients. Default: none.
 tls:
   # Secret of the type kubernetes.io/tls.
   secret: ""
-  # Clients must show a certificate that ca.crt of that Secret has signed.
+  # Require a client certificate signed by ca.crt of that Secret.
   clientCertificates: false
-  # cert-manager makes that Secret and renews it.
+  # Lets cert-manager create and renew that Secret.
   certManager:
-    # Name of an issuer that signs names inside of the cluster. Default: the Secret is yours.
+    # Name of an issuer that can sign cluster-internal names. Default: none, and you provide the Secret.
     issuer: ""
-    # Or ClusterIssuer.
+    # Issuer or ClusterIssuer.
     kind: Issuer
     group: cert-manager.io
-    # More names for the certificate, beside those of the Service, the nodes and `outside`.
+    # Additional names for the certificate, besides those of the Service, the nodes and `outside`.
     names: []
 
-# Clients outside of Kubernetes. Default: none.
+# Access for clients outside Kubernetes. Default: none.
 outside:
-  # LoadBalancer  one for each node; clients are told POD-0.DOMAIN:port, POD-1.DOMAIN:port and so on
-  # NodePort      a port of all machines for each node; clients are told DOMAIN:nodePort, DOMAIN:(nodePort + 1) and so on
+  # LoadBalancer  one per node; nodes advertise POD-0.DOMAIN:port, POD-1.DOMAIN:port and so on
+  # NodePort      one port per node; nodes advertise DOMAIN:nodePort, DOMAIN:(nodePort + 1) and so on
   type: LoadBalancer
   domain: ""
   port: 6580
   nodePort: 31580
-  # Of the Services.
+  # Annotations of the Services.
   annotations: {}
 
 # Public host names under which browsers reach port 6572, such as those of an Ingress. With tokens or TLS any name works.
 httpHosts: []
 
-# Closes the ports between pods to all others: 6571 of the nodes, 4222, 6222 and 8222 of NATS. Needs a network plugin that follows
-# a NetworkPolicy; others ignore it.
+# Restricts the internal ports to the release's pods: 6571 on the nodes, and 4222, 6222 and 8222 on NATS. It has no effect unless
+# the network plugin enforces NetworkPolicy.
 networkPolicy:
   enabled: false
-  # Who else may call NATS at 4222 and see its state at 8222, as under `from` of a NetworkPolicy: monitoring, a second release.
+  # Other pods that may reach NATS on ports 4222 and 8222, such as monitoring or a second release. Same format as `from` in a
+  # NetworkPolicy.
   natsFrom: []
 
-# Connectors: the programs that users may choose among, see docs/connectors.md.
+# The connector programs that users can choose from. See docs/connectors.md.
 connectors:
   # name: command
   sources: {}
   sinks: {}
   # Images with programs that the server's image lacks: {name: faker, image: registry.example.com/faker:7.2.1, path: /opt/faker}
-  # The folder is found at the same path in the nodes.
+  # The folder is copied to the same path in the node pods.
   images: []
-  # Volume for working files. Default: space of the machine (emptyDir); `disk` of a program limits what each run takes of it.
-  # {emptyDir: {sizeLimit: 20Gi}} has a pod replaced that takes more.
+  # Volume for working files. Default: an emptyDir. A program's `disk` setting limits the space that each run uses.
+  # With {emptyDir: {sizeLimit: 20Gi}}, Kubernetes evicts a pod that uses more.
   volume: {}
 
-# For the Prometheus operator. Without it, scrape /metrics at port 6572 of every pod (docs/metrics.md).
+# Objects for the Prometheus operator. Without the operator, scrape /metrics on port 6572 of every pod (docs/metrics.md).
 monitoring:
-  # A ServiceMonitor, by which Prometheus finds the nodes, and a PodMonitor for nats.exporter.
+  # Creates a ServiceMonitor for the nodes and a PodMonitor for nats.exporter.
   serviceMonitor: false
-  # A PrometheusRule with the alerts of deploy/prometheus.
+  # Creates a PrometheusRule with the alerts from deploy/prometheus.
   alerts: false
   interval: 30s
-  # Labels by which your Prometheus chooses them.
+  # Labels that your Prometheus uses to select these objects.
   labels: {}
-  # The dashboard as a ConfigMap with the label grafana_dashboard, which the sidecar of Grafana looks for.
+  # Creates a ConfigMap with the dashboard. It has the label grafana_dashboard, which Grafana's sidecar watches.
   dashboard: false
 
-# More of the server's configuration file (server-sim/config.example.yaml); it is laid over what the chart writes.
+# Additional server configuration (see server-sim/config.example.yaml). It overrides what the chart generates.
 config: {}
 
 resources:
   requests: { cpu: 250m, memory: 512Mi }
 
-# Of nodes and NATS peers alike.
+# Pod anti-affinity, for both the nodes and the NATS peers.
 antiAffinity:
-  # preferred  pods of a kind go to different machines if they can
-  # required   a pod without a machine of its own waits for one
+  # preferred  pods of the same component run on different machines if possible
+  # required   a pod stays pending until it has a machine of its own
   type: preferred
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
 
-# Where all processes listen; "::" where pods have addresses of IPv6.
+# The address that all processes listen on. Use "::" if pods have IPv6 addresses.
 bindAddress: 0.0.0.0
 
 # User and group of all processes; null lets the platform choose (OpenShift).
 user: 10001
 
-# More volumes and where nodes find them, as Kubernetes writes them.
+# Additional volumes and volume mounts for the nodes, in Kubernetes syntax.
 extraVolumes: []
 extraVolumeMounts: []

@@ -1,4 +1,4 @@
-"""What the tests of the chart share."""
+"""Shared fixtures of the chart's tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Iterator
 
 import pytest
 
-# Modules stand beside the tests.
+# The helper modules are in this folder.
 sys.path.insert(0, str(Path(__file__).parent))
 
 from kubernetes import Kubernetes  # noqa: E402
@@ -23,7 +23,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session")
 def network() -> Network:
-    """dev/helm.sh runs the tests in namespaces of their own; without, no pod can be started."""
+    """Pods can start only in the Linux namespaces that dev/helm.sh creates for the tests."""
     if os.environ.get("HSTREAM_TEST_ALONE", "0") == "0":
         pytest.skip("needs network namespaces, which dev/helm.sh makes as root")
     return Network()
@@ -31,7 +31,7 @@ def network() -> Network:
 
 @pytest.fixture
 def kubernetes(network: Network, tmp_path: Path) -> Iterator[Kubernetes]:
-    """A Kubernetes without anything in it. Images have our programs and the NATS server."""
+    """An empty simulated cluster. Its images contain our programs and the NATS server."""
     binary = lambda name: Path(os.environ[name]).resolve()  # noqa: E731
     programs = {
         "hstream-server": binary("HSTREAM_SERVER_BINARY"),

@@ -1,4 +1,4 @@
-"""A process as containers have it: the first of its kind, with a root and few rights of its own, in a pod's network."""
+"""Runs a process like a container: as PID 1, with its own root, few privileges and a pod's network."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Dict, List, Optional
 
-#: What images set.
+#: The PATH that images set.
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @dataclass
 class Mount:
-    """A file or folder of this machine and where the container finds it."""
+    """A host file or folder and its path in the container."""
 
     source: Path
     target: str
@@ -25,13 +25,13 @@ class Mount:
 
 @dataclass
 class ContainerSpec:
-    """What is started, in which network, and with what."""
+    """The command, network and environment of a container."""
 
     name: str
     command: List[str]
     network: str
     environment: Dict[str, str] = field(default_factory=dict)
-    #: Programs of the image; everything else in it is what this machine has.
+    #: Programs of the image. All other files come from the host.
     programs: Dict[str, Path] = field(default_factory=dict)
     #: Small files of the image or of Kubernetes.
     files: Dict[str, str] = field(default_factory=dict)
@@ -66,12 +66,12 @@ class Container:
         return self._process.poll()
 
     def terminate(self, within: float) -> int:
-        """Sends SIGTERM and waits for the end, as a kubelet does; the exit code."""
+        """Sends SIGTERM and waits, as a kubelet does. Returns the exit code."""
         self._signal(signal.SIGTERM)
         return self.wait(within)
 
     def wait(self, within: float) -> int:
-        """The exit code, once there is one."""
+        """Waits for the container to exit and returns the exit code."""
         try:
             return self._process.wait(within)
         except subprocess.TimeoutExpired:
@@ -79,12 +79,12 @@ class Container:
             raise AssertionError(f"{self.spec.name} still ran after {within} s:\n{self.tail()}") from None
 
     def kill(self) -> None:
-        """Ends all of its processes at once."""
+        """Kills all processes of the container."""
         self._signal(signal.SIGKILL)
         self._process.wait()
 
     def text(self) -> str:
-        """What it has said since it was started."""
+        """Returns the container's output since it started."""
         return self.log.read_bytes()[self._begin :].decode(errors="replace")
 
     def tail(self, lines: int = 30) -> str:
@@ -98,7 +98,7 @@ class Container:
 
 
 def _script(spec: ContainerSpec) -> str:
-    """Builds the root and becomes the command in it. Everything that is mounted goes with the process."""
+    """Builds the root file system and runs the command in it. The mounts end with the process."""
     lines = [
         "set -euo pipefail",
         "base=$(mktemp -d)",

@@ -1,4 +1,4 @@
-"""As much of Kubernetes as the chart needs: objects become pods, pods get addresses and names."""
+"""Simulates the part of Kubernetes that the chart needs: it starts pods and gives them addresses and DNS names."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ DOMAIN = "svc.cluster.local"
 
 
 def secret(name: str, **data: bytes) -> Object:
-    """A Secret; an underscore in a key stands for a dot."""
+    """Builds a Secret. An underscore in a key stands for a dot."""
     encoded = {key.replace("_", "."): b64encode(value).decode() for key, value in data.items()}
     return {"kind": "Secret", "metadata": {"name": name}, "data": encoded}
 
 
 class Kubernetes:
-    """One machine without limits. What runs ends with `close`."""
+    """A one-machine cluster without resource limits. `close` stops all pods."""
 
     def __init__(self, network: Network, folder: Path, machine: Machine, namespace: str = "prod") -> None:
         self.pods: Dict[str, Pod] = {}
@@ -36,8 +36,8 @@ class Kubernetes:
         self._names = Names(MACHINE, self._look_up)
 
     def apply(self, objects: List[Object]) -> None:
-        """Takes objects, in place of those of the same kind and name. Starts nothing."""
-        # The chart keeps a Secret that is there, which test_upgrade.py shows; without Kubernetes it finds none.
+        """Stores objects, replacing those of the same kind and name. Starts nothing."""
+        # The chart keeps an existing Secret (see test_upgrade.py), but cannot look it up without an API server.
         known = {each["metadata"]["name"] for each in self._objects if each["kind"] == "Secret"}
         objects = [each for each in objects if each["kind"] != "Secret" or each["metadata"]["name"] not in known]
         new = {(each["kind"], each["metadata"]["name"]) for each in objects}
@@ -50,7 +50,7 @@ class Kubernetes:
         return found
 
     def start(self, name: str) -> Pod:
-        """Starts a pod: one that is described itself, or the one of a StatefulSet that has this name."""
+        """Starts the pod with this name, either a standalone Pod or one of a StatefulSet."""
         alone = [each for each in self._objects if each["kind"] == "Pod" and each["metadata"]["name"] == name]
         described = alone[0] if alone else self._of_set(name)
         address = self._network.add(name)
@@ -67,17 +67,17 @@ class Kubernetes:
                 self.start(f"{each['metadata']['name']}-{number}")
 
     def add_image(self, image: str, contents: List[Mount]) -> None:
-        """Containers of this image find these files and folders."""
+        """Adds files and folders to the containers of this image."""
         self._machine.images[image] = contents
 
     def run(self, name: str, command: List[str], ends_with: int = 0) -> str:
-        """What a command says in a pod of its own, and which exit code it has to have."""
+        """Runs a command in a new pod, checks its exit code and returns its output."""
         container = {"name": "only", "image": "any", "command": command}
         self.apply([{"kind": "Pod", "metadata": {"name": name, "labels": {}}, "spec": {"containers": [container]}}])
         return self.finish(name, ends_with)
 
     def finish(self, name: str, ends_with: int = 0) -> str:
-        """Starts a pod that ends by itself; what it says."""
+        """Runs a pod to completion and returns its output."""
         started = self.start(name).container
         code = started.wait(60)
         del self.pods[name]
@@ -86,14 +86,14 @@ class Kubernetes:
         return started.text()
 
     def stop(self, name: str) -> int:
-        """Stops a pod and forgets it; the exit code."""
+        """Stops and removes a pod. Returns the exit code."""
         code = self.pods[name].stop()
         del self.pods[name]
         self._network.remove(name)
         return code
 
     def kill(self, name: str) -> None:
-        """Ends a pod as a power cut does."""
+        """Kills a pod without a graceful shutdown."""
         self.pods.pop(name).container.kill()
         self._network.remove(name)
 
@@ -104,13 +104,13 @@ class Kubernetes:
             shutil.rmtree(claim)
 
     def replace(self, name: str) -> None:
-        """Stops a pod in order and starts it again at another address."""
+        """Stops a pod gracefully and restarts it at another address."""
         code = self.stop(name)
         assert code == 0, f"{name} ended with {code}"
         self.start(name)
 
     def await_ready(self, *names: str, within: float = 60) -> None:
-        """Waits until these pods are ready, or all of them; none may end meanwhile."""
+        """Waits until these pods, or all pods, are ready. Fails if one exits."""
         for name in names or list(self.pods):
             self.wait(f"{name} is not ready", self.pods[name].is_ready, within)
 
@@ -147,7 +147,7 @@ class Kubernetes:
         return pod
 
     def _look_up(self, name: str) -> Answer:
-        """The addresses behind a name, of those pods only that Services lead to."""
+        """Resolves a name to the addresses of the pods that its Service selects."""
         end = f".{self._namespace}.{DOMAIN}"
         *host, service = name[: -len(end)].split(".") if name.endswith(end) else [""]
         described = [e["spec"] for e in self._objects if e["kind"] == "Service" and e["metadata"]["name"] == service]

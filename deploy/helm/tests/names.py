@@ -1,4 +1,4 @@
-"""A name server that, like the one of Kubernetes, keeps old answers about pods for a while."""
+"""A DNS server that caches answers about pods for a short time, like cluster DNS."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import Callable, Dict, List, Optional, Tuple
 from dnslib import QTYPE, RCODE, RR, A, DNSRecord
 from dnslib.server import BaseResolver, DNSLogger, DNSServer
 
-#: Seconds for which an answer is given again, "there is no such name" included.
+#: Seconds for which an answer is cached, including NXDOMAIN.
 KEPT = 2.0
-#: Whether an answer may be kept, and addresses; None for a name that does not exist.
+#: Whether the answer may be cached, and the addresses; None for a name that does not exist.
 Answer = Tuple[bool, Optional[List[str]]]
 
 
 class Names(BaseResolver):
-    """Answers what `look_up` knows."""
+    """Answers queries by calling `look_up`."""
 
     def __init__(self, address: str, look_up: Callable[[str], Answer]) -> None:
         self._look_up = look_up

@@ -1,11 +1,11 @@
-"""The network of the pods: a bridge, and a namespace with an address for each of them."""
+"""The pod network: a bridge, and a network namespace with an address for each pod."""
 
 from __future__ import annotations
 
 import subprocess
 from itertools import count
 
-#: This process on the bridge: the name server and the probes.
+#: The address of this process on the bridge, used for DNS and probes.
 MACHINE = "10.244.0.1"
 
 
@@ -22,7 +22,7 @@ class Network:
         _ip("link set pods up")
 
     def add(self, name: str) -> str:
-        """Makes a namespace; its address, which no other one had before."""
+        """Creates a namespace and returns its address. Addresses are never reused."""
         number = next(self._hosts)
         address = f"10.244.{number // 250}.{number % 250 + 2}"
         _ip(f"netns add {name}")

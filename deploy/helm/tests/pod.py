@@ -1,4 +1,4 @@
-"""A pod: what a kubelet makes of its description."""
+"""Runs a pod from its spec, as a kubelet does."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ import probe
 from container import Container, ContainerSpec, Mount
 
 Object = Dict[str, Any]
-#: The object of this kind and name.
+#: Looks up an object by kind and name.
 Find = Callable[[str, str], Object]
 
 
 @dataclass
 class Machine:
-    """What all pods find."""
+    """The host resources that all pods share."""
 
     #: Programs of every image.
     programs: Dict[str, Path]
-    #: What some images have besides.
+    #: Additional files of some images.
     images: Dict[str, List[Mount]] = field(default_factory=dict)
     resolver: str = ""
-    #: Variables about Services.
+    #: Service link environment variables.
     links: Dict[str, str] = field(default_factory=dict)
 
 
@@ -50,21 +50,21 @@ class Pod:
         self.container = self._start(only)
 
     def passes(self, which: str) -> bool:
-        """The probe of this name; one that there is not passes."""
+        """Runs the named probe. An undefined probe passes."""
         described = self._description.get(which)
         return described is None or probe.succeeds(described, self.address, self._ports)
 
     def is_ready(self) -> bool:
-        """As Services see it: nothing counts before the startup probe has passed once."""
+        """Whether the pod is ready. The startup probe must have passed once."""
         self._has_started = self._has_started or self.passes("startupProbe")
         return self._has_started and self.passes("readinessProbe")
 
     def says(self, text: str) -> bool:
-        """Whether its log has this."""
+        """Whether the pod's log contains the text."""
         return text in self.container.text()
 
     def stop(self) -> int:
-        """SIGTERM and the time that the pod has for it; the exit code."""
+        """Sends SIGTERM and waits for the grace period. Returns the exit code."""
         return self.container.terminate(self.spec.get("terminationGracePeriodSeconds", 30))
 
     def _start(self, container: Object) -> Container:
@@ -152,7 +152,7 @@ def _fill(folder: Path, contents: Dict[str, bytes], items: Any, mode: int, group
 
 
 def expand(text: str, environment: Dict[str, str]) -> str:
-    """$(NAME) becomes its value, $$(NAME) stays $(NAME), and what is not known stays as it is."""
+    """Expands $(NAME). $$(NAME) becomes $(NAME), and unknown variables stay unchanged."""
 
     def value(found: "re.Match[str]") -> str:
         return found[0][1:] if found[0].startswith("$$") else environment.get(found[1], found[0])
@@ -161,7 +161,7 @@ def expand(text: str, environment: Dict[str, str]) -> str:
 
 
 def service_links(services: List[Object]) -> Dict[str, str]:
-    """What Kubernetes tells every pod about Services, unless it is told not to."""
+    """The Service link variables that Kubernetes gives every pod by default."""
     links = {}
     for service in services:
         if service["spec"].get("clusterIP") == "None":

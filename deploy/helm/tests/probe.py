@@ -1,4 +1,4 @@
-"""Probes of a pod, as a kubelet makes them."""
+"""Runs a pod's probes, as a kubelet does."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 
 
 def succeeds(probe: Dict[str, Any], address: str, ports: Dict[str, int]) -> bool:
-    """Whether the container at this address passes."""
+    """Whether the container at this address passes the probe."""
     within = probe.get("timeoutSeconds", 1)
 
     def port(given: Union[int, str]) -> int:

@@ -1,11 +1,11 @@
-"""The published Python client as a program.
+"""A command-line wrapper around the upstream Python client.
 
     published_client.py create HOST STREAM
     published_client.py append HOST STREAM TEXT
     published_client.py read HOST STREAM LAST-TEXT
     published_client.py fill HOST STREAM                until the server refuses more
 
-It gives up where ours tries again, so this does: while pods are replaced, leaders change. That can store a text twice.
+The upstream client does not retry when leaders change, so this program does. A retry can store a text twice.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from hstreamdb import HStreamDBClient, ShardOffset, SpecialOffset, insecure_clie
 
 
 async def read(client: HStreamDBClient, stream: str, last: str) -> List[str]:
-    """Everything from the first record to this one."""
+    """Reads from the first record up to the given text."""
     start, texts = ShardOffset(specialOffset=SpecialOffset.EARLIEST), []
     async with client.with_reader(stream, f"reader-{uuid.uuid4()}", start, 1000) as reader:
         while last not in texts:
@@ -32,7 +32,7 @@ async def read(client: HStreamDBClient, stream: str, last: str) -> List[str]:
 
 
 async def fill(client: HStreamDBClient, stream: str) -> str:
-    """What the server says when there is no room left."""
+    """Appends until the store is full and returns the server's error."""
     while True:
         try:
             await client.append(stream, [os.urandom(900_000)])

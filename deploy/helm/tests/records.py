@@ -1,4 +1,4 @@
-"""A client in a pod of its own, which knows the cluster by the name of its Service only."""
+"""A client that runs in its own pod and knows only the name of the cluster's Service."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ class Records:
         self._run("create")
 
     def append(self, text: str) -> None:
-        """Returns when it is acknowledged."""
+        """Appends a text and waits for the acknowledgement."""
         self._run("append", text)
 
     def read(self, last: str) -> List[str]:
-        """Every different text from the first record on, up to the one that has to be the last."""
+        """Returns the distinct texts from the first record up to `last`."""
         return self._run("read", last).splitlines()
 
     def fill(self) -> str:
-        """Appends until the server refuses more; why it does."""
+        """Appends until the server refuses, and returns the error."""
         return self._run("fill")
 
     def _run(self, what: str, *words: str) -> str:

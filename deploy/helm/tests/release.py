@@ -1,4 +1,4 @@
-"""The chart as Helm renders it."""
+"""Renders the chart with Helm."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ CHART = Path(__file__).parent.parent / "hstream"
 
 
 class Release:
-    """What an installation of the chart with these values consists of."""
+    """The objects that the chart renders for these values."""
 
     def __init__(
         self, values: Optional[Object] = None, name: str = "hstream", namespace: str = "prod", chart: Path = CHART

@@ -1,4 +1,4 @@
-"""What the chart makes of values, without starting anything."""
+"""Tests of the objects that the chart renders. No processes are started."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from release import CHART, Release
 
 Object = Dict[str, Any]
 EXAMPLES = sorted((CHART.parent / "examples").glob("*.yaml"))
-#: The oldest one that the chart is for, and the newest one that has schemas.
+#: The oldest supported Kubernetes version, and the newest one with schemas.
 VERSIONS = ["1.28", "1.37"]
 
 
@@ -34,7 +34,7 @@ def test_helm_and_kubernetes_take_every_example(example: Path, version: str) -> 
     objects = Release(given).objects
     assert {"StatefulSet", "Service", "ConfigMap"} <= {each["kind"] for each in objects}
     for each in objects:
-        # Those of operators have schemas of their own.
+        # Custom resources have their own schemas.
         if each["apiVersion"].partition("/")[0] not in ("monitoring.coreos.com", "cert-manager.io"):
             kubernetes_validate.validate(each, version, strict=True)
 
@@ -283,7 +283,7 @@ def test_ports_between_pods_are_closed_to_others_if_asked_for() -> None:
     assert Release().names("NetworkPolicy") == [], "what reaches NATS today still does after an upgrade"
 
     def let_in(release: Release, name: str) -> Dict[int, List[str]]:
-        """Who may call each port: pods of this chart by their kind, others, or all."""
+        """The allowed sources of each port: the chart's components, other pods, or all."""
         described = release.find("NetworkPolicy", name)["spec"]
         assert described["podSelector"] == release.find("StatefulSet", name)["spec"]["selector"]
         callers: Dict[int, List[str]] = {}

@@ -1,4 +1,4 @@
-"""The pods of the chart's default values, as processes: three nodes over three NATS peers."""
+"""Runs the chart's pods as processes. The default is three nodes over three NATS peers."""
 
 from __future__ import annotations
 

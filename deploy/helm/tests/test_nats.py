@@ -1,4 +1,4 @@
-"""What the chart tells the NATS peers: passwords, memory, metrics."""
+"""Tests of the NATS peers' configuration: passwords, memory and metrics."""
 
 from __future__ import annotations
 

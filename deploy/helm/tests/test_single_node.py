@@ -1,4 +1,4 @@
-"""One node on a volume, as a process: what Secrets and connectors add to it."""
+"""Runs a single node on a volume as a process, with Secrets and connectors."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_clients_need_the_token_and_trust_the_certificate(kubernetes: Kubernetes
     }
     release = Release({**ALONE, **access})
     key, certificate = tmp_path / "key.pem", tmp_path / "certificate.pem"
-    # What cert-manager does.
+    # Simulates cert-manager.
     wanted = release.find("Certificate", "hstream")["spec"]
     names = "subjectAltName=" + ",".join(f"DNS:{name}" for name in wanted["dnsNames"])
     subprocess.run(
@@ -74,7 +74,7 @@ def test_clients_need_the_token_and_trust_the_certificate(kubernetes: Kubernetes
     assert "authorization: Basic <token>" in refused
 
 
-#: A source in the words of a shell. It leaves traces where programs may write.
+#: A source connector as a shell script. It writes files wherever connectors must be able to write.
 SOURCE = r"""#!/bin/sh
 set -e
 touch /tmp/trace trace

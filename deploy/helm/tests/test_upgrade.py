@@ -1,4 +1,4 @@
-"""What the chart asks Kubernetes while it is rendered, which takes a Kubernetes that answers."""
+"""Tests of the chart's `lookup` calls, against a stub API server."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from release import CHART, Release
 
 Object = Dict[str, Any]
 SECRET = {"group": "", "version": "v1", "kind": "Secret"}
-#: What Helm wants to know of an API server before it renders and checks a Secret.
+#: The discovery responses that Helm needs before it renders and validates a Secret.
 ANSWERS: Dict[str, Object] = {
     "/version": {"major": "1", "minor": "30", "gitVersion": "v1.30.0"},
     "/api": {"kind": "APIVersions", "versions": ["v1"]},
@@ -53,7 +53,7 @@ ANSWERS: Dict[str, Object] = {
 
 
 class Server(ThreadingHTTPServer):
-    """An API server that has no objects but those of `objects`, by their paths."""
+    """A stub API server that serves only `objects`, keyed by path."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -75,7 +75,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:
-        """Says nothing."""
+        """Suppresses request logging."""
 
 
 @pytest.fixture
@@ -86,7 +86,7 @@ def server() -> Iterator[Server]:
 
 
 def rendered(server: Server, chart: Path, values: Object) -> List[Object]:
-    """What an installation consists of that asks this API server."""
+    """Renders an installation against this API server."""
     address = f"http://127.0.0.1:{server.server_port}"
     with helm.Config(
         namespace="prod", kube_apiserver=address, kubeconfig_content="", storage_driver="memory"
@@ -96,7 +96,7 @@ def rendered(server: Server, chart: Path, values: Object) -> List[Object]:
 
 
 def chart_with(folder: Path, *names: str) -> Path:
-    """The chart with no other templates than these: an API server need not know more kinds of objects then."""
+    """Copies the chart with only these templates, so that the stub needs to know few kinds."""
     chart = folder / "hstream"
     shutil.copytree(CHART, chart)
     for template in [path for path in (chart / "templates").rglob("*.*") if path.suffix in (".yaml", ".txt")]:
@@ -114,7 +114,7 @@ def test_keys_are_made_once_and_kept(server: Server, tmp_path: Path) -> None:
 
     first = secret("nats-password")
     assert first["data"] != secret("nats-password")["data"]
-    # Helm notes whose an object is.
+    # Helm records which release owns an object.
     owner = {"meta.helm.sh/release-name": "hstream", "meta.helm.sh/release-namespace": "prod"}
     kept = {**first, "metadata": {**first["metadata"], "annotations": owner}}
     server.objects["/api/v1/namespaces/prod/secrets/hstream"] = kept

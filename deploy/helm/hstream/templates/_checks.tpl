@@ -1,4 +1,4 @@
-{{/* Values that are right one by one and wrong together. */}}
+{{/* Rejects invalid combinations of values that are valid on their own. */}}
 {{- define "hstream.checks" -}}
 {{- $store := .Values.store -}}
 {{- if and (eq $store.type "volume") (gt (int .Values.replicaCount) 1) -}}
@@ -10,7 +10,7 @@
 {{- if and (eq $store.type "external") (not $store.external.url) (not $store.external.urlSecret) -}}
 {{- fail "store.external.url: store.type is external, so say where NATS is: nats://host:4222, or store.external.urlSecret if it asks for a password" -}}
 {{- end -}}
-{{- /* Never with the value: it may hold a password. */ -}}
+{{- /* The message omits the URL, which may contain a password. */ -}}
 {{- if contains "@" $store.external.url -}}
 {{- fail "store.external.url: it has a user or a password, and values are kept where many can read them. Put the whole address into a Secret as `url`, and name that in store.external.urlSecret" -}}
 {{- end -}}

@@ -1,4 +1,4 @@
-{{/* Names and labels. Parts are added to the name of the release, and Kubernetes takes 52 characters for a StatefulSet. */}}
+{{/* Names and labels. Suffixes are appended to the release name, and Kubernetes allows 52 characters for a StatefulSet. */}}
 {{- define "hstream.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) (contains .Chart.Name .Release.Name) -}}
 {{- $name | trunc 46 | trimSuffix "-" -}}
@@ -9,7 +9,7 @@
 
 {{- define "hstream.secret" -}}{{ .Values.existingSecret | default (include "hstream.name" .) }}{{- end }}
 
-{{/* The Secret with the certificate for clients; nothing without TLS. */}}
+{{/* Name of the Secret with the certificate for the client ports. Empty without TLS. */}}
 {{- define "hstream.tls" -}}
 {{- with .Values.tls -}}
 {{- if (.certManager).issuer }}{{ .secret | default (printf "%s-tls" (include "hstream.name" $)) }}{{ else }}{{ .secret }}{{ end -}}
@@ -18,7 +18,7 @@
 
 {{- define "hstream.image" -}}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{- end }}
 
-{{/* What tells pods of a kind from others: (list $ "node"). */}}
+{{/* Selector labels of one component: (list $ "node"). */}}
 {{- define "hstream.selector" -}}
 {{- $ := index . 0 -}}
 app.kubernetes.io/name: {{ $.Chart.Name }}

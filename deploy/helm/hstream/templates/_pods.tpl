@@ -1,4 +1,4 @@
-{{/* What the pods of nodes and of NATS have in common: (list $ "node"). */}}
+{{/* Pod settings shared by the nodes and NATS: (list $ "node"). */}}
 {{- define "hstream.pod" -}}
 {{- $ := index . 0 -}}
 # Variables such as HSTREAM_PORT=tcp://… are about Services, and read like settings.
@@ -52,7 +52,7 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* What no container needs. */}}
+{{/* Removes the privileges that no container needs. */}}
 {{- define "hstream.container" -}}
 securityContext:
   allowPrivilegeEscalation: false

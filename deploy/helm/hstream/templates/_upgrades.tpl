@@ -1,5 +1,5 @@
-{{/* Refuses values that would take the store, or its quorum, from the release that is running. `lookup` finds nothing where the chart is
-rendered without an API server. */}}
+{{/* Rejects values that would make the running release lose its store or its quorum. `lookup` returns nothing when the chart is rendered
+without an API server. */}}
 {{- define "hstream.upgrade-checks" -}}
 {{- $name := include "hstream.name" . -}}
 {{- $nodes := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict -}}
@@ -10,7 +10,7 @@ rendered without an API server. */}}
 {{- if eq .name "HSTREAM_STORE" }}{{ $url = .value | default "" }}{{ end -}}
 {{- end -}}
 {{- end -}}
-{{- /* The StatefulSet of NATS is deleted by hand while its volumes are enlarged, so the address of the nodes counts, too. */ -}}
+{{- /* The NATS StatefulSet is deleted by hand while its volumes are enlarged, so also check the nodes' store URL. */ -}}
 {{- $hosts := ternary (len (splitList "," $url)) 0 (contains "$(NATS_PASSWORD)@" $url) -}}
 {{- $type := "" -}}
 {{- if or $nats $hosts }}{{ $type = "nats" }}
@@ -44,7 +44,7 @@ rendered without an API server. */}}
 {{- $before := max (index . 2) (dig "spec" "replicas" 0 $nats) | int -}}
 {{- $hint := "" -}}
 {{- if not $nats -}}
-{{- /* `helm uninstall` leaves the claims, and a new release of the same name takes them. */ -}}
+{{- /* `helm uninstall` keeps the claims, and a new release with the same name reuses them. */ -}}
 {{- $size := include "hstream.bytes" $.Values.nats.volume.size | int64 -}}
 {{- range until 5 -}}
 {{- $claim := printf "data-%s-%d" (include "hstream.nats" $) . -}}

@@ -1,4 +1,4 @@
-{{/* 20Gi as a number of bytes. */}}
+{{/* Converts a size such as 20Gi to bytes. */}}
 {{- define "hstream.bytes" -}}
 {{- $number := regexFind "^[0-9]+" . | int64 -}}
 {{- $units := dict "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}

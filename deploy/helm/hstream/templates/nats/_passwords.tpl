@@ -1,14 +1,14 @@
 {{/* `helm upgrade --reuse-values` brings the values of an earlier chart, which had one password. */}}
 {{- define "hstream.nats-keys" -}}{{ .Values.nats.passwordKeys | default (list "nats-password") | toJson }}{{- end }}
 
-{{/* A user has one password in NATS, so each key of the Secret with a password is a user of its own. */}}
+{{/* A NATS user has only one password, so each password key of the Secret gets its own user. */}}
 {{- define "hstream.nats-user" -}}{{ eq . "nats-password" | ternary "hstream" . }}{{- end }}
 
-{{/* The variable with the password of a key, by its place in nats.passwordKeys. */}}
+{{/* Name of the environment variable that holds a password, by its index in nats.passwordKeys. */}}
 {{- define "hstream.nats-variable" -}}NATS_PASSWORD{{ if . }}_{{ . }}{{ end }}{{- end }}
 
-{{/* During an upgrade peers of before and after run together. They take each other's passwords, and those of the nodes, only if each side knows
-the one that the other uses. */}}
+{{/* Old and new peers run together during an upgrade. They accept each other, and the nodes, only if each side knows the password that the
+other uses. */}}
 {{- define "hstream.nats-password-check" -}}
 {{- $old := list -}}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "hstream.nats" .) | default dict | dig "spec" "template" "spec" "containers" list) -}}

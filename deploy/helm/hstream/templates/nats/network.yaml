@@ -29,7 +29,7 @@ spec:
     - ports:
         - port: 7777
     {{- end }}
-    {{- /* Without anybody in `from` this would let all in. */}}
+    {{- /* An empty `from` would allow all sources. */}}
     {{- with .Values.networkPolicy.natsFrom }}
     - from: {{- toYaml . | nindent 8 }}
       ports:

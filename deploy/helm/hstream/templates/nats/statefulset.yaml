@@ -39,7 +39,7 @@ spec:
                   key: {{ $key }}
             {{- end }}
             {{- if gt (int .Values.nats.replicaCount) 1 }}
-            {{- /* A peer takes one password from others, and shows them all: during a change some still want the old one. */}}
+            {{- /* A peer accepts one route password but tries all of them, because some peers still expect the old one during a rotation. */}}
             {{- $routes := list }}
             {{- range $password, $_ := include "hstream.nats-keys" . | fromJsonArray }}
             {{- range until (int $.Values.nats.replicaCount) }}

@@ -1,4 +1,4 @@
-{{/* The server's configuration file. JSON is YAML, too, and keeps large numbers as they are. */}}
+{{/* The server's configuration file. It is written as JSON, which is valid YAML and preserves large numbers. */}}
 {{- define "hstream.config" -}}
 {{- $io := dict "tasks-path" "/var/lib/hstream/io" "sources" .Values.connectors.sources "sinks" .Values.connectors.sinks -}}
 {{- $server := dict "bind-address" .Values.bindAddress "port" 6570 "internal-port" 6571 "auto-init" true "hstream-io" $io -}}
@@ -26,7 +26,7 @@
 {{- if eq .Values.store.type "volume" -}}
 {{- $_ := set $config "hstore" (dict "data-dir" "/var/lib/hstream/data") -}}
 {{- else -}}
-{{- /* NATS may start later than the nodes: they wait instead of being started again and again. */ -}}
+{{- /* NATS may start after the nodes. A long timeout lets them wait instead of restarting repeatedly. */ -}}
 {{- $store := dict "start-timeout-ms" 600000 -}}
 {{- with .Values.store.streamReplicas -}}
 {{- $_ := set $store "stream-replicas" (int .) -}}

@@ -1,4 +1,4 @@
-{{/* Variables that say where the shared store is; a password gets into them from a Secret. */}}
+{{/* Environment variables with the address of the shared store. The password comes from a Secret. */}}
 {{- define "hstream.store" -}}
 {{- if eq .Values.store.type "nats" -}}
 {{- $nats := include "hstream.nats" . -}}
@@ -28,8 +28,8 @@
 {{- end -}}
 {{- end }}
 
-{{/* Where a node looks for others. Its own address comes first: right after a restart DNS may still give its name the old one.
-The first three nodes are enough, and a list that does not grow restarts no pod when nodes are added. */}}
+{{/* The seed nodes. A node's own address comes first, because DNS may still return its old address right after a restart. Three seeds are
+enough, and with a fixed list no pod restarts when nodes are added. */}}
 {{- define "hstream.seeds" -}}
 {{- $seeds := list "$(POD_IP)" -}}
 {{- range until (min 3 (int .Values.replicaCount) | int) -}}
