@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Runs the server's tests with connectors that are no part of them: hstream-destination, and published ones, which are installed
-# below .setup/connectors/ first. `connectors.sh` takes one source and one destination of these, `connectors.sh all` all.
-# `connectors.sh install NAME...` only installs, `connectors.sh lock` chooses the versions of their dependencies again.
+# Runs the server's tests with real connectors: hstream-destination, and third-party ones installed in .setup/connectors/.
+# `connectors.sh` tests one third-party source and one destination, and `connectors.sh all` tests all of them.
+# `connectors.sh install NAME...` only installs. `connectors.sh lock` resolves their dependencies again.
 #
-# Each published connector has an environment of its own: their dependencies exclude each other.
+# Each third-party connector has its own virtual environment, because their dependencies conflict.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 uv=.setup/py/bin/uv
 requirements=server-sim/tests/connectors/requirements
 declare -A packages=(
-    # Brings `source-declarative-manifest`, too.
+    # Also provides `source-declarative-manifest`.
     [faker]=airbyte-source-faker==7.2.1
-    # The last one whose dependencies can be installed.
+    # The last version whose dependencies can be installed.
     [file]=airbyte-source-file==0.5.39
     [github]=airbyte-source-github==2.7.1
     [ailake]=airbyte-destination-ailake==0.1.16
@@ -27,7 +27,7 @@ install() { # install NAME
     local folder=.setup/connectors/$1 wanted=$requirements/$1.txt
     cmp -s "$wanted" "$folder/installed.txt" && return
     rm -rf "$folder"
-    # What all of them run on.
+    # The Python versions that all of them support.
     "$uv" venv -q --python '>=3.10,<3.12' "$folder"
     "$uv" pip install -q --python "$folder" -r "$wanted"
     cp "$wanted" "$folder/installed.txt"
@@ -60,6 +60,6 @@ lock)
 esac
 for name in "${chosen[@]}"; do install "$name"; done
 dev/build.sh -p hstream-destination
-# Few at a time: each start of a published connector takes seconds of a processor, and 200 MB.
+# Limit parallelism: each start of a third-party connector takes seconds of CPU time and 200 MB.
 HSTREAM_TEST_CONNECTORS="$PWD/.setup/connectors" exec dev/rust-tests.sh connectors -p hstream-server --test connectors \
     --run-ignored only --test-threads 2 -E "$filter"

@@ -19,7 +19,7 @@ if [ ! -d "$toolchain/lib/rustlib/x86_64-pc-windows-msvc" ]; then
 fi
 zig="$(dev/zig.sh)/python -m ziglang"
 
-# wrapper NAME COMMAND: writes a program that runs zig. Build scripts name the target in a form that zig does not know.
+# wrapper NAME COMMAND: writes a script that runs zig. Build scripts pass the target in a form that zig does not accept.
 wrapper() {
     cat >"$toolchain/bin/$1" <<END
 #!/usr/bin/env bash
@@ -33,7 +33,7 @@ END
 }
 wrapper macos-clang "cc -target aarch64-macos"
 wrapper macos-ar ar
-# zig has no headers of Microsoft's compiler. Those of MinGW are enough for objects that nobody links.
+# zig has no MSVC headers. The MinGW headers are enough, because the objects are never linked.
 wrapper windows-clang "cc -target x86_64-windows-gnu"
 wrapper windows-clang++ "c++ -target x86_64-windows-gnu"
 wrapper windows-lib lib
@@ -41,7 +41,7 @@ wrapper windows-lib lib
 export PATH=$toolchain/bin:$PATH CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/cross CARGO_INCREMENTAL=0 PYO3_NO_PYTHON=1
 export CC_aarch64_apple_darwin=macos-clang AR_aarch64_apple_darwin=macos-ar
 export CC_x86_64_pc_windows_msvc=windows-clang CXX_x86_64_pc_windows_msvc=windows-clang++ AR_x86_64_pc_windows_msvc=windows-lib
-# Without the SDK of macOS, which only the linker needs.
+# Only the linker needs the macOS SDK.
 export SDKROOT=/
 
 clients=(-p hstreamdb -p hstream-cli -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif)

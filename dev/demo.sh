@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds what the demo needs, gets the rows and runs it. LANGUAGES=rust,python picks some of the languages.
+# Builds the demo, gets its data and runs it. LANGUAGES=rust,python selects a subset of the languages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH="$PATH:$PWD/.setup/bin"
@@ -27,7 +27,7 @@ case $languages in
     echo "demo: compiling the Node package"
     (
         cd bindings-node
-        # npm writes the second file when it has installed what the first one names.
+        # npm writes node_modules/.package-lock.json after each installation.
         [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --no-audit --no-fund --loglevel=error >/dev/null
         node build.mjs >/dev/null
     )

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The documentation. `docs.sh links` checks that every link between Markdown files and every anchor exists, and that the Rust quick start
-# shows the tested example. `docs.sh site` writes all pages as a site to target/site.
+# Checks and builds the documentation. `docs.sh links` checks all links and anchors between Markdown files, and that the Rust
+# quick start matches the tested example. `docs.sh site` builds the site in target/site.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,7 +10,7 @@ tools=.setup/py
 links() {
     [ -x "$tools/bin/rumdl" ] || "$tools/bin/pip" install -q 'rumdl>=0.3,<0.4'
     "$tools/bin/rumdl" check --quiet --no-cache --enable MD051,MD057 .
-    # The example begins with a comment about itself.
+    # Skip the example's header comment.
     # shellcheck disable=SC2016
     diff <(sed -n '/^use /,$p' core-client/examples/quickstart.rs) <(sed -n '/^```rust/,/^```$/p' docs/quickstart/rust.md | sed '/^```/d') || {
         echo "docs/quickstart/rust.md does not show core-client/examples/quickstart.rs" >&2
@@ -32,11 +32,11 @@ site() {
     rm -rf "$pages"
     mkdir -p "$pages"
     git ls-files -z --cached --others --exclude-standard -- '*.md' server-sim/config.example.yaml | tar -c --null -T - | tar -x -C "$pages"
-    # mdBook makes an index.html of every README.md and leaves links to it as they are.
+    # mdBook renders README.md as index.html but does not update links to it.
     find "$pages" -name README.md -execdir mv {} index.md \;
     find "$pages" -name '*.md' -exec sed -i -E 's#(\]\([^)]*)README\.md#\1index.md#g' {} +
-    # The table of contents, with its links as seen from the top folder. Pages that it does not name follow, since others may link to them:
-    # first the decisions, below their own page.
+    # The table of contents, with links relative to the top folder. Unlisted pages are appended because other pages may link to
+    # them. The decisions come first, under their index page.
     sed -E 's#\]\(([^.])#](docs/\1#; s#\]\(\.\./#](#' "$pages/docs/SUMMARY.md" >"$pages/SUMMARY.md"
     rm "$pages/docs/SUMMARY.md"
     (cd "$pages" && find docs -name '*.md' | LC_ALL=C sort && find . -name '*.md' | sed 's#^\./##' | grep -vE '^(docs/|SUMMARY)' | LC_ALL=C sort) |

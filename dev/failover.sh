@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Kills a node of a cluster every few seconds under load from every language, checks that nothing was lost and prints how
-# long everybody waited. FAILOVER_SECONDS (300), FAILOVER_SEED (by chance) and FAILOVER_FAULTS (mostly kills) choose.
+# Kills a cluster node every few seconds under load from every language, checks that nothing was lost, and prints recovery times.
+# Options: FAILOVER_SECONDS (300), FAILOVER_SEED (random) and FAILOVER_FAULTS (mostly kills).
 #
-# STORE=nats: three node processes over three NATS peers instead, under load from the Rust core; in every round a peer, a node
-# or one of each is killed or stands still. FAILOVER_ROUNDS (30), FAILOVER_SEED and FAILOVER_SYNC (always) choose.
+# With STORE=nats it runs three node processes over three NATS peers, under load from the Rust client. Each round kills or freezes
+# a peer, a node, or one of each. Options: FAILOVER_ROUNDS (30), FAILOVER_SEED and FAILOVER_SYNC (always).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PATH:$PWD/.setup/bin

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Checks the Helm chart: lint, values, rendering, the schemas of Kubernetes; then the pods it describes, started as processes in
-# network namespaces. Arguments go to pytest; HSTREAM_TEST_ALL=1 adds what takes long. `helm.sh lock` chooses the versions of the tools again,
-# and `helm.sh tools` only installs them. dev/helm-api.sh has the tests that need a Kubernetes API server.
+# Tests the Helm chart: lint, values, rendering and Kubernetes schemas. It then runs the chart's pods as processes in network
+# namespaces. Arguments go to pytest, and HSTREAM_TEST_ALL=1 adds the slow tests. `helm.sh lock` resolves the tool versions again,
+# and `helm.sh tools` only installs them. dev/helm-api.sh runs the tests that need a Kubernetes API server.
 #
-# HSTREAM_SERVER_BINARY and HSTREAM_CLI_BINARY name other binaries than those of target/debug, which are built otherwise.
+# HSTREAM_SERVER_BINARY and HSTREAM_CLI_BINARY select the binaries. By default they are built in target/debug.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tests=deploy/helm/tests
@@ -41,7 +41,7 @@ export HSTREAM_NATS_SERVER="${HSTREAM_NATS_SERVER:-$PWD/.setup/py/bin/nats-serve
 HSTREAM_PUBLISHED_PYTHON=$(tests/compat/python/environment.sh)
 export HSTREAM_PUBLISHED_PYTHON
 
-# No network but their own, and nothing that is mounted or started outlives them.
+# The tests get a private network, and their mounts and processes end with them.
 alone=(unshare --net --mount --pid --fork --kill-child --mount-proc bash -c 'ip link set lo up && exec "$@"' bash)
 chosen=()
 [ -n "${HSTREAM_TEST_ALL:-}" ] || chosen=(-m 'not long')

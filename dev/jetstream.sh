@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Runs the server's tests over JetStream: those of them that are about what a node does, not about what it stands on.
-# The NATS servers are real and the tests' own (`make setup` installs the binary). Arguments choose among the names below.
+# Runs the server's store-independent tests on JetStream. The tests start real NATS servers (`make setup` installs the binary).
+# Arguments select from the names below.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# Modules of server-sim/tests/main.rs, and programs beside it, that start nodes.
+# The modules of server-sim/tests/main.rs, and the other test binaries, that start nodes.
 modules=(admin appends atomicity clients lifecycle poison reads stats streams subscription_policies subscriptions surprises)
 programs=(cluster process)
 if [ $# -gt 0 ]; then

@@ -1,4 +1,4 @@
-"""junit.py REPORT SUITE: counts the tests of a JUnit report and notes the time of each.
+"""junit.py REPORT SUITE: counts the tests in a JUnit report and records their durations.
 
 The file that HSTREAM_TEST_TIMES names gets a line `SECONDS<TAB>SUITE<TAB>NAME` for each test.
 """

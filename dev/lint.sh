@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Formatters and linters of every language; changes nothing.
+# Runs the formatters and linters of every language in check mode.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PATH:$PWD/.setup/bin
 cargo fmt --all --check
 cargo clippy --locked --all-targets -- -D warnings
-# What the languages offer is written from the tables of the core.
+# The bindings' generated code must match the core's tables.
 dev/build.sh -q -p hstreamdb-surface
 "${CARGO_TARGET_DIR:-target}/debug/hstreamdb-surface" --check
 # The bindings are loaded by their languages and tested from there; as Rust test targets they would be empty.
@@ -26,10 +26,10 @@ cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -p 
     node node_modules/typescript/bin/tsc -p ../server-sim/src/http/console/page
 )
 
-# Erlang: no formatter is to be had from Debian; the compiler's warnings are errors, and calls are cross-checked.
+# Erlang: Debian has no formatter. Compiler warnings are errors, and xref checks the calls.
 (cd bindings-erlang && HSTREAMDB_PROFILE=dev rebar3 as strict xref)
 
-# One version everywhere.
+# All files must have the same version.
 dev/release/version.py
 
 # Links and anchors between Markdown files, and the program of the Rust quick start.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compares the REST calls of a server with their OpenAPI document: schemathesis makes requests out of it, good and bad ones, and looks at
-# the answers. For some seconds, and with HSTREAM_TEST_ALL=1 for minutes.
+# Tests the REST API against its OpenAPI document. schemathesis generates valid and invalid requests and checks the responses. It
+# runs for seconds, or for minutes with HSTREAM_TEST_ALL=1.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -27,7 +27,7 @@ how_much=(--phases fuzzing --max-examples 3)
 [ -z "${HSTREAM_TEST_ALL:-}" ] || how_much=(--max-examples 40)
 [ -z "${HSTREAM_TEST_FULL:-}" ] || how_much=(--max-examples 100)
 root=$PWD
-# It leaves files where it runs.
+# schemathesis writes files to its working directory.
 cd "$scratch"
 if PYTHONPATH=$root/dev "$root/$tools/bin/schemathesis" --config-file "$root/dev/openapi.toml" run "$url/openapi.json" "${how_much[@]}"; then
     echo "openapi: 1 passed, 0 failed"

@@ -1,11 +1,11 @@
-"""What dev/openapi.sh changes in the requests of schemathesis."""
+"""Hooks that adjust the requests of schemathesis for dev/openapi.sh."""
 
 import schemathesis
 
 
 @schemathesis.hook
 def before_call(context, case, kwargs):
-    # Nothing is appended meanwhile, so a fetch would wait for nothing.
+    # Nothing is appended during the test, so a fetch would only wait for its timeout.
     wait = case.body.get("wait_ms") if isinstance(case.body, dict) else None
     if isinstance(wait, (int, float)) and 10 < wait <= 60_000:
         case.body["wait_ms"] = 10
@@ -13,7 +13,7 @@ def before_call(context, case, kwargs):
 
 @schemathesis.hook
 def before_load_schema(context, raw_schema):
-    # The document says in words which names there are: several languages refuse a pattern for letters of all scripts.
+    # The document describes valid names in prose, because several languages reject Unicode letter classes in patterns.
     nodes = [raw_schema]
     while nodes:
         node = nodes.pop()

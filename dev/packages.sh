@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Writes a client, the server and the command line for this machine to dist/: dev/packages.sh python|node|erlang
+# Builds a client package, the server and the CLI for this machine in dist/: dev/packages.sh python|node|erlang
 #
-# `make dist` writes what is published: packages that also run on older systems.
+# `make dist` builds the release packages, which also run on older systems.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dist=$PWD/dist
@@ -17,12 +17,12 @@ need() {
     command -v "$1" >/dev/null || fail "$1 is missing; install $2"
 }
 
-# library NAME: the file, whose name depends on the system.
+# library NAME: prints the platform-specific file of a shared library.
 library() {
     find "$built" -maxdepth 1 -name "lib$1.so" -o -maxdepth 1 -name "lib$1.dylib"
 }
 
-# Node's names are those of bindings-node/npm/platforms.json.
+# Prints Node's name of the platform, as in bindings-node/npm/platforms.json.
 platform() {
     node -p 'const libc = process.report.getReport().header.glibcVersionRuntime ? "gnu" : "musl";
         [process.platform, process.arch, ...(process.platform === "linux" ? [libc] : [])].join("-")'
@@ -45,7 +45,7 @@ node)
     ;;
 erlang)
     need escript "Erlang/OTP 25 or later"
-    # Its code writes the package.
+    # The package is written with rebar3's code.
     dev/rebar3.sh
     packages+=(-p hstreamdb-nif)
     ;;
@@ -54,7 +54,7 @@ erlang)
     exit 2
     ;;
 esac
-# What `hstream-server --version` names.
+# The commit that `hstream-server --version` shows.
 export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
 # The Python module works with every version of Python, so the build needs no interpreter.
 PYO3_NO_PYTHON=1 cargo build --locked --release "${packages[@]}"
@@ -62,10 +62,10 @@ mkdir -p "$dist"
 
 case $1 in
 python)
-    # Those of a release would be preferred, as they say that they run on more systems.
+    # pip would prefer release wheels because of their platform tags.
     rm -f "$dist"/hstreamdb{,_server}-"$version"-*.whl
     tag=$(python3 -c 'import re, sysconfig; print(re.sub("[-.]", "_", sysconfig.get_platform()))')
-    # Python on macOS names a minor version that pip refuses, or two architectures.
+    # Python on macOS reports a minor version that pip rejects, or two architectures.
     [ "$(uname -s)" != Darwin ] || tag=macosx_11_0_$(uname -m)
     bindings-python/pack.sh "$(library _native)" "$tag" "$dist"
     server-sim/packages/python/pack.sh "$built/hstream-server" "$tag" "$dist"

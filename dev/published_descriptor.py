@@ -1,4 +1,4 @@
-"""Take the protobuf descriptor out of the published package `hstreamdb-api` and write it to a file.
+"""Extract the protobuf descriptor from the upstream package `hstreamdb-api` and write it to a file.
 
 Usage: published_descriptor.py WHEEL OUTPUT
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Puts rebar3 into .setup/bin unless this machine has it.
+# Installs rebar3 in .setup/bin unless it is already available.
 #
-# rebar3 is one file; its Debian package would bring a hundred others, down to a desktop's libraries.
+# rebar3 is a single file, but its Debian package pulls in a hundred others, including desktop libraries.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 ! PATH=$PATH:.setup/bin command -v rebar3 >/dev/null || exit 0

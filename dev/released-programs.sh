@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs the programs of a release with the packages and the server of this tree: released-programs.sh FOLDER-WITH-ITS-FILES
+# Runs a release's example programs against this tree's packages and server: released-programs.sh FOLDER-WITH-ITS-FILES
 #
-# These are the programs of its pages and the examples of its packages, mostly run by its own tests of them. The last line is
+# The programs come from the release's documentation and package examples, and most are run by its own tests. The last line is
 # `programs: N passed, N failed`.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
@@ -47,7 +47,7 @@ export HSTREAM_URL=hstream://127.0.0.1:$port
 check "Python: pages" "$python" "$released/bindings-python/tests" test_quickstart test_documentation.Readme
 check "Python: program" "$python" "$released/dev/release/programs/program.py" "$HSTREAM_URL" from-python
 
-# Node. The release's package.json leads programs beside it to the code of today.
+# Node. The release's package.json resolves the programs' imports to the current code.
 for part in dist node_modules; do ln -sfn "$root/bindings-node/$part" "$released/bindings-node/$part"; done
 check "Node: examples and pages" node --test "$released"/bindings-node/test/{examples,documentation}.test.mjs
 cp "$released/dev/release/programs/program.mjs" "$released/bindings-node/program.mjs"
@@ -58,7 +58,7 @@ erlc -o "$scratch" "$released"/bindings-erlang/hstreamdb_erl/test/hstreamdb_{ser
 check "Erlang: pages" erl -noshell -pa "$ebin" "$scratch" -eval 'halt(case eunit:test(hstreamdb_documentation_tests) of ok -> 0; _ -> 1 end).'
 check "Erlang: program" env ERL_FLAGS="-pa $ebin" escript "$released/dev/release/programs/program.escript" "$HSTREAM_URL" from-erlang
 
-# Rust: a package of its own with all programs, and with the versions and profiles of this workspace, whose dependencies are built already.
+# Rust: one package with all programs. It uses this workspace's versions and profiles to reuse the built dependencies.
 crate=$released/../programs
 rm -rf "$crate"
 mkdir -p "$crate/src/bin"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# rust-tests.sh SUITE ARGUMENT...: runs Rust tests with cargo-nextest (`.config/nextest.toml`), with its arguments, and ends with
-# `SUITE: N passed, N failed`. Their times go to the file that HSTREAM_TEST_TIMES names.
+# rust-tests.sh SUITE ARGUMENT...: runs cargo-nextest (`.config/nextest.toml`) with the arguments. The last line is `SUITE: N
+# passed, N failed`. Test durations go to the file named by HSTREAM_TEST_TIMES.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 suite=$1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs zig and cargo-zigbuild into .setup/zig and prints the folder of their commands. Published binaries are linked by zig, so
-# that they run on glibc 2.17 and on other machines than this one.
+# Installs zig and cargo-zigbuild in .setup/zig and prints their bin folder. Release binaries are linked by zig, so that they run
+# on glibc 2.17 and can be cross-compiled.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 zig=0.17.1

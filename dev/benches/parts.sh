@@ -1,17 +1,18 @@
 # shellcheck shell=bash
-# Sourced by the benchmarks at the root of the repository. Each function builds a release of what is compared; some print where it is.
+# Sourced by the benchmarks from the repository root. Each function makes a release build of one contender, and some print its
+# path.
 
 build_server() {
     cargo build -q --release --locked -p hstream-server
 }
 
-# program_of_core NAME: a benchmark of the core.
+# program_of_core NAME: builds a benchmark of the Rust client.
 program_of_core() {
     cargo bench -q --locked -p hstreamdb --bench "$1" --no-run --message-format json |
         sed -nE "s/.*\"executable\":\"([^\"]*$1[^\"]*)\".*/\1/p"
 }
 
-# The same work by the core alone.
+# The baseline: the same workload on the Rust client alone.
 yardstick() {
     program_of_core yardstick
 }

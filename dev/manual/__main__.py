@@ -1,6 +1,6 @@
-"""Does what the pages for newcomers tell them, on a new clone: python3 dev/manual [GROUP | PAGE]...
+"""Runs the instructions of the introductory pages on a fresh clone: python3 dev/manual [GROUP | PAGE]...
 
-Commands and programs are those of the pages, which are written so that this works:
+Commands and programs are taken from the pages, which follow these conventions:
 
 - A block of `sh` runs as it stands. A server at its end goes on until the page ends.
 - The paragraph before a block says where: "in the checkout" or "outside the checkout". Otherwise it is where the last
@@ -8,11 +8,11 @@ Commands and programs are those of the pages, which are written so that this wor
 - "Save this program as `FILE`" writes the block to a file, "and run `COMMAND`" runs it.
 - `make …` and `dev/…` within a text run in the checkout.
 
-The clone has what is committed. Commands see a plain `PATH`, and a home with nothing but the settings of pip and npm.
-Servers take free ports, and programs get these instead of 6570. What is compiled goes to `target` of this repository
-and is not optimised.
+The clone contains only committed files. Commands get a minimal `PATH` and a home folder with only the pip and npm
+settings. Servers use free ports, which replace 6570 in programs. Builds are unoptimised and go to this repository's
+`target`.
 
-With names of pages, the clone of the last run is brought up to date and used again.
+If pages are named, the clone from the last run is updated and reused.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Commands of the pages that are not run, by how they begin, and why."""
+"""Prefixes of the commands in the pages that are not run, each with the reason."""
 
 _SUITE = "a suite of `make test` runs it"
 

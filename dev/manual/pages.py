@@ -1,4 +1,4 @@
-"""What a page tells its readers to do: its blocks of code, each with the paragraph before it."""
+"""Parses a page into code blocks, each with the paragraph before it."""
 
 from __future__ import annotations
 
@@ -28,19 +28,19 @@ class Block:
 
     @property
     def file(self) -> str | None:
-        """Where the page says to save it: "Save this program as `orders.py`"."""
+        """The file name from a lead such as "Save this program as `orders.py`"."""
         named = re.search(r"\b[Ss]ave\b[^.:]*? as `([^`]+)`", self.lead)
         return named[1] if named else None
 
     @property
     def command(self) -> str | None:
-        """What then runs it: "… and run `env/bin/python orders.py`"."""
+        """The command from a lead such as "… and run `env/bin/python orders.py`"."""
         named = re.search(r"\brun `([^`]+)`", self.lead)
         return named[1] if named and self.file else None
 
     @property
     def folder(self) -> str | None:
-        """Which folder the page sends its reader to: the "checkout", one "outside" it, or none."""
+        """The working folder that the lead names: "in" or "outside" the checkout, or none."""
         named = re.search(r"\b(in|outside) the checkout\b", self.lead, re.IGNORECASE)
         return None if named is None else "checkout" if named[1].lower() == "in" else "outside"
 
@@ -84,7 +84,7 @@ def commands(text: str) -> Iterator[str]:
             continue
         lines.append(line)
         command = "\n".join(lines)
-        # Complete when the shell can read it; a backslash at its end is valid, too.
+        # A command is complete when the shell can parse it. The shell also accepts a trailing backslash.
         if (
             not line.endswith("\\")
             and subprocess.run(["bash", "-n"], input=command, text=True, capture_output=True).returncode == 0

@@ -1,7 +1,7 @@
-# Stand-ins for what `docs/releasing.md` publishes with: they look at the files that they are given, and send nothing.
+# Stubs for the publishing commands in `docs/releasing.md`. They check their file arguments and upload nothing.
 # shellcheck shell=bash
 
-# Every argument below dist/ is a file there.
+# Checks that every argument under dist/ exists.
 files() {
     local file found=0
     for file in "$@"; do
@@ -28,6 +28,6 @@ docker() { [ "$1" = push ] || gzip -t; }
 helm() { files "$@"; }
 twine() { files "$@"; }
 npm() {
-    # Without ./ npm takes it for a repository at GitHub.
+    # Without ./ npm treats the path as a GitHub repository.
     [[ ${*: -1} = ./* ]] && files "$@"
 }

@@ -1,4 +1,4 @@
-"""Does what a page says, from its top to its end."""
+"""Runs the instructions of a page from top to bottom."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from left_out import LEFT_OUT
 from pages import blocks, commands, commands_in_text
 from terminal import Terminal
 
-#: For a command that compiles everything.
+#: Long enough for a command that compiles everything.
 _WITHIN_SECONDS = 40 * 60
 
 
@@ -58,7 +58,7 @@ class Reader:
                 terminal.close()
 
     def count(self, title: str, wrong: str | None) -> None:
-        """Counts a check, which has failed if ``wrong`` says how."""
+        """Counts a check. It has failed if ``wrong`` holds a message."""
         if wrong is None:
             self.passed += 1
             print(f"{title}: ok", flush=True)
@@ -104,7 +104,7 @@ class Reader:
         self._port = terminal.port or self._port
 
     def _typed(self, text: str) -> str:
-        """With the reader's own address of the repository, and with the port that the server has taken."""
+        """Substitutes the local repository URL and the server's actual port."""
         # pip refuses an address without a host.
         text = text.replace("@ git+https://…/hstreamdb.git", f"@ git+file://localhost{CLONE}")
         text = text.replace("https://…/hstreamdb.git", f"file://{CLONE}")

@@ -1,4 +1,4 @@
-"""A shell in which commands of a page run, as in a terminal of its reader."""
+"""A shell session that runs the commands of a page."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ import subprocess
 import time
 from pathlib import Path
 
-#: What a server prints when it serves, and the port that it has taken.
+#: The server's log lines for readiness and for its port.
 READY = "Cluster is ready!"
 PORT = re.compile(r"Server is started on port (\d+)")
 
 
 class Terminal:
-    """Runs a script in a folder until it ends, or until a server that it has started serves."""
+    """Runs a script in a folder until it exits, or until a server that it started is ready."""
 
     def __init__(self, scratch: Path, folder: Path, environment: dict[str, str]) -> None:
         self.folder = folder
@@ -30,8 +30,8 @@ class Terminal:
         return self._log.read_text(encoding="utf-8", errors="replace")
 
     def run(self, commands: list[str], *, within: float) -> str | None:
-        """Runs commands one after another, the first that fails ends them. Returns what went wrong, or nothing."""
-        # A list such as `a && b` does not end a shell with `set -e` when `a` fails, so its status is looked at.
+        """Runs commands in order and stops at the first failure. Returns the error, if any."""
+        # `set -e` does not exit when `a` fails in `a && b`, so check the status explicitly.
         script = [f"trap 'pwd >{self._left}' DEBUG EXIT", "set -eo pipefail"]
         for command in commands:
             script += [command, "[ $? = 0 ] || exit"]
@@ -59,12 +59,12 @@ class Terminal:
         return f"exit code {self._process.returncode}" if self._process.returncode else None
 
     def close(self) -> None:
-        """Ends everything that was started here."""
+        """Stops all processes that this session started."""
         if self._process is None:
             return
         self._signal(signal.SIGTERM)
         ends = time.monotonic() + 10
-        # The shell stays in its group until its status is taken.
+        # The shell stays in its process group until it is reaped.
         while self._process.poll() is None or self._signal(0):
             if time.monotonic() > ends:
                 self._signal(signal.SIGKILL)
@@ -72,7 +72,7 @@ class Terminal:
             time.sleep(0.05)
 
     def _signal(self, number: int) -> bool:
-        """To everything that was started here; whether there is anything left."""
+        """Signals all processes that this session started. Returns whether any are left."""
         assert self._process is not None
         try:
             os.killpg(self._process.pid, number)

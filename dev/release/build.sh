@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Writes what a release consists of to dist/, with checksums and a list: `make dist`. Some of it: build.sh wheel chart
+# Builds the release artefacts in dist/, with checksums and a list: `make dist`. For some parts only: build.sh wheel chart
 #
-# Parts for one kind of machine: programs container wheel node erlang server. For all machines: sdist crates chart.
-# PLATFORM names another machine than linux-x64-gnu, as bindings-node/npm/platforms.json does; only that one is tested.
-# One cargo call compiles all programs and libraries, and only what has changed. A whole release that is there already is not packed again.
+# Platform-specific parts: programs container wheel node erlang server. Platform-independent parts: sdist crates chart.
+# PLATFORM selects a target from bindings-node/npm/platforms.json. Only the default, linux-x64-gnu, is tested.
+# One incremental cargo call compiles all programs and libraries. A complete, up-to-date release is not packed again.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 platform=${PLATFORM:-linux-x64-gnu}
@@ -20,11 +20,11 @@ server_crates=(server-sim server-sim/crates/{store,jetstream,records,cluster,str
 scratch=$(mktemp -d)
 trap 'jobs -p | xargs kill 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
-# The time of all files in archives, so that the same sources give the same archives. Not in the environment of cargo, where build scripts
-# look for it: everything would be compiled again after a commit.
+# The timestamp of all files in archives, for reproducible builds. It is not passed to cargo, because build scripts read it and
+# every commit would trigger a full rebuild.
 time=$(git log -1 --format=%ct)
 
-# The Python that has what packs charts.
+# The Python environment with the tools that pack the chart.
 tools() {
     local environment=.setup/release
     if [ ! -x "$environment/bin/python" ]; then
@@ -45,27 +45,27 @@ compile() (
     esac
     build+=(--locked --release)
     PATH=$(dev/zig.sh):$PATH
-    # The module of Python works with every version, so none is asked; otherwise it is compiled again when PATH is another one.
+    # The Python module uses the stable ABI and needs no interpreter. With one, a change of PATH would trigger a rebuild.
     export PYO3_NO_PYTHON=1
-    # What `hstream-server --version` names: the last commit that changed what is compiled. HEAD would compile it again after every commit.
+    # `hstream-server --version` shows the last commit that changed compiled sources. Using HEAD would rebuild after every commit.
     commit=$(git log -1 --abbrev=7 --format=%h -- Cargo.toml Cargo.lock proto core-client/src server-sim/src server-sim/crates cli/src)
     export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$commit}
     if [[ $platform = *-musl ]]; then
         "${build[@]}" "${programs[@]}"
-        # Rust links musl into everything unless told otherwise, and a library like that cannot be loaded.
+        # Rust links musl statically by default, and such a library cannot be loaded.
         export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=-crt-static"
         programs=()
     fi
     "${build[@]}" "${programs[@]}" "${libraries[@]}"
 )
 
-# archive NAME FOLDER ENTRY: dist/NAME.tar.gz of what is in a folder.
+# archive NAME FOLDER ENTRY: packs an entry of a folder as dist/NAME.tar.gz.
 archive() {
     tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$time" -C "$2" -cf - "$3" | gzip -n >"$dist/$1.tar.gz"
 }
 
-# program NAME MANUAL FILE...: an archive to be unpacked over a prefix such as /usr/local, with the man pages and completions that are
-# in the folder MANUAL, and with FILEs as documentation. Its programs are in its folder bin already.
+# program NAME MANUAL FILE...: writes an archive to unpack over a prefix such as /usr/local. It has the man pages and completions
+# from the folder MANUAL, and the FILEs as documentation. The executables must already be in its bin folder.
 program() {
     local name=$1 manual=$2 full=$1-$version-$platform folder share
     shift 2
@@ -80,7 +80,7 @@ program() {
 
 make_programs() {
     local hstream=("$built/hstream") server=("$built/hstream-server") manual=$scratch/manual
-    # Programs for another machine cannot write their manual here.
+    # Cross-compiled programs cannot run here to generate their man pages.
     if ! "$built/hstream" --version >/dev/null 2>&1; then
         hstream=(cargo run -q --locked -p hstream-cli --)
         server=(cargo run -q --locked -p hstream-server --)
@@ -97,7 +97,7 @@ make_programs() {
     program hstream-server "$manual/server" server-sim/README.md server-sim/config.example.yaml
 }
 
-# `docker build - <ARCHIVE`: the image of the chart, from programs that are built already.
+# A build context for `docker build - <ARCHIVE`: the chart's image, from prebuilt programs.
 make_container() {
     local name=hstream-container-$version-$platform
     install -D -t "$scratch/$name/programs" "$built"/hstream{,-server,-destination}
@@ -116,7 +116,7 @@ make_sdist() {
     SOURCE_DATE_EPOCH=$time .setup/py/bin/maturin sdist -m "$scratch/sdist/bindings-python/Cargo.toml" -o "$dist"
 }
 
-# library NAME: the file, whose name depends on the system.
+# library NAME: prints the platform-specific file of a shared library.
 library() {
     find "$built" -maxdepth 1 -name "*$1.so" -o -maxdepth 1 -name "*$1.dylib" -o -maxdepth 1 -name "*$1.dll"
 }
@@ -135,12 +135,12 @@ make_server() {
     server-sim/packages/pack.sh "$built/hstream-server" "$platform" "$dist"
 }
 
-# The folder dist/crates is what `cargo publish` publishes, and what other projects can name by path until then.
+# dist/crates is the source for `cargo publish`. Until then, other projects can use it as a path dependency.
 make_crates() {
     dev/release/sources.py "$dist/crates" proto core-client "${server_crates[@]}" cli
     (
         cd "$dist/crates"
-        # What does not compile is found by dev/release/test.sh, and by `cargo publish`.
+        # dev/release/test.sh and `cargo publish` verify that the crates compile.
         cargo package --quiet --workspace --locked --allow-dirty --no-verify --target-dir "$scratch/crates"
     )
     mv "$scratch"/crates/package/*.crate "$dist"
@@ -150,7 +150,7 @@ make_chart() {
     "$(tools)" -c 'import helm_python, sys; helm_python.package(sys.argv[1], destination=sys.argv[2])' deploy/helm/hstream "$dist"
 }
 
-# pack PART...: those of them that were asked for, one after the other.
+# pack PART...: packs the requested parts among these, in order.
 pack() {
     local part
     for part in "$@"; do
@@ -161,11 +161,11 @@ pack() {
     done
 }
 
-# What a whole release was packed from, and what came of it.
+# Prints a fingerprint of the inputs and outputs of a complete release.
 packed() {
     echo "$platform $time"
     git -C "$root" ls-files -z --cached --others --exclude-standard | (cd "$root" && xargs -0 sha256sum 2>&1) || true
-    # Cargo writes the lists of dependencies anew in every run.
+    # Cargo rewrites the .d files on every run.
     find "$built" -maxdepth 1 -type f ! -name '*.d' -printf '%p %s %T@\n' | sort
     [ ! -d "$dist" ] || find "$dist" -type f -printf '%p %s %T@\n' | sort
 }
@@ -184,10 +184,10 @@ if [ $# = 0 ] && cmp -s "$built.packed" <(packed); then
     cat "$dist/CONTENTS.md"
     exit
 fi
-# What an earlier release has left is no part of this one.
+# Remove the files of earlier releases.
 [ $# -gt 0 ] || rm -rf "$dist"
 mkdir -p "$dist"
-# Side by side, since a part waits for a registry or uses one processor. The first three install their tools into one environment.
+# Pack in parallel: each part waits for a registry or uses one core. The first three share one tool environment.
 packing=()
 for some in "wheel server sdist" "node erlang" "programs container chart" crates; do
     # shellcheck disable=SC2086
@@ -203,7 +203,7 @@ if [ "$failed" = 1 ]; then
     exit 1
 fi
 
-# What each file is for; the checksums are those of `sha256sum --check`.
+# Describes each file. The checksums are in the format of `sha256sum --check`.
 purpose() {
     case $1 in
     *hstreamdb?server*) echo "server as a package, for tests and development" ;;

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints what bindings-node/npm/platforms.json says of a platform, or nothing: platforms.py linux-x64-gnu wheel"""
+"""Prints a platform's field from bindings-node/npm/platforms.json, if set: platforms.py linux-x64-gnu wheel"""
 
 import json
 import sys

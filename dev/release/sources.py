@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Writes some crates of the repository to a folder, as a workspace of their own: sources.py FOLDER proto core-client
+"""Copies crates to a folder as a standalone workspace: sources.py FOLDER proto core-client
 
-Registries and source packages get these: without tests, which need other crates, and without dev/workspace-hack, which
-only spares compiling in the repository.
+The copies are for registries and source packages. They omit the tests, which need other crates, and dev/workspace-hack,
+which only speeds up builds in the repository.
 """
 
 import re
@@ -32,7 +32,7 @@ def main(folder, *crates):
 
 
 def files(crate):
-    """What git has of a crate, and new files that it does not ignore."""
+    """Lists a crate's tracked files, and untracked files that git does not ignore."""
     listed = ["git", "ls-files", "--cached", "--others", "--exclude-standard", crate]
     names = subprocess.run(listed, cwd=ROOT, check=True, capture_output=True, text=True).stdout.splitlines()
     return [name for name in names if not NOT_SHIPPED.match(name[len(crate) + 1 :]) and (ROOT / name).exists()]

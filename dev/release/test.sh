@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Installs what `make dist` has written to dist/, each package in an empty folder, and runs a program there that appends a record and reads
-# it. An argument chooses the tests that have it in their title. The last line is `release: N passed, N failed`.
+# Installs each package from dist/ in an empty folder and runs a program that appends a record and reads it back. An argument
+# selects the tests whose title contains it. The last line is `release: N passed, N failed`.
 #
-# dev/manual installs from git.
+# dev/manual tests installation from git.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 root=$PWD
@@ -11,21 +11,21 @@ version=$(python3 dev/release/version.py show)
 scratch=$(mktemp -d)
 trap '[ -z "${server:-}" ] || { kill "$server" && wait "$server"; }; rm -rf "$scratch"' EXIT
 PATH=$PATH:$root/.setup/bin
-# Libraries that are built already would be taken instead of those that are installed.
+# These variables would select prebuilt libraries instead of the installed ones.
 unset HSTREAMDB_NIF_PATH HSTREAMDB_PROFILE
-# What is compiled below shares its dependencies.
+# All builds below share one target directory.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$scratch/target}
 only=${1:-}
 passed=0
 failed=0
 
-# check TITLE COMMAND...: in an empty folder.
+# check TITLE COMMAND...: runs a test in an empty folder.
 check() {
     local title=$1 began=$SECONDS log=$scratch/log status
     [[ $title = *"$only"* ]] || return 0
     shift
     mkdir -p "$scratch/work"
-    # Not as a condition, where bash ignores `set -e`.
+    # Not run as a condition, because bash would ignore `set -e`.
     (
         set -e
         cd "$scratch/work"
@@ -106,7 +106,7 @@ erlang_package() { # erlang_package STREAM DEPENDENCY-OF-REBAR3
     ERL_FLAGS="-pa $(dirname "$beam")" works "$1" escript "$programs/program.escript"
 }
 
-# Hex has no address for a file, so it is unpacked as a checkout. Neither Rust nor a library of the repository is needed.
+# Hex cannot install from a file, so unpack the package as a checkout. This needs neither Rust nor a library from the repository.
 erlang_archive() {
     mkdir -p _checkouts/hstreamdb_erl
     tar -xOf "$root/dist/hstreamdb_erl-$version.tar" contents.tar.gz | tar -xz -C _checkouts/hstreamdb_erl
@@ -192,8 +192,8 @@ with helm_python.Chart.load(sys.argv[1]) as chart:
 ' "$root/dist/hstream-$version.tgz" "$version"
 }
 
-# Checks the crates as their archives have them. With HSTREAM_TEST_FULL each is compiled by itself, as `cargo publish` does first: tokio and
-# what stands on it are then compiled for each, with the features that it asks for.
+# Checks the crates as packaged. With HSTREAM_TEST_FULL each is compiled separately, as `cargo publish` does. tokio and its
+# dependants are then compiled once per crate, with that crate's features.
 crates() {
     local archive crate
     cp -r "$root/dist/crates" .
@@ -224,7 +224,7 @@ versions() {
     if git grep -nF "$version" -- . ':!CHANGELOG.md' ':!*.lock' ':!*package-lock.json'; then return 1; fi
 }
 
-# The package at the root has what the one in bindings-node has.
+# The root package must have the same entries as the one in bindings-node.
 entries() {
     # shellcheck disable=SC2016
     node -e '

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""One version for everything: that of the workspace in Cargo.toml. Other files repeat it for their tools.
+"""Checks or sets the version in every file that repeats the workspace version from Cargo.toml.
 
-version.py          says which file and line has another one, and then ends with 1
+version.py          lists the lines that have another version, and exits with 1 if there are any
 version.py show     prints the version
 version.py 0.7.0    writes a version everywhere
 """
@@ -14,7 +14,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = "Cargo.toml"
 WORKSPACE = r'^\[workspace\.package\]\nversion = "([^"]+)"'
-# Files (for `git ls-files`) and where in them the version stands; a file without it is an error.
+# File patterns (for `git ls-files`) and the expression that finds the version. A file without a match is an error.
 PLACES = [
     (SOURCE, WORKSPACE),
     (SOURCE, r'^[\w-]+ = \{ path = "[^"]+", version = "([^"]+)"'),
@@ -25,11 +25,11 @@ PLACES = [
     ("bindings-erlang/**/*.app.src", r'\{vsn, "([^"]+)"\}'),
     ("deploy/helm/hstream/Chart.yaml", r'^(?:v|appV)ersion: "?([^"\n]+)"?$'),
 ]
-# Packages and images in texts: `hstream-server:1.2.3`, `hstreamdb-1.2.3.tgz`. `hstreamdb==0.5.0` and `hstreamdb 0.5.0`
-# are the published clients.
+# Package and image names in text: `hstream-server:1.2.3`, `hstreamdb-1.2.3.tgz`. `hstreamdb==0.5.0` and `hstreamdb
+# 0.5.0` are the upstream clients.
 MENTION = r"\b(?:hstream[\w-]*(?::|-|_erl-)|tag: )(\d+\.\d+\.\d+)\b"
 TEXTS = ["*.md", "*Containerfile", "deploy/**/*.yaml"]
-# What tells of other versions, too.
+# Files that also mention other versions.
 HISTORY = {"CHANGELOG.md"}
 
 
@@ -56,14 +56,14 @@ def read(file):
 
 
 def tracked(pattern):
-    """Files of the repository; new ones, too, if git does not ignore them."""
+    """Lists tracked files, and untracked files that git does not ignore."""
     listed = ["git", "ls-files", "--cached", "--others", "--exclude-standard", f":(glob){pattern}"]
     names = subprocess.run(listed, cwd=ROOT, check=True, capture_output=True, text=True).stdout.splitlines()
     return [name for name in dict.fromkeys(names) if (ROOT / name).is_file() and not (ROOT / name).is_symlink()]
 
 
 def places():
-    """Where a version of ours stands: file, line, span in the file, version."""
+    """Finds every occurrence of our version: file, line, span in the file, version."""
     for pattern, expression in PLACES:
         for file in tracked(pattern):
             found = list(matches(file, expression))
@@ -88,7 +88,7 @@ def write(version):
         spans.setdefault(file, set()).add(span)
     for file, found in spans.items():
         text = read(file)
-        # From the end, so that the places before keep theirs.
+        # Replace from the end, so that earlier offsets stay valid.
         for start, end in sorted(found, reverse=True):
             text = text[:start] + version + text[end:]
         if text != read(file):

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Writes the server and the command line as a Python wheel and as packages for npm: server-sim/packages/pack.sh BINARY PLATFORM FOLDER
+# Packs the server and the CLI as a Python wheel and as npm packages: server-sim/packages/pack.sh BINARY PLATFORM FOLDER
 #
-# BINARY is a finished hstream-server, with hstream beside it. PLATFORM is a name of bindings-node/npm/platforms.json.
+# BINARY is a built hstream-server, with hstream beside it. PLATFORM is a name from bindings-node/npm/platforms.json.
 set -euo pipefail
 if [ $# != 3 ]; then
     echo "usage: server-sim/packages/pack.sh BINARY PLATFORM FOLDER" >&2

@@ -1,6 +1,7 @@
-"""Three copies of each record: HStreamDB with three NATS peers and three nodes beside three Kafka brokers.
+"""Compares replicated clusters: three HStreamDB nodes on three NATS peers, and three Kafka brokers.
 
-Both take turns with the same records. All of it shares the processors of one machine, so CPU is shown beside the rates.
+Both keep three replicas and alternate on the same records. All processes share one machine, so CPU use is shown next to
+the rates.
 """
 
 import argparse
@@ -18,11 +19,11 @@ import servers
 
 COPIES = 3
 OURS, KAFKA = "HStreamDB", "Kafka"
-#: Records of each size in a full run and in a quick one.
+#: Number of records for each size, in a full run and in a quick one.
 RECORDS = {100: (1_000_000, 200_000), 1024: (200_000, 50_000)}
-#: Records a second where time is measured, and for how long.
+#: Records per second and duration of the latency test.
 RATE, SECONDS = 1_000, 5
-#: Of steady load before a server is killed, and in all.
+#: Seconds of steady load before a server is killed, and total seconds.
 STEADY, FAULT_SECONDS = 5, 30
 FORMS = {True: "synced on a majority before a record is confirmed", False: "default settings for syncs"}
 
@@ -31,12 +32,12 @@ Figures = Dict[str, Dict[str, List[List[float]]]]
 
 class Cluster(NamedTuple):
     address: str
-    #: Those that clients talk to, and the store below them.
+    #: The servers that clients connect to, and the peers of their store.
     nodes: List[servers.Server]
     peers: List[servers.Server]
 
     def environment(self) -> Dict[str, str]:
-        """Lets the programs tell what the servers use, too."""
+        """Lets the client programs report the servers' CPU use, too."""
         processes = [str(server.process.pid) for server in self.nodes + self.peers]
         return {**os.environ, "BENCH_SERVERS": ",".join(processes)}
 
@@ -62,7 +63,7 @@ def start(name: str, settings: argparse.Namespace, folder: str, synced: bool) ->
 
 
 def run(command: List[str], cluster: Cluster, *arguments: int) -> Dict[str, List[float]]:
-    # What others have left to write is not part of this.
+    # Flush pending writes of earlier runs, so that they are not measured.
     os.sync()
     command = [*command, cluster.address, *map(str, arguments)]
     done = subprocess.run(command, stdout=subprocess.PIPE, env=cluster.environment(), universal_newlines=True)
@@ -76,7 +77,7 @@ def run(command: List[str], cluster: Cluster, *arguments: int) -> Dict[str, List
 def measure(
     commands: Dict[str, List[str]], clusters: Dict[str, Cluster], rounds: int, *arguments: int, warm_up: bool = False
 ) -> Figures:
-    """What the rounds of each gave, in turns."""
+    """Measures the throughput of the clusters in alternating rounds."""
     figures: Figures = {name: {} for name in clusters}
     for turn in range(-1 if warm_up else 0, rounds):
         for name in clusters if turn % 2 == 0 else reversed(list(clusters)):
@@ -138,7 +139,7 @@ FAULTS = [
 
 
 def pauses(fault: Fault, command: List[str], cluster: Cluster) -> List[float]:
-    """Seconds without a confirmed append, and without a delivered record."""
+    """Returns the seconds without a confirmed append, and without a delivered record."""
     arguments = [str(each) for each in (RATE, FAULT_SECONDS, 100)]
     with subprocess.Popen(
         [*command, cluster.address, *arguments], stdout=subprocess.PIPE, universal_newlines=True
@@ -155,7 +156,7 @@ def pauses(fault: Fault, command: List[str], cluster: Cluster) -> List[float]:
 
 
 def show_faults(settings: argparse.Namespace, folder: str, commands: Dict[str, List[str]]) -> Dict[str, Any]:
-    """A new cluster for each, as one that lacks a server is another one."""
+    """Measures each fault on a new cluster, because a killed server changes the cluster."""
     print("\nA server is killed, seconds without a confirmed append; without a delivered record (lowest to highest)")
     figures: Dict[str, List[List[float]]] = {fault.name: [] for fault in FAULTS if fault.of in commands}
     for turn in range(settings.rounds):
@@ -171,7 +172,7 @@ def show_faults(settings: argparse.Namespace, folder: str, commands: Dict[str, L
 
 
 def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
-    """Everything about clusters."""
+    """Runs all cluster benchmarks."""
     names = [name for name in (OURS, KAFKA) if any(part.lower() in name.lower() for part in settings.only)]
     working = {OURS: [settings.yardstick], KAFKA: [settings.peers, "kafka"]}
     pacing = {OURS: [settings.pacer], KAFKA: [settings.peers, "kafka-latency"]}

@@ -1,6 +1,7 @@
-"""Appends and consumes the same records with HStreamDB and with other systems, each with a server of this run.
+"""Appends and consumes the same records with HStreamDB and with other systems, each on a newly started server.
 
-Every program fails unless all records come back unchanged. Rates are records a second, CPU is microseconds a record.
+Every program fails unless all records come back unchanged. Rates are in records per second, and CPU is in microseconds
+per record.
 """
 
 import argparse
@@ -23,25 +24,25 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.normpath(os.path.join(HERE, "..", "..", ".."))
 CORE = "HStreamDB, Rust"
 LIMITS = "limits of the machine"
-#: What `--shards` is held against, and the records it takes.
+#: The baseline shard count for `--shards`, and its number of records.
 FEW_SHARDS = 10
 MANY_KEYS = 1_000_000
-#: Records of each size in a full run and in a quick one. Sizes beside these get as many bytes as the largest.
+#: Number of records for each size, in a full run and in a quick one. Other sizes use as many bytes as the largest.
 RECORDS = {10: (2_000_000, 400_000), 100: (2_000_000, 400_000), 1024: (400_000, 100_000)}
 
 
 class Contender(NamedTuple):
-    """A client program and its server. The program is given the records and their size as its last arguments."""
+    """A client program and its server. The program's last arguments are the record count and size."""
 
     name: str
     server: str
     command: Callable[[str], List[str]]
-    #: A slow one gets a part of the records only: it would take most of the time.
+    #: The fraction of the records to use. Slow contenders would otherwise dominate the run time.
     part: float = 1
 
 
 class Figure(NamedTuple):
-    """What the rounds of one contender gave for one kind of work."""
+    """The results of one contender's rounds for one workload."""
 
     rate: List[float]
     cpu: List[float]
@@ -99,7 +100,7 @@ def run(command: List[str], count: int, size: int) -> Dict[str, List[float]]:
     if done.returncode != 0:
         raise SystemExit("compare: %s failed" % " ".join(command))
     found: Dict[str, List[float]] = json.loads(done.stdout)
-    # Programs of ours have the call for many records beside one with a receipt for each.
+    # Our programs measure both the bulk append and the append with one receipt per record.
     if "append_buffered" in found:
         found["append with receipts"] = found.pop("append", [])
         found["append"] = found.pop("append_buffered")
@@ -107,16 +108,16 @@ def run(command: List[str], count: int, size: int) -> Dict[str, List[float]]:
 
 
 def measure(size: int, running: Dict[str, servers.Server], settings: argparse.Namespace, folder: str) -> Figures:
-    """All contenders in turns. Each server stands idle while others work, as two at once would measure each other."""
+    """Runs the contenders in turn. Only one server is active at a time, so that they do not interfere."""
     most, few = RECORDS.get(size, (max(1, 200 << 20) // size, max(1, 100 << 20) // size))
     count = settings.records or (few if settings.quick else most)
     figures: Figures = {}
     taking_part = contenders(settings)
-    # Not counted: a server that has just started is slower, above all one that runs on a Java VM.
+    # Warm-up, not measured: a newly started server is slower, especially on a JVM.
     for each in {each.server: each for each in taking_part}.values():
         run(each.command(running[each.server].address), round(count * each.part), size)
     for turn in range(settings.rounds):
-        # Forth and back, so that nobody always follows the same one.
+        # Alternate the order, so that no contender always follows the same one.
         for each in taking_part if turn % 2 == 0 else reversed(taking_part):
             server = running[each.server]
             before = server.cpu()
@@ -158,7 +159,7 @@ def show(size: int, figures: Figures) -> None:
 
 
 def show_latency(size: int, running: Dict[str, servers.Server], settings: argparse.Namespace) -> None:
-    """With all else idle. Every round is shown: one sync that took long decides the highest."""
+    """Measures latency on an idle machine. Every round is shown, because one slow sync sets the maximum."""
     if "hstream" not in running:
         return
     command = [settings.pacer, running["hstream"].address, str(settings.latency), "5", str(size)]
@@ -171,7 +172,7 @@ def show_latency(size: int, running: Dict[str, servers.Server], settings: argpar
 
 @contextmanager
 def alone(settings: argparse.Namespace) -> Iterator[servers.Server]:
-    """A server of ours that has held nothing before."""
+    """Starts an HStreamDB server with an empty store."""
     with tempfile.TemporaryDirectory(dir=os.path.join(ROOT, ".setup"), prefix="compare-") as folder:
         server = servers.hstream(settings.server, folder)
         try:
@@ -181,7 +182,7 @@ def alone(settings: argparse.Namespace) -> Iterator[servers.Server]:
 
 
 def show_shards(size: int, settings: argparse.Namespace) -> None:
-    """The same records, each with a key of its own, in a stream of few shards and in one of many."""
+    """Compares few shards with many, using the same records with unique keys."""
     figures: Figures = {}
     for _ in range(settings.rounds):
         for shards in (FEW_SHARDS, settings.shards):
@@ -195,7 +196,7 @@ def show_shards(size: int, settings: argparse.Namespace) -> None:
 
 
 def show_idle(settings: argparse.Namespace) -> None:
-    """What the server holds for clients that do nothing."""
+    """Measures the server's resources for idle clients."""
     pipe = subprocess.PIPE
     with alone(settings) as server, subprocess.Popen(
         [settings.idler, server.address, str(settings.idle)], stdin=pipe, stdout=pipe, universal_newlines=True
@@ -219,7 +220,7 @@ def thousands(figure: Figure) -> "tuple[str, str]":
 
 
 def ratios(figures: Figures) -> List[str]:
-    """What counts: how many times as fast as each of the others, and what other languages add to the core."""
+    """Prints the speed-up over each other system, and each language's overhead over the core."""
 
     def median(name: str, work: str, what: str = "rate") -> Optional[float]:
         figure = figures.get(name, {}).get(work)
@@ -290,7 +291,7 @@ def main() -> None:
             save(settings.json, name, comparison(settings, folder))
         return
     found = {}
-    # On the disk of the repository: a folder in memory would sync in no time.
+    # Use the repository's disk, because syncs are free on an in-memory file system.
     with tempfile.TemporaryDirectory(
         dir=os.path.join(ROOT, ".setup"), prefix="compare-"
     ) as folder, ExitStack() as stack:

@@ -1,6 +1,6 @@
-"""The same SQL over the same rows with HStreamDB and with Flink: rows per second of CPU time, from the rows to results.
+"""Compares HStreamDB with Flink on the same SQL and rows, in rows per second of CPU time.
 
-Both take turns, and the first round of each is not counted. A run fails unless the results are complete.
+The engines alternate, and the first round of each is a warm-up. A run fails unless the results are complete.
 """
 
 import argparse
@@ -18,7 +18,7 @@ from rest import Rest, number
 from takeover import show_takeovers
 
 OURS, TEXT, FLINK = "HStreamDB", "HStreamDB, JSON as text", "Flink SQL"
-#: How the lines of the server's REST calls differ from those of a file.
+#: The prefix that wraps each row in the server's REST format.
 FORMS = {OURS: '{"data": ', TEXT: '{"type": "RAW", "data": '}
 WHERE = "WHERE delay >= %d" % rows.LATE
 TOTALS = "COUNT(*) AS n, SUM(delay) AS total, MAX(delay) AS longest"
@@ -28,7 +28,7 @@ Figures = Dict[str, Dict[str, List[float]]]
 
 
 class Work(NamedTuple):
-    """A query in both dialects. `{0}` is the result, `{1}` what it reads."""
+    """A query in both dialects. `{0}` is its output and `{1}` its input."""
 
     name: str
     ours: str
@@ -55,7 +55,7 @@ WORKS = [
 
 
 class Ours:
-    """A server that has the rows in one stream for each form."""
+    """A server with one stream of the rows for each format."""
 
     def __init__(self, settings: argparse.Namespace, folder: str, count: int):
         os.mkdir(folder)
@@ -76,7 +76,7 @@ class Ours:
         if query["rows_written"] != wanted or query["rows_dropped"]:
             raise SystemExit("compare: %d results and not %d: %s" % (query["rows_written"], wanted, query))
         if work is WORKS[1]:
-            # They are written a moment after they are counted.
+            # Results are written shortly after they are counted.
             found = self.rest.read(result, "follow=true&limit=%d" % wanted)
             check(sum(number(row["n"]) for row in found), self.count)
         self.rest.sql("TERMINATE QUERY %s;" % result)
@@ -86,7 +86,7 @@ class Ours:
         self.server.stop()
 
     def wait(self, result: str, wanted: int) -> Any:
-        """Until all rows are read and their results are there. The last windows end some seconds after that."""
+        """Waits until all rows are read and all results are written. The last windows close seconds later."""
         while True:
             query = self.rest.query(result)
             if query["trouble"]:
@@ -97,7 +97,7 @@ class Ours:
 
 
 class Flink:
-    """A Java VM with the rows in files. It keeps what it has compiled from one round to the next."""
+    """A JVM that reads the rows from files. It keeps its JIT-compiled code between rounds."""
 
     def __init__(self, settings: argparse.Namespace, folder: str, count: int):
         self.folder, self.count = folder, count
@@ -159,7 +159,7 @@ def check(found: float, expected: int) -> None:
 
 
 def measure(settings: argparse.Namespace, folder: str) -> Figures:
-    """Seconds of CPU time for a million rows, by work and contender."""
+    """Measures CPU seconds per million rows, by workload and contender."""
     count = settings.records or (1_000_000 if settings.quick else 5_000_000)
     count = max(1, count // rows.ROWS_OF_BLOCK) * rows.ROWS_OF_BLOCK
     names = [name for name in (*FORMS, FLINK) if any(part.lower() in name.lower() for part in settings.only)]
@@ -188,12 +188,12 @@ def measure(settings: argparse.Namespace, folder: str) -> Figures:
 
 
 def rates(used: List[float]) -> str:
-    """Of microseconds for a row."""
+    """Formats CPU microseconds per row as a rate: the median and the range."""
     return "%.0f %15s" % (1e3 / median(used), "(%.0f to %.0f)" % (1e3 / max(used), 1e3 / min(used)))
 
 
 def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
-    """Everything about SQL."""
+    """Runs all SQL benchmarks."""
     figures: Dict[str, Any] = dict(measure(settings, folder))
     if any(part.lower() in OURS.lower() for part in settings.only):
         figures["queries"] = show_queries(settings, folder)

@@ -1,4 +1,4 @@
-"""Bars of the medians, as SVG."""
+"""Draws the medians as an SVG bar chart."""
 
 import statistics
 from html import escape
@@ -9,7 +9,7 @@ OURS, OTHERS = "#2f6fde", "#9aa4b2"
 
 
 def draw(found: Dict[int, Dict[str, Dict[str, Any]]], core: str) -> str:
-    """A block of bars for each size and each kind of work."""
+    """Draws a group of bars for each record size and workload."""
     parts: List[str] = []
     top = 10
     for size, figures in found.items():

@@ -1,4 +1,4 @@
-"""What queries of the server take beside rows: time until a result is there, memory and CPU of many."""
+"""Measures the latency of queries, and the memory and CPU use of many queries."""
 
 import argparse
 import os
@@ -21,7 +21,7 @@ GROUPS = "SELECT n, COUNT(*) AS count FROM {0} GROUP BY n"
 
 @contextmanager
 def alone(settings: argparse.Namespace, folder: str) -> Iterator[Tuple[servers.Server, Rest]]:
-    """A server that has held nothing before, with an empty stream."""
+    """Starts a new server with one empty stream."""
     os.mkdir(folder)
     server = servers.hstream(settings.sql_server, folder, http_port="0")
     try:
@@ -33,7 +33,7 @@ def alone(settings: argparse.Namespace, folder: str) -> Iterator[Tuple[servers.S
 
 
 def delays(rest: Rest, name: str, select: str, count: int) -> Tuple[List[float], List[float]]:
-    """Milliseconds from when a row was to be appended until it is stored, and until its result has come."""
+    """Measures milliseconds from a row's scheduled append until it is stored, and until its result arrives."""
     source = "of_" + name
     rest.sql("CREATE STREAM %s;" % source)
     rest.sql("CREATE STREAM %s AS %s;" % (name, select.format(source)))
@@ -62,7 +62,7 @@ def delays(rest: Rest, name: str, select: str, count: int) -> Tuple[List[float],
 
 
 def first_results(rest: Rest, count: int) -> List[float]:
-    """Milliseconds from the answer to a create until the result of a row that is appended then."""
+    """Measures milliseconds from the creation of a query until its first result."""
     found = []
     for each in range(count):
         name = "first%d" % each
@@ -75,7 +75,7 @@ def first_results(rest: Rest, count: int) -> List[float]:
 
 
 def idle(server: servers.Server, rest: Rest) -> Dict[str, float]:
-    """What so many queries hold and use that have nothing to do."""
+    """Measures the memory and CPU use of idle queries."""
     before = server.memory()
     for each in range(IDLE):
         rest.sql("CREATE STREAM idle%d AS %s;" % (each, FILTER.format("rides")))
@@ -85,7 +85,7 @@ def idle(server: servers.Server, rest: Rest) -> Dict[str, float]:
 
 
 def busy(server: servers.Server, rest: Rest, count: int) -> float:
-    """Microseconds of CPU for a row and query, while all read the same rows as they come."""
+    """Measures CPU microseconds per row and query, while all queries follow the same stream."""
     names = ["busy%d" % each for each in range(BUSY)]
     for name in names:
         rest.sql("CREATE STREAM %s AS SELECT line FROM rides WHERE delay < 0;" % name)

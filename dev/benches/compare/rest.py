@@ -1,4 +1,4 @@
-"""REST calls to a server of this run."""
+"""A minimal REST client for the benchmark's server."""
 
 import json
 import re
@@ -8,12 +8,12 @@ from typing import Any, Iterable, Iterator, Union
 from servers import Server
 
 LINES = "application/x-ndjson"
-#: A fill or a statement takes minutes at most.
+#: Timeout in seconds. Loading rows or running a statement can take minutes.
 TIMEOUT = 900
 
 
 class Rest:
-    """One connection, which takes one call at a time."""
+    """One connection, for one call at a time."""
 
     def __init__(self, server: Server):
         found = re.search(r"REST calls are at http://([^/]+)/", server.text())
@@ -25,7 +25,7 @@ class Rest:
         return json.loads(answered(self.connection, method, path, body, kind).read())
 
     def sql(self, statement: str) -> Any:
-        # The server closes connections that are not used, as while another system has its turn.
+        # The server closes idle connections, for example while another system is measured.
         self.connection.close()
         return self.call("POST", "/v1/sql", statement, "application/sql")
 
@@ -39,7 +39,7 @@ class Rest:
         return self.call("GET", "/v1/queries/" + name)
 
     def read(self, stream: str, parameters: str = "") -> Iterator[Any]:
-        """The rows of a stream, over a connection of its own that is there when this returns."""
+        """Reads the rows of a stream over a separate connection, which is open when this returns."""
         connection = HTTPConnection(self.address, timeout=TIMEOUT)
         path = "/v1/streams/%s/records?%s" % (stream, parameters)
         lines = answered(connection, "GET", path, None, LINES)
@@ -58,7 +58,7 @@ def answered(
 
 
 def number(value: Any) -> float:
-    """A number as SQL writes it."""
+    """Decodes a number from a SQL result."""
     if isinstance(value, dict):
         (value,) = value.values()
     return float(value)

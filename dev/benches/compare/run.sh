@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make compare`: builds releases, fetches the other systems to .setup/bench/, and runs compare.py with the arguments.
+# `make compare`: makes release builds, downloads the other systems to .setup/bench/, and runs compare.py with the arguments.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . dev/benches/parts.sh
@@ -7,7 +7,7 @@ case " $* " in *" --help "* | *" -h "*) exec python3 dev/benches/compare/compare
 mkdir -p .setup/bench
 programs=(--nats "${HSTREAM_NATS_SERVER:-.setup/py/bin/nats-server}")
 
-# fetch NAME: the libraries of a program that runs on Java, to .setup/bench/NAME.
+# fetch NAME: downloads the libraries of a Java program to .setup/bench/NAME.
 fetch() {
     local libraries=.setup/bench/$1 list=dev/benches/compare/$1/pom.xml
     command -v java >/dev/null || {

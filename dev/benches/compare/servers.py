@@ -1,4 +1,4 @@
-"""Servers of this run: each on free ports of the loopback interface, with a folder of its own, killed at the end."""
+"""Starts the benchmark's servers, each on free loopback ports and in its own folder, and kills them at the end."""
 
 import os
 import re
@@ -14,7 +14,7 @@ PEER_CONFIG = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..
 
 
 class Server:
-    """A running server. `address` is what its clients are given."""
+    """A running server. Clients connect to `address`."""
 
     def __init__(
         self, command: List[str], folder: str, ready: Pattern[str], environment: Optional[Dict[str, str]] = None
@@ -46,7 +46,7 @@ class Server:
         return cpu_of(self.process.pid)
 
     def memory(self) -> int:
-        """Bytes that the server holds in memory."""
+        """The server's resident memory in bytes."""
         with open("/proc/%d/status" % self.process.pid) as status:
             found = re.search(r"VmRSS:\s+(\d+) kB", status.read())
         assert found
@@ -70,7 +70,7 @@ def free_port() -> int:
 
 
 def hstream(program: str, folder: str, http_port: str = "none", place: Optional[List[str]] = None) -> Server:
-    """`place`: flags with the store and the other nodes, if there are any."""
+    """Starts a node. `place` holds the flags for the store and the other nodes, if any."""
     flags = ["--bind-address", "127.0.0.1", "--port", "0", "--http-port", http_port]
     place = place or ["--internal-port", "0", "--data-dir", os.path.join(folder, "data")]
     server = Server([program, *flags, *place], folder, re.compile("Cluster is ready!"))
@@ -81,7 +81,7 @@ def hstream(program: str, folder: str, http_port: str = "none", place: Optional[
 
 
 def hstream_nodes(program: str, folder: str, peers: List[Server], http_port: str = "none") -> List[Server]:
-    """As many nodes as there are NATS peers, which are their store."""
+    """Starts one node per NATS peer, with the peers as their store."""
     ports = [free_port() for _ in peers]
     seeds = ",".join("127.0.0.1:%d" % port for port in ports)
     store = "nats://%s/compare" % ",".join(peer.address for peer in peers)
@@ -108,7 +108,7 @@ def nats(program: str, folder: str, sync: Optional[str] = None) -> Server:
 
 
 def nats_peers(program: str, folder: str, synced: bool, count: int) -> List[Server]:
-    """Peers with the configuration of deploy/jetstream/, or the default of NATS for when to sync."""
+    """Starts peers with the configuration of deploy/jetstream/, optionally with NATS's default sync interval."""
     with open(PEER_CONFIG) as file:
         text = file.read()
     config = os.path.join(folder, "nats.conf")
@@ -137,14 +137,14 @@ def nats_peers(program: str, folder: str, synced: bool, count: int) -> List[Serv
 
 
 def kafka(libraries: str, folder: str, synced: bool, brokers: int = 1) -> List[Server]:
-    """Brokers that are their own controllers. `synced`: every append is on disk before it is confirmed."""
+    """Starts brokers that are also controllers. With `synced`, every append is synced before its ack."""
     ports = [free_port() for _ in range(2 * brokers)]
     settings = {
         "process.roles": "broker,controller",
         "controller.quorum.voters": ",".join("%d@127.0.0.1:%d" % each for each in enumerate(ports[brokers:], 1)),
         "controller.listener.names": "CONTROLLER",
         "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-        # A copy on each broker. A record is refused if most of them are not in sync.
+        # One replica on each broker. A record is rejected unless a majority is in sync.
         "default.replication.factor": brokers,
         "min.insync.replicas": brokers // 2 + 1,
         "offsets.topic.replication.factor": brokers,
@@ -179,7 +179,7 @@ def kafka(libraries: str, folder: str, synced: bool, brokers: int = 1) -> List[S
 
 
 def together(start: Callable[[int], Server], count: int) -> List[Server]:
-    """Servers 1 to `count`, which wait for each other."""
+    """Starts servers 1 to `count` concurrently, because they wait for each other."""
     with ThreadPoolExecutor(count) as threads:
         starting = [threads.submit(start, number) for number in range(1, count + 1)]
     if any(each.exception() for each in starting):

@@ -1,4 +1,4 @@
-"""How long a query stands still when its node is killed: three nodes over three NATS peers that sync each message."""
+"""Measures how long a query stalls when its node is killed: three nodes on three NATS peers that sync each message."""
 
 import argparse
 import os
@@ -12,7 +12,7 @@ from rest import Rest, number
 
 NODES = 3
 ROWS_OF_BLOCK = 100_000
-#: Seconds after which a query that no other node has taken is a failure.
+#: Timeout in seconds for another node to take over the query.
 WITHIN = 60
 
 
@@ -24,7 +24,7 @@ class Case(NamedTuple):
     groups: int
     #: Rows of each group before the node is killed.
     rows: int
-    #: Returns when the result has this many rows of group 0, and fails if it has another number.
+    #: Waits until the result counts this many rows for group 0, and fails on any other count.
     check: Callable[[Rest, int], None]
 
 

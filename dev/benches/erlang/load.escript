@@ -1,10 +1,10 @@
 #!/usr/bin/env escript
-%% Load without a pause: escript load.escript URL RATE SIZE SECONDS appends so many records per second and consumes them, through one client.
-%% Every ten seconds it prints what the VM holds and the longest message queue; both have to stay as they are. At the end every record
-%% must have come once, in its order.
+%% Sustained load test: escript load.escript URL RATE SIZE SECONDS appends RATE records per second and consumes them through one
+%% client. Every ten seconds it prints the VM's memory use and the longest message queue, which must both stay flat. Every record
+%% must arrive exactly once and in order.
 -mode(compile).
 
-%% Appends per second, each a part of the records.
+%% Number of append calls per second.
 -define(TICKS, 10).
 -define(CLOSE_MS, 60000).
 
@@ -14,7 +14,7 @@ main([Url, Rate, Size, Seconds]) ->
 load(Url, Each, Size, Ticks) ->
     {ok, Client} = hstreamdb:connect(Url),
     Stream = "load-" ++ integer_to_list(erlang:system_time()),
-    %% What is older than a minute gives its disk space back.
+    %% A retention of one minute limits disk use.
     ok = hstreamdb:create_stream(Client, Stream, #{backlog_duration_secs => 60}),
     ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
     Seen = counters:new(1, []),

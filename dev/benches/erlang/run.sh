@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares the Erlang application with the core, in turns. Arguments: records (100000), size of each (1024).
+# Compares the Erlang application with the core in alternating rounds. Arguments: record count (100000), record size (1024).
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 count=${1:-100000} size=${2:-1024}

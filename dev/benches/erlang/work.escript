@@ -1,8 +1,8 @@
 #!/usr/bin/env escript
 %%! +sbwt none +sbwtdcpu none +sbwtdio none
-%% The work of `core-client/benches/yardstick.rs` through the Erlang application: escript work.escript URL RECORDS SIZE appends so many
-%% records, consumes them, and prints for both the records per second and the microseconds of CPU per record of this VM, as JSON. The VM's
-%% schedulers do not spin while they wait: that would count as CPU of the client.
+%% Runs the workload of `core-client/benches/yardstick.rs' through the Erlang application: escript work.escript URL RECORDS SIZE.
+%% It appends and consumes the records, and prints records per second and this VM's CPU microseconds per record for both, as JSON.
+%% Scheduler busy-waiting is off, because it would count as the client's CPU use.
 -mode(compile).
 
 %% Records per `append_async', as in the yardstick.
@@ -14,13 +14,13 @@ main([Url, Records, Size]) ->
     io:format("{\"append_buffered\": ~s, \"consume\": ~s}~n", [Appended, Consumed]).
 
 work(Url, Count, Size) ->
-    %% In one piece of memory: each is a term only while it is used, as the collector is not to look after what only the measurement needs.
+    %% Keep all payloads in one binary, so that the benchmark's own data causes no garbage collection work.
     Payloads = iolist_to_binary([payload(Number, Size) || Number <- lists:seq(0, Count - 1)]),
     {ok, Client} = hstreamdb:connect(Url),
     Stream = "erlang-" ++ integer_to_list(erlang:system_time()),
     ok = hstreamdb:create_stream(Client, Stream),
     ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
-    %% What was made so far is the program's, not the client's: the collector has dealt with it before.
+    %% Collect the garbage from the setup before measuring.
     erlang:garbage_collect(),
     Appended = measure(Count, fun() ->
         {ok, Producer} = hstreamdb:producer(Client, Stream, #{}),
@@ -34,7 +34,7 @@ work(Url, Count, Size) ->
         {ok, #{unresolved := 0}} = hstreamdb:close_producer(Producer, ?CLOSE_MS)
     end),
     Self = self(),
-    %% A process of its own: otherwise its collector would copy the payloads that were appended.
+    %% Use a separate process, whose garbage collector does not copy the appended payloads.
     Process = spawn_link(fun() -> consume(Self, Client, Stream, Payloads) end),
     Consumed = measure(Count, fun() ->
         Process ! start,
@@ -67,12 +67,12 @@ receive_all(Consumer, Expected) ->
             receive_all(Consumer, Left)
     end.
 
-%% Each record comes once, as it was, and in its order. They are not kept: collecting a heap that only grows is no work of the client.
+%% Checks that each record arrives once, unchanged and in order. Records are not kept, to avoid measuring a growing heap.
 check(Payload, Expected) ->
     {Payload, Left} = split_binary(Expected, byte_size(Payload)),
     Left.
 
-%% Its number, and filling.
+%% The record's number, followed by padding.
 payload(Number, Size) ->
     Begin = iolist_to_binary(io_lib:format("~10..0b:", [Number])),
     <<Begin/binary, (binary:copy(<<"x">>, Size - byte_size(Begin)))/binary>>.

@@ -1,4 +1,5 @@
-// Runs the programs in turns; prints medians. Arguments: server, yardstick, nats-server, its clients' folder, records, size.
+// Runs the programs in turn and prints medians. Arguments: server, yardstick, nats-server, NATS client folder, records,
+// size.
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -13,7 +14,7 @@ const [server, yardstick, nats, natsClients, count = '100000', size = '1024'] = 
 const folder = mkdtempSync(path.join(tmpdir(), 'hstream-bench-'))
 const started = []
 
-/** Starts a server; gives the port that its log names once it is ready. */
+/** Starts a server and returns the port from its log once it is ready. */
 async function start(command, args, port, ready) {
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] })
   started.push(child)

@@ -1,4 +1,4 @@
-// The same work with Kafka's own client for Node. Arguments: folder with its package, address, records, size.
+// Runs the workload with Kafka's Node client. Arguments: folder with its package, address, records, size.
 import { createRequire } from 'node:module'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -37,7 +37,7 @@ const append = await measure(count, async () => {
 
 const received = new Received(count, size)
 const consume = await measure(count, async () => {
-  // By default it gives 32 records at a time.
+  // By default the client returns 32 records at a time.
   const consumer = kafka.consumer({
     kafkaJS: { groupId: topic, fromBeginning: true, autoCommit: false },
     'js.consumer.max.batch.size': -1,
@@ -55,7 +55,7 @@ const consume = await measure(count, async () => {
       await commit(Number(batch.lastOffset()))
       if (received.isComplete) resolve()
     }
-    // The client would give a batch again, without end, whose function has failed.
+    // The client would otherwise retry a failed batch handler forever.
     consumer.run({ eachBatch: (given) => take(given).catch(reject) }).catch(reject)
   })
   await consumer.disconnect()

@@ -1,4 +1,4 @@
-// The same work with the JetStream client of NATS. Arguments: folder with its packages, url, records, size.
+// Runs the workload with the NATS JetStream client. Arguments: folder with its packages, url, records, size.
 import { createRequire } from 'node:module'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'

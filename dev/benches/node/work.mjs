@@ -1,4 +1,4 @@
-// Records that can be checked, and the clock.
+// Verifiable records and timing helpers for the Node benchmarks.
 import { crc32 } from 'node:zlib'
 
 /** Writes a record with its number and a checksum. */
@@ -12,8 +12,8 @@ function fill(body, number) {
 const checksum = (body) => crc32(body.subarray(0, -4))
 
 /**
- * Gives the records from `start` to `end`. They lie in one piece of memory, and each is an object only while it is used: the collector
- * is not to look after what only the measurement needs.
+ * Returns the records from `start` to `end`. They share one buffer and are objects only while in use, so that the
+ * benchmark's own data causes no garbage collection work.
  */
 export function payloads(count, size) {
   const all = Buffer.alloc(count * size)
@@ -22,14 +22,14 @@ export function payloads(count, size) {
   return (start, end) => Array.from({ length: Math.min(end, count) - start }, (_, place) => record(start + place))
 }
 
-/** Keeps a copy of what was received, in one piece of memory, too. */
+/** Copies received records into one buffer. */
 export class Received {
   #bytes
   #size
   #records = 0
 
   constructor(count, size) {
-    // Written once, as the first write to each page would be measured.
+    // Touch every page now, so that page faults are not measured.
     this.#bytes = Buffer.alloc(count * size, 1)
     this.#size = size
   }
@@ -44,7 +44,7 @@ export class Received {
     this.#records += 1
   }
 
-  /** Throws unless these are all records, unchanged. */
+  /** Throws unless all records were received unchanged. */
   check() {
     const numbers = new Set()
     for (let start = 0; start < this.#bytes.length; start += this.#size) {
@@ -57,7 +57,7 @@ export class Received {
   }
 }
 
-/** Answers that are waited for, so many groups at a time: nothing is kept in memory that an application would not keep. */
+/** Limits the number of pending groups of receipts, as an application would. */
 export class Window {
   #groups = []
 
@@ -71,7 +71,7 @@ export class Window {
   }
 }
 
-/** Records per second of some work, and microseconds of CPU per record in all threads of this process. */
+/** Measures records per second, and CPU microseconds per record in all threads of this process. */
 export async function measure(count, work) {
   const began = performance.now()
   const before = process.cpuUsage()

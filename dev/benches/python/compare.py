@@ -1,6 +1,6 @@
-"""Runs the programs in turns on one server; prints medians, and ratios to the published client.
+"""Runs the programs in turn on one server, and prints medians and ratios to the upstream client.
 
-YARDSTICK does the same work by the core alone: what Python adds is the difference.
+YARDSTICK runs the same workload on the Rust client alone, so the difference is Python's overhead.
 
 Usage: compare.py SERVER YARDSTICK PUBLISHED OURS [records [size [singles]]]
 """

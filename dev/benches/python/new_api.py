@@ -1,4 +1,4 @@
-"""The same work over the new API. Usage: new_api.py port records size [singles]"""
+"""Runs the workload with the new API. Usage: new_api.py port records size [singles]"""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-"""The published API: buffered appends, appends one by one, consuming.
+"""Runs the workload with the upstream API: buffered appends, single appends and consuming.
 
 Usage: published_api.py port records size [singles]
 """
@@ -46,7 +46,7 @@ async def main(port, count, size, singles=500):
 
         with Clock(count) as consume:
             await client.new_consumer("c", "sub-" + stream, process).start()
-        # This client may send its batches in another order. Records begin with their number.
+        # This client may reorder its batches. Each record starts with its number.
         Received(records).add(sorted(received))
 
         single = "single-" + uuid.uuid4().hex

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares this package with the published one, and with the core. Arguments go to compare.py: records, size, records one by one.
+# Compares this package with the upstream one and with the core. Arguments go to compare.py: records, size, single appends.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . dev/benches/parts.sh

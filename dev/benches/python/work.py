@@ -1,4 +1,4 @@
-"""Records that can be checked, and the clock."""
+"""Verifiable records and timing helpers for the Python benchmarks."""
 
 import json
 import time
@@ -13,7 +13,7 @@ def payload(number, size):
 
 
 class Received:
-    """Holds records that come against those that were sent, in their order. To keep them would be measured as well."""
+    """Compares received records with the sent ones, in order. It keeps none, which would distort the timing."""
 
     def __init__(self, records):
         self.records, self.count = records, 0
@@ -30,7 +30,7 @@ class Received:
 
 
 class Clock:
-    """Records per second of one stretch, and microseconds of CPU per record in all threads of this process."""
+    """Measures records per second, and CPU microseconds per record in all threads of this process."""
 
     def __init__(self, count):
         self.count = count

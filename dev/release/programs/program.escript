@@ -1,4 +1,4 @@
-%% A program of a user: appends a record and prints it as it is read.
+%% Smoke test of an installed package: appends a record, reads it back and prints it.
 main([Url, Stream]) ->
     {ok, _} = application:ensure_all_started(hstreamdb_erl),
     {ok, Client} = hstreamdb:connect(Url),

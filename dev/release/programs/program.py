@@ -1,4 +1,4 @@
-"""A program of a user: appends a record and prints it as it is read."""
+"""Smoke test of an installed package: appends a record, reads it back and prints it."""
 
 import sys
 

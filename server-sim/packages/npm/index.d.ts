@@ -1,2 +1,2 @@
-/** Path of the program `hstream-server`. Throws an error that says what to do if there is none for this system. */
+/** Returns the path of the `hstream-server` executable. Throws if none is installed for this platform. */
 export declare function binary(): string

@@ -1,5 +1,5 @@
 'use strict'
-/** Names as in the packages of the platforms; on Linux the C library decides which one runs. */
+/** Returns the platform name used in package names. On Linux it depends on the C library. */
 function platform() {
   const machine = `${process.platform}-${process.arch}`
   if (process.platform !== 'linux') return machine

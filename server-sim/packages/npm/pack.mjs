@@ -1,6 +1,7 @@
-// Writes what is published on npm: a package with the server of one platform, and @hstreamdb/server, which names the platforms whose
-// packages are in the folder. node server-sim/packages/npm/pack.mjs BINARY PLATFORM VERSION FOLDER
-// BINARY is hstream-server, with hstream beside it. The command `server` in package.json is the one that `npx @hstreamdb/server` picks.
+// Writes the npm packages: one with the server for a platform, and @hstreamdb/server, which lists the platform packages
+// found in FOLDER.
+// Usage: node server-sim/packages/npm/pack.mjs BINARY PLATFORM VERSION FOLDER
+// BINARY is hstream-server, with hstream beside it. `npx @hstreamdb/server` runs the `server` command of package.json.
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -24,7 +25,7 @@ const manifest = {
   description: `The programs hstream-server and hstream for ${platform}`,
   license: source.license,
   files: ['hstream', 'hstream-server'],
-  // A package manager that keeps packages in archives has to unpack this one, as archives have no programs that run.
+  // Package managers that keep packages zipped must unpack this one, because it contains executables.
   preferUnplugged: true,
   os: [os],
   cpu: [cpu],
@@ -34,7 +35,7 @@ const text = `# ${manifest.name}\n\n${manifest.description}. npm installs it wit
 const programs = { 'hstream-server': binary, hstream: path.join(path.dirname(binary), 'hstream') }
 console.log(packOne(folder, manifest, programs, { 'README.md': text }).tarball)
 
-// `npm ci` fails where the registry lacks a package.
+// `npm ci` fails if a listed package is not in the registry.
 const packed = Object.keys(platforms).filter((name) =>
   existsSync(path.join(folder, `hstreamdb-server-${name}-${version}.tgz`)),
 )

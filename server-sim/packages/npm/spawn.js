@@ -4,7 +4,7 @@ const path = require('node:path')
 
 const { binary } = require('./index.js')
 
-/** Runs a program of the platform's package in place of this process, as far as Node can do that. */
+/** Runs an executable from the platform package as a child process, as a substitute for exec. */
 exports.run = function run(name) {
   const fail = (error) => {
     console.error(`${name}: ${error.message}`)
@@ -18,7 +18,7 @@ exports.run = function run(name) {
   }
   program.on('error', fail)
   for (const signal of ['SIGTERM', 'SIGHUP']) process.on(signal, () => program.kill(signal))
-  // A terminal sends Ctrl-C to both, and the server stops without waiting for its calls if it comes twice.
+  // A terminal sends Ctrl-C to both processes. A second SIGINT would make the server exit without finishing its calls.
   process.on('SIGINT', () => process.stdin.isTTY || program.kill('SIGINT'))
   program.on('exit', (code, signal) => {
     if (signal === null) process.exit(code)

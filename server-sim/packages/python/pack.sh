@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Packs a finished hstream-server and the hstream beside it as a wheel: server-sim/packages/python/pack.sh BINARY TAG FOLDER
+# Packs a built hstream-server and the hstream beside it as a wheel: server-sim/packages/python/pack.sh BINARY TAG FOLDER
 #
-# TAG says for which systems it is, as in the names of wheels.
+# TAG is the wheel's platform tag.
 set -euo pipefail
 if [ $# != 3 ]; then
     echo "usage: server-sim/packages/python/pack.sh BINARY TAG FOLDER" >&2

@@ -1,4 +1,4 @@
-"""Puts the server that HSTREAM_SERVER_BINARY names, and `hstream` beside it, into a wheel for HSTREAMDB_PLATFORM."""
+"""Build hook that adds HSTREAM_SERVER_BINARY and the `hstream` beside it to a wheel for HSTREAMDB_PLATFORM."""
 
 import os
 from typing import Any, Dict

@@ -3,7 +3,7 @@ import java.io.InputStreamReader;
 import org.apache.flink.table.api.EnvironmentSettings;
 import org.apache.flink.table.api.TableEnvironment;
 
-/** Runs the statements of Flink SQL that come on lines, all in this process, and writes a line when one has ended. */
+/** Runs Flink SQL statements from stdin, one per line, in this process. Prints a line after each. */
 class Statements {
     public static void main(String[] parallelism) throws Exception {
         TableEnvironment tables = TableEnvironment.create(EnvironmentSettings.inStreamingMode());

@@ -1,4 +1,4 @@
-"""The programs `hstream-server` and `hstream`. Both are on the PATH where this package is installed."""
+"""The `hstream-server` and `hstream` executables. Installing this package puts both on the PATH."""
 
 import os
 import sys
@@ -7,7 +7,7 @@ __all__ = ["binary", "run", "run_command_line"]
 
 
 def binary() -> str:
-    """Path of `hstream-server`."""
+    """Returns the path of the `hstream-server` executable."""
     return _path("hstream-server")
 
 
@@ -26,5 +26,5 @@ def _path(program: str) -> str:
 
 
 def _execute(program: str) -> None:
-    # Signals then reach the program itself, and its exit status is that of this process.
+    # With exec, the program receives signals directly and sets the exit status.
     os.execv(_path(program), [program] + sys.argv[1:])

@@ -1,4 +1,4 @@
-//! Apache Kafka by librdkafka: one partition, all acks, and offsets committed as records are consumed.
+//! Benchmarks Apache Kafka with librdkafka: one partition, `acks=all`, and offsets committed during consumption.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -40,7 +40,7 @@ pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
     config.set("bootstrap.servers", address).set("acks", "all");
     let topic = format!("peers-{}", std::process::id());
     let confirmed = Confirmed::default();
-    // The first record makes the topic; that is not measured.
+    // The first record creates the topic and is not measured.
     let producer = BaseProducer::from_config_and_context(&config, confirmed.clone())?;
     let first = [BaseRecord::<(), [u8]>::to(&topic).payload(b"first")];
     first.into_iter().try_for_each(|record| producer.send(record).map_err(|(error, _)| error))?;
@@ -64,7 +64,7 @@ pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
         return Err(format!("Kafka has confirmed {stored} of {} records", payloads.len() + 1).into());
     }
 
-    // Otherwise the client pauses for a second whenever 100,000 small records wait.
+    // Otherwise the client pauses for a second whenever 100,000 small records are queued.
     config.set("fetch.queue.backoff.ms", "1");
     let clock = Clock::start();
     let consumer =

@@ -1,4 +1,4 @@
-//! The work of core-client/benches/latency.rs by Kafka.
+//! Runs the workload of core-client/benches/latency.rs on Kafka.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::Result;
 use crate::kafka::{COMMIT, TIMEOUT};
 use crate::pace::{self, Arrivals, Pace};
 
-/// Records that the brokers have confirmed, or why they refused one.
+/// The confirmation times of the records, or the error of a rejected one.
 #[derive(Clone)]
 struct Stored(Arc<Mutex<(Option<Arrivals>, Option<String>)>>);
 
@@ -33,12 +33,12 @@ impl ProducerContext for Stored {
     }
 }
 
-/// Prints the address of the broker that leads the partition, and at the end the figures.
+/// Prints the address of the partition leader, and the results at the end.
 pub fn run(address: &str, rate: u64, seconds: u64, size: usize) -> Result<()> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", address).set("acks", "all");
-    // As with HStreamDB, a record leaves at once if none is under way, and else with all that have come meanwhile. By default
-    // the client waits for 5 ms; without this pause alone it sends each record by itself.
+    // Match HStreamDB: send at once if no request is in flight, and batch otherwise. By default the client lingers for 5 ms, and
+    // with only `linger.ms=0` it sends each record separately.
     config.set("linger.ms", "0").set("max.in.flight.requests.per.connection", "1");
     let topic = format!("latency-{}", std::process::id());
     let stored = Stored(Arc::new(Mutex::new((None, None))));
@@ -47,7 +47,7 @@ pub fn run(address: &str, rate: u64, seconds: u64, size: usize) -> Result<()> {
         let record = BaseRecord::<(), [u8], usize>::with_opaque_to(&topic, number as usize).payload(payload);
         producer.send(record).map_err(|(error, _)| error)
     };
-    // The first record makes the topic.
+    // The first record creates the topic.
     send(0, b"first")?;
     producer.flush(TIMEOUT)?;
     println!("{}", leader(&producer, &topic)?);
@@ -89,7 +89,7 @@ fn consume(mut config: ClientConfig, topic: &str, pace: Pace) -> Result<Arrivals
     let mut delivered = Arrivals::of(pace);
     let mut latest = Instant::now();
     while delivered.left() > 0 {
-        // Errors between two records tell that a broker is away. The client looks for another one.
+        // Errors mean that a broker is down. The client fails over by itself.
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
             delivered.add(pace::number_of(message.payload().unwrap_or_default()));
             latest = Instant::now();

@@ -1,4 +1,4 @@
-//! What this machine can do with the same bytes at most: written and synced, sent by gRPC, copied in memory.
+//! Measures this machine's upper limits for the same bytes: synced writes, gRPC transfers and memory copies.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -20,12 +20,12 @@ use tonic_prost::ProstCodec;
 use crate::Result;
 use crate::work::Clock;
 
-/// Bytes that are written, sent or copied at a time: a full batch of a producer.
+/// Bytes per write, send or copy: the size of a full producer batch.
 const BATCH: usize = 512 * 1024;
-/// Batches that are sent before the answer to the first one.
+/// Maximum number of batches in flight.
 const IN_FLIGHT: usize = 4;
 
-/// JSON with the rate and the CPU for `count` records of `size` bytes: on disk, by gRPC, in memory.
+/// Returns JSON with the rate and CPU use for `count` records of `size` bytes: on disk, over gRPC and in memory.
 pub fn measure(folder: &str, count: usize, size: usize) -> Result<String> {
     let batches = (count * size).div_ceil(BATCH);
     let batch = vec![b'x'; BATCH];
@@ -99,7 +99,7 @@ struct Taken {
     bytes: u64,
 }
 
-/// Takes batches and says how large they were.
+/// A gRPC service that returns the size of each batch.
 #[derive(Clone)]
 struct Sink;
 

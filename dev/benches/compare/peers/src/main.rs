@@ -1,7 +1,12 @@
-//! `peers SYSTEM ADDRESS RECORDS SIZE` appends so many records of so many bytes, consumes and acknowledges them, and prints for both the
-//! records per second and the microseconds of CPU per record of this process, as JSON. It fails unless every record comes back unchanged.
-//! SYSTEM is `kafka`, `nats` or `redis`. `peers limits FOLDER RECORDS SIZE` prints what the machine can do with the same bytes.
-//! `peers kafka-latency ADDRESS RATE SECONDS SIZE` prints how long records take at a fixed rate.
+//! Benchmark clients for other systems.
+//!
+//! `peers SYSTEM ADDRESS RECORDS SIZE` appends, consumes and acknowledges RECORDS records of SIZE bytes. SYSTEM is `kafka`,
+//! `nats` or `redis`. For both phases it prints records per second and this process's CPU microseconds per record, as JSON. It
+//! fails unless every record comes back unchanged.
+//!
+//! `peers limits FOLDER RECORDS SIZE` prints the machine's upper limits for the same bytes.
+//!
+//! `peers kafka-latency ADDRESS RATE SECONDS SIZE` prints the latency at a fixed rate.
 
 mod kafka;
 mod latency;

@@ -1,4 +1,4 @@
-//! NATS JetStream: a file store, up to 10,000 messages in flight, and an ack for each message.
+//! Benchmarks NATS JetStream: a file store, up to 10,000 messages in flight, and an ack for each message.
 
 use async_nats::jetstream::{self, consumer, stream};
 use futures::{StreamExt, TryStreamExt};
@@ -25,7 +25,7 @@ pub async fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
     futures::stream::iter(payloads)
         .map(|payload| {
             let (context, name, payload) = (&context, name.clone(), payload.clone().into());
-            // The first future hands the message over, the second one is its ack.
+            // The first future sends the message, and the second waits for its ack.
             async move {
                 Ok::<_, jetstream::context::PublishError>(context.publish(name, payload).await?.into_future())
             }

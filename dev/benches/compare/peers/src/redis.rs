@@ -1,4 +1,4 @@
-//! Redis Streams: commands of 500 records in a pipeline, and a consumer group that acknowledges them.
+//! Benchmarks Redis Streams: pipelines of 500 records, and a consumer group that acknowledges them.
 
 use redis::streams::{StreamReadOptions, StreamReadReply};
 use redis::{Commands, FromRedisValue};
