@@ -1,4 +1,4 @@
-//! The languages and how their workers are started.
+//! Starts the worker process of each language.
 
 use crate::progress::Progress;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -10,23 +10,23 @@ use tokio::{
     time::timeout,
 };
 
-/// A worker that says nothing for this long is stuck.
+/// A worker that prints nothing for this long is considered stuck.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A language of the suite.
+/// A client language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Language {
-    /// The core itself.
+    /// The Rust client.
     Rust,
-    /// The wheel.
+    /// The Python package.
     Python,
-    /// The npm module.
+    /// The Node package.
     Node,
-    /// The NIF.
+    /// The Erlang application.
     Erlang,
 }
 
-/// What a worker reports at the end.
+/// The final report of a worker.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Done {
     /// Rows appended or received.
@@ -34,10 +34,10 @@ pub struct Done {
     /// Order violations, when reading.
     #[serde(default)]
     pub violations: u64,
-    /// Doubled rows, when reading.
+    /// Duplicate rows, when reading.
     #[serde(default)]
     pub duplicates: u64,
-    /// Sixteen hexadecimal digits, when reading.
+    /// The checksum as sixteen hexadecimal digits, when reading.
     #[serde(default)]
     pub checksum: String,
     /// Wall-clock seconds of the work.
@@ -92,7 +92,7 @@ impl Language {
     /// Runs the appending worker.
     ///
     /// # Errors
-    /// When the worker fails, gets stuck or says something unexpected.
+    /// If the worker fails, gets stuck or prints unexpected output.
     pub async fn append(self, url: &str, stream: &str, rows: &Path, progress: &Progress) -> Result<Done> {
         let mut command = self.command()?;
         command.arg("append").args([url, stream]).arg(rows);
@@ -130,10 +130,10 @@ impl Language {
         loop {
             let line = timeout(WORKER_TIMEOUT, lines.next_line())
                 .await
-                .with_context(|| format!("the {name} worker said nothing for {WORKER_TIMEOUT:?}"))??;
+                .with_context(|| format!("the {name} worker printed nothing for {WORKER_TIMEOUT:?}"))??;
             let Some(line) = line else { break };
             let event = serde_json::from_str(&line)
-                .with_context(|| format!("the {name} worker said {line:?}, which is no event"))?;
+                .with_context(|| format!("the {name} worker printed an invalid event: {line:?}"))?;
             let rows = match event {
                 Event::Progress { rows } => rows,
                 Event::Done(report) => {

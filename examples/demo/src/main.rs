@@ -1,4 +1,4 @@
-//! The demo: real rows go in from every language, come back to every language, and survive a SIGKILL with their view.
+//! The demo: every language appends and reads real rows, and the rows and their view survive a SIGKILL of the server.
 
 mod language;
 mod progress;
@@ -22,17 +22,17 @@ use view::Airports;
 const STREAM: &str = "flights";
 const SHARDS: u32 = 4;
 
-/// Appends real flights from every language, reads them back in every language, kills the server and compares.
+/// Appends real flights from every language, reads them back in every language, then kills the server and verifies the data.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
     /// JSON list of flights.
     #[arg(long, default_value = "examples/demo/data/flights-500.json")]
     rows: PathBuf,
-    /// How often the list is looped.
+    /// Number of times to append the list.
     #[arg(long, default_value_t = 10)]
     repeat: u64,
-    /// Languages that take part.
+    /// Languages to run.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Language::Rust])]
     languages: Vec<Language>,
     #[command(subcommand)]
@@ -41,7 +41,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// The Rust worker.
+    /// Runs the Rust worker.
     #[command(subcommand, hide = true)]
     Worker(WorkerCommand),
 }
@@ -81,7 +81,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
     let progress = Progress::new(all.rows * (1 + languages));
 
     progress.step("starting a durable one-node server");
-    // Workers find it there again after the SIGKILL.
+    // A fixed port lets the workers reconnect after the SIGKILL.
     let options = ServerOptions { port: free_port(), ..ServerOptions::new(folder.path().join("data")) };
     let server = ServerProcess::start(&options)?;
     let url = server.url();

@@ -1,23 +1,23 @@
-//! The progress bar: rows appended and rows received, of all languages together.
+//! The progress bar for the rows that all languages append and receive.
 
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
 use std::{fmt::Write, time::Duration};
 
-/// A bar on a terminal, nothing elsewhere.
+/// A progress bar that is drawn only on a terminal.
 #[derive(Debug, Clone)]
 pub struct Progress {
     bar: ProgressBar,
 }
 
 impl Progress {
-    /// A bar over `rows` steps.
+    /// Creates a bar for `rows` rows.
     pub fn new(rows: u64) -> Self {
         let bar = ProgressBar::new(rows);
         if let Ok(style) =
             ProgressStyle::with_template("{msg:<34} {bar:32} {percent:>3} %  {pos}/{len}  {rate}  eta {eta}")
         {
             let rate = |state: &ProgressState, out: &mut dyn Write| {
-                // What cannot be written is not shown.
+                // A failed write only affects the display.
                 let _ = write!(out, "{:.0} rows/s", state.per_sec());
             };
             bar.set_style(style.with_key("rate", rate));
@@ -26,7 +26,7 @@ impl Progress {
         Progress { bar }
     }
 
-    /// Names the step under way; a line of its own where there is no terminal.
+    /// Shows the name of the current step. Without a terminal, prints it as a line.
     pub fn step(&self, what: &str) {
         if self.bar.is_hidden() {
             eprintln!("{what}");
@@ -34,7 +34,7 @@ impl Progress {
         self.bar.set_message(what.to_owned());
     }
 
-    /// Counts rows.
+    /// Advances the bar by `rows`.
     pub fn advance(&self, rows: u64) {
         self.bar.inc(rows);
     }

@@ -1,4 +1,4 @@
-//! The rows of the demo: real flights, looped, numbered, dealt out to the languages.
+//! Prepares the demo's rows: repeats and numbers the flights, and distributes them among the languages.
 
 use crate::tally::Tally;
 use anyhow::{Context as _, Result, ensure};
@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// One flight as published; whatever its other members are, they travel along.
+/// One flight from the source file. Its other fields are passed through.
 #[derive(Debug, Deserialize)]
 struct Flight {
     origin: String,
@@ -18,7 +18,7 @@ struct Flight {
     rest: Map<String, Value>,
 }
 
-/// One language's share, on disk as `key<TAB>payload` lines, and what everybody must find in the end.
+/// One language's rows, stored as `key<TAB>payload` lines.
 #[derive(Debug)]
 pub struct Share {
     /// File with the lines.
@@ -27,7 +27,7 @@ pub struct Share {
     pub rows: u64,
 }
 
-/// Reads `source`, loops it `repeat` times and deals the rows out to `languages` in turn.
+/// Reads `source`, repeats it `repeat` times and distributes the rows round-robin among `languages`.
 ///
 /// Returns each language's share and the tally of all rows together.
 ///
@@ -35,8 +35,8 @@ pub struct Share {
 /// When the file cannot be read or is not a list of flights, or a share cannot be written.
 pub fn deal(source: &Path, repeat: u64, languages: &[&str], into: &Path) -> Result<(Vec<Share>, Tally)> {
     let text = fs::read_to_string(source).with_context(|| format!("cannot read {}", source.display()))?;
-    let flights: Vec<Flight> =
-        serde_json::from_str(&text).with_context(|| format!("{} is no list of flights", source.display()))?;
+    let flights: Vec<Flight> = serde_json::from_str(&text)
+        .with_context(|| format!("{} is not a list of flights", source.display()))?;
     ensure!(!flights.is_empty(), "{} holds no flights", source.display());
 
     let mut files = Vec::new();

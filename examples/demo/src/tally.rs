@@ -1,26 +1,26 @@
-//! Counting received rows so that a lost, altered, doubled or reordered one shows.
+//! Counts received rows and detects lost, altered, duplicated and reordered ones.
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
 
-/// What identifies a row.
+/// The fields that identify a row.
 #[derive(Deserialize)]
 struct Identity {
     seq: u64,
     producer: String,
 }
 
-/// What a reader has seen.
+/// Counts of the rows that a reader has received.
 #[derive(Debug, Default, Clone)]
 pub struct Tally {
-    /// Rows, doubled ones included.
+    /// Rows, including duplicates.
     pub rows: u64,
-    /// Rows whose sequence did not grow within their (producer, key).
+    /// Rows whose sequence number did not increase within their producer and key.
     pub violations: u64,
     /// Rows seen before.
     pub duplicates: u64,
-    /// Sum of the CRC-32 of all payloads, modulo 2^64: the same for every order of arrival.
+    /// Sum of the CRC-32 of all payloads, modulo 2^64. It does not depend on the order of arrival.
     pub checksum: u64,
     last: HashMap<(String, String), u64>,
     seen: HashSet<u64>,
@@ -32,9 +32,8 @@ impl Tally {
     /// # Errors
     /// When the payload is not a row of the demo.
     pub fn add(&mut self, key: &str, payload: &[u8]) -> Result<()> {
-        let row: Identity = serde_json::from_slice(payload).with_context(|| {
-            format!("a received payload is no row: {:?}", String::from_utf8_lossy(payload))
-        })?;
+        let row: Identity = serde_json::from_slice(payload)
+            .with_context(|| format!("received an invalid row: {:?}", String::from_utf8_lossy(payload)))?;
         self.rows += 1;
         let mut crc = flate2::Crc::new();
         crc.update(payload);

@@ -20,7 +20,7 @@ pub async fn create(client: &Client, stream: &str) -> Result<()> {
     Ok(())
 }
 
-/// Reads the view. The server answers when the view has every row that was appended before.
+/// Reads the view. The result reflects all earlier appends.
 ///
 /// # Errors
 /// When the server does not answer, or a row lacks a column.
@@ -41,7 +41,7 @@ pub async fn read(url: &str) -> Result<Airports> {
     Ok(airports)
 }
 
-/// What the view must hold after the flights in `source` were appended `repeat` times.
+/// Computes the expected view after the flights in `source` were appended `repeat` times.
 ///
 /// # Errors
 /// When the file cannot be read or is not a list of flights.
@@ -52,8 +52,8 @@ pub fn expected(source: &Path, repeat: u64) -> Result<Airports> {
         delay: i64,
     }
     let text = fs::read_to_string(source).with_context(|| format!("cannot read {}", source.display()))?;
-    let flights: Vec<Flight> =
-        serde_json::from_str(&text).with_context(|| format!("{} is no list of flights", source.display()))?;
+    let flights: Vec<Flight> = serde_json::from_str(&text)
+        .with_context(|| format!("{} is not a list of flights", source.display()))?;
     let mut airports = Airports::new();
     for flight in (0..repeat).flat_map(|_| &flights) {
         let (count, delay) = airports.entry(flight.origin.clone()).or_default();

@@ -1,5 +1,7 @@
-//! The Rust worker. Every language has one with the same arguments and the same JSON lines on stdout:
-//! `{"event":"progress","rows":N}` while it works and one `{"event":"done",…}` at the end.
+//! The Rust worker of the demo.
+//!
+//! The workers of all languages take the same arguments and print the same JSON lines: `{"event":"progress","rows":N}` while
+//! working, and one `{"event":"done",…}` at the end.
 
 use crate::tally::Tally;
 use anyhow::{Context as _, Result, bail};
@@ -13,11 +15,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Rows handed to the client at a time.
+/// Rows per append call.
 const CHUNK: usize = 1000;
-/// A reader that receives nothing for this long gives up and reports what it has.
+/// A reader that receives nothing for this long stops and reports its counts.
 const IDLE: Duration = Duration::from_secs(30);
-/// Bound on a clean close.
+/// Timeout of a graceful close.
 const CLOSE: Duration = Duration::from_secs(30);
 
 /// Appends the lines of `rows` (`key<TAB>payload`) to `stream`.
@@ -64,7 +66,7 @@ pub async fn append(url: &str, stream: &str, rows: &Path) -> Result<()> {
 /// Receives and acknowledges `expected` rows through a subscription and checks them.
 ///
 /// # Errors
-/// When the subscription fails or a payload is no row.
+/// If the subscription fails or a payload is not a valid row.
 pub async fn read(url: &str, subscription: &str, expected: u64) -> Result<()> {
     let began = Instant::now();
     let client = Client::connect(url).await?;
@@ -93,7 +95,7 @@ pub async fn read(url: &str, subscription: &str, expected: u64) -> Result<()> {
 /// Reads the whole stream with a reader, without a subscription, and checks it.
 ///
 /// # Errors
-/// When the stream cannot be read or a payload is no row.
+/// If the stream cannot be read or a payload is not a valid row.
 pub async fn replay(url: &str, stream: &str) -> Result<Tally> {
     let client = Client::connect(url).await?;
     let reader = client

@@ -33,7 +33,7 @@ async function read(url, subscription, expected) {
   const began = performance.now()
   const client = await connect(url)
   const consumer = await client.consumer(subscription)
-  // A reader that receives nothing for this long gives up and reports what it has.
+  // A reader that receives nothing for this long stops and reports its counts.
   let idle = setTimeout(() => consumer.stop(), IDLE_MS)
   const seen = new Set()
   const last = new Map()

@@ -1,4 +1,4 @@
-"""Runs all tests of this folder; the last line says how many passed."""
+"""Runs all tests in this folder. The last line reports how many passed."""
 
 import logging
 import os

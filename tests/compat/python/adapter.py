@@ -1,4 +1,4 @@
-"""Our own clients behind JSON lines: the conformance adapters, driven from here."""
+"""Drives our own clients through the conformance adapters."""
 
 import asyncio
 import base64
@@ -8,7 +8,7 @@ import os
 from server import ROOT
 
 RUST = os.environ.get("HSTREAM_RUST_ADAPTER", os.path.join(ROOT, "target", "debug", "conformance-rust"))
-#: Interpreter that has our Python package; without it only the Rust client is mixed in.
+#: The interpreter that has our Python package. Without it, only the Rust client is tested.
 PYTHON = os.environ.get("HSTREAM_CONFORMANCE_PYTHON")
 
 
@@ -21,7 +21,7 @@ def commands():
 
 
 class Adapter:
-    """One process of one of our clients."""
+    """An adapter process for one of our clients."""
 
     def __init__(self, command):
         self.command = command
@@ -56,11 +56,11 @@ class Adapter:
         await self.do("attach", subscription=subscription, consumer="main", options={})
 
     async def detach(self):
-        """True if the server has every acknowledgement."""
+        """Detaches the consumer. Returns True if the server received every acknowledgement."""
         return (await self.do("detach", consumer="main"))["clean"]
 
     async def receive(self, count):
-        """Records as (id, key, payload) until there are `count`, acknowledged."""
+        """Receives and acknowledges `count` records, and returns them as (id, key, payload)."""
         records = []
         while len(records) < count:
             answer = await self.do("receive", consumer="main", timeout_ms=20_000, ack=True)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes the virtual environment .setup/published/ours: our wheel in the place of the published client, with the published
-# stubs and grpcio beside it, as a program that used both has them. Prints its interpreter.
+# Creates the virtual environment .setup/published/ours and prints its interpreter. It has our wheel instead of the upstream
+# client, plus the upstream stubs and grpcio, as a migrated program would.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 tests/compat/python/environment.sh >/dev/null

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes the virtual environment .setup/published/python with the published client and prints its interpreter.
-# The packages are sdist only and need an older setuptools; the wheels built from them are kept.
+# Creates the virtual environment .setup/published/python with the upstream client and prints its interpreter.
+# The packages are sdist only and need an older setuptools, so the built wheels are cached.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 client=hstreamdb==0.5.0

@@ -1,5 +1,6 @@
-"""Programs as they are written for the published client. `python programs.py host port` runs them all and prints what
-came out of each as JSON; the same programs run with whatever package is installed.
+"""Programs written for the upstream client, which run with either package.
+
+`python programs.py host port` runs them all and prints their results as JSON.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ def name(noun):
 
 
 def kind(value):
-    """What a program can do with a result."""
+    """Describes the operations that a result supports."""
     kinds = []
     for each in (tuple, list, collections.abc.Iterator, bool, type(None)):
         if isinstance(value, each):
@@ -28,7 +29,7 @@ def kind(value):
 
 
 def shown(payload):
-    # Members of a dict come in any order.
+    # The order of a dict's keys is not defined.
     return json.dumps(payload, sort_keys=True) if isinstance(payload, dict) else repr(payload)
 
 
@@ -85,7 +86,7 @@ class Count(hstreamdb.BufferedProducer.AppendCallback):
 
 
 async def buffered_by_size(client):
-    """Every batch is within its size, nothing is lost, one task."""
+    """From one task: no batch exceeds its size limit, and no record is lost."""
     stream, count = name("stream"), Count()
     await client.create_stream(stream)
     producer = client.new_producer(append_callback=count, size_trigger=1000, time_trigger=5, retry_count=2)
@@ -101,7 +102,7 @@ async def buffered_by_size(client):
 
 
 async def buffered_by_time(client):
-    """Nobody flushes."""
+    """Batches are sent without an explicit flush."""
     stream, count = name("stream"), Count()
     await client.create_stream(stream)
     producer = client.new_producer(count, 10240, 0.05)
@@ -112,7 +113,7 @@ async def buffered_by_time(client):
             await asyncio.sleep(0.01)
     await producer.close()
     await producer.wait()
-    # How many batches they were is a question of time.
+    # The number of batches depends on timing.
     return [count.records, sum(count.batches), count.failed]
 
 
@@ -143,7 +144,7 @@ def hstreamdb_error():
 
 
 async def offsets(client):
-    """Readers from everywhere."""
+    """Readers from every kind of offset."""
     stream, out = name("stream"), []
     await client.create_stream(stream)
     ids = [id for number in range(5) for id in await client.append(stream, ["%d" % number])]
@@ -177,7 +178,7 @@ async def offsets(client):
 
 
 async def looking_around(client):
-    """Lists and their kinds."""
+    """The list calls and the types of their results."""
     stream, subscription, out = name("stream"), name("sub"), []
     out.append(kind(await client.create_stream(name=stream, replication_factor=1, backlog=60, shard_count=2)))
     streams = await client.list_streams()
@@ -199,7 +200,7 @@ async def looking_around(client):
 
 
 async def refusals(client):
-    """What is raised, as far as both say the same."""
+    """The exceptions, as far as both packages agree."""
     stream, out = name("stream"), []
     await client.create_stream(stream)
     await client.create_subscription("sub-" + stream, stream)

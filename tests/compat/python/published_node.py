@@ -1,4 +1,4 @@
-"""A node that answers as published servers do where ours has nothing: queries, views, schemas and connectors."""
+"""A stub node that returns upstream-style responses for queries, views, schemas and connectors."""
 
 import json
 
@@ -8,19 +8,19 @@ from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 from server import wire, wire_grpc
 
-#: Seconds since 1970 of everything that is made here.
+#: The creation time of every resource, in seconds since 1970.
 CREATED = 1_700_000_000
 
 
 def row(**fields):
-    """A row as the wire has it."""
+    """Builds a row in its protobuf form."""
     made = Struct()
     made.update(fields)
     return made
 
 
 class PublishedNode(wire_grpc.HStreamApiServicer):
-    """Keeps what it is sent; `async with` serves it on `port`."""
+    """Records its requests. `async with` serves it on `port`."""
 
     def __init__(self):
         self.queries, self.views, self.schemas, self.connectors = {}, {}, {}, {}
@@ -123,7 +123,7 @@ class PublishedNode(wire_grpc.HStreamApiServicer):
         return Empty()
 
     async def ExecuteViewQuery(self, request, context):
-        # SQL integers travel as text, because the wire's numbers are floats.
+        # SQL integers are sent as strings, because protobuf Struct numbers are floats.
         return wire.ExecuteViewQueryResponse(results=[row(city="Ulm", n={"$numberLong": "9007199254740993"})])
 
     async def ExecuteViewQueryWithNamespace(self, request, context):

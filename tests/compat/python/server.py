@@ -1,4 +1,4 @@
-"""A real server process and what most tests need around it."""
+"""Runs a real server process, and provides the base class and helpers of the tests."""
 
 import asyncio
 import atexit
@@ -20,19 +20,19 @@ import HStream.Server.HStreamApi_pb2 as wire
 import HStream.Server.HStreamApi_pb2_grpc as wire_grpc
 import hstreamdb
 
-#: Whether our package stands in the place of the published one.
+#: Whether our package is installed instead of the upstream one.
 OURS = hasattr(hstreamdb, "connect")
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 BINARY = os.environ.get("HSTREAM_SERVER_BINARY", os.path.join(ROOT, "target", "debug", "hstream-server"))
-#: Nodes of every server that a test starts; more than one run in one process over one store.
+#: Number of nodes per server. Several nodes run in one process and share a store.
 NODES = int(os.environ.get("HSTREAM_SERVER_NODES", "1"))
 READY_SECONDS = 60
-#: No test waits longer for anything.
+#: Timeout of a test.
 TEST_SECONDS = 60
 
 
 def _store(data):
-    """What the servers of tests stand on: `HSTREAM_TEST_STORE` as the Rust tests read it, or their data directory."""
+    """Selects the store from `HSTREAM_TEST_STORE`, as the Rust tests do. The default is the data directory."""
     store = os.environ.get("HSTREAM_TEST_STORE", "embedded")
     if store in ("", "embedded"):
         return ["--data-dir", data]
@@ -47,7 +47,7 @@ class Server:
     def __init__(self, *flags, nodes=NODES):
         self.data = tempfile.mkdtemp(prefix="hstream-published-")
         self.nodes = nodes
-        # Ports of several nodes rise in steps of ten, and have to be the same after a restart.
+        # The ports of several nodes increase in steps of ten and must be the same after a restart.
         self.port = 0 if nodes == 1 else _free_ports(nodes)
         self.flags = list(flags)
         self.process = None
@@ -88,7 +88,7 @@ class Server:
 
     @staticmethod
     def _read(pipe, lines):
-        # Reads to the end, so that the server never waits for room in the pipe.
+        # Read to the end, so that the server never blocks on a full pipe.
         with pipe:
             for line in pipe:
                 lines.put(line.decode("utf-8", "replace"))
@@ -106,7 +106,7 @@ class Server:
 
 
 def _free_ports(nodes):
-    """A port such that those ten, twenty, ... higher are free, and the one behind each."""
+    """Finds a base port such that each node's port (in steps of ten) and the port after it are free."""
     for base in range(20000 + os.getpid() % 1000 * 10, 60000, 10 * nodes):
         taken = []
         try:
@@ -126,7 +126,7 @@ _shared = None
 
 
 def shared():
-    """One server for all tests that do not stop it."""
+    """Returns the server shared by all tests that do not stop it."""
     global _shared
     if _shared is None:
         _shared = Server()
@@ -135,17 +135,17 @@ def shared():
 
 
 def single_node(reason):
-    """Marks a test of what holds for one node only, whatever the server."""
+    """Skips a test if the server has more than one node."""
     return unittest.skipIf(NODES > 1, reason)
 
 
 def single_node_if_published(reason):
-    """The same for what only the published client cannot do."""
+    """Skips a test if the server has more than one node and the upstream client is installed."""
     return unittest.skipIf(NODES > 1 and not OURS, reason)
 
 
 def published_only(reason):
-    """Marks a test of what our package does in another way, which the migration guide tells."""
+    """Skips a test with our package, for a difference that the migration guide describes."""
     return unittest.skipIf(OURS, reason)
 
 
@@ -154,7 +154,7 @@ def unique(noun="stream"):
 
 
 class PublishedTestCase(unittest.IsolatedAsyncioTestCase):
-    """Every test has a client of its own, `self.client`, and ends in bounded time."""
+    """Gives every test its own client, `self.client`, and a timeout."""
 
     def setUp(self):
         self.port = shared().port
@@ -187,19 +187,19 @@ class PublishedTestCase(unittest.IsolatedAsyncioTestCase):
         return name
 
     def stub(self, port=None):
-        """The published stubs, for calls that the client does not offer."""
+        """Returns the upstream stubs, for calls that the client does not offer."""
         channel = grpc.aio.insecure_channel("127.0.0.1:%d" % (port or self.port))
         self.addAsyncCleanup(channel.close)
         return wire_grpc.HStreamApiStub(channel)
 
     async def owner(self, subscription):
-        """Those of the node that serves a subscription."""
+        """Returns the stubs for the node that owns a subscription."""
         request = wire.LookupSubscriptionRequest(subscriptionId=subscription)
         found = await self.stub().LookupSubscription(request)
         return self.stub(found.serverNode.port)
 
     async def refused(self, awaitable, status, code=None, message=None, extra=...):
-        """How the client raises: the status, and the JSON text it leaves to its user."""
+        """Checks the status of the client's exception and the JSON text in its details."""
         with self.assertRaises(grpc.aio.AioRpcError) as raised:
             await awaitable
         error = raised.exception
@@ -219,7 +219,7 @@ class PublishedTestCase(unittest.IsolatedAsyncioTestCase):
 
 
 async def consume(client, subscription, count, name=None, ack=True, compare=None):
-    """Records that a consumer receives until there are `count`; it then stops after the server has its acks."""
+    """Consumes `count` records, and stops after the server has received their acks."""
     records = []
 
     async def process(ack_records, stop, received):
@@ -233,7 +233,7 @@ async def consume(client, subscription, count, name=None, ack=True, compare=None
             if OURS:
                 await stop()
             else:
-                # The client's own way to half-close; `stop` cancels and drops what was acknowledged last.
+                # Half-close as the client does internally. `stop` cancels the call and drops the last acks.
                 await consumer._requests.put(None)
 
     consumer = client.new_consumer(name or unique("consumer"), subscription, process)
@@ -242,7 +242,7 @@ async def consume(client, subscription, count, name=None, ack=True, compare=None
 
 
 def offset(special=None, record=None, timestamp=None):
-    """A ShardOffset, set by field assignment as the client wants it."""
+    """Builds a ShardOffset by field assignment, as the client requires."""
     result = hstreamdb.ShardOffset()
     if special is not None:
         result.specialOffset = special
@@ -257,7 +257,7 @@ def offset(special=None, record=None, timestamp=None):
 
 
 def wire_offset(**where):
-    """The same as a message of the published stubs."""
+    """Builds a ShardOffset message of the upstream stubs."""
     ours, theirs = offset(**where), wire.ShardOffset()
     which = ours.WhichOneof("offset")
     if which == "specialOffset":

@@ -1,11 +1,11 @@
-"""Prints the public surface of the installed `hstreamdb` as JSON: what programs see of it, nothing of how it works."""
+"""Prints the public API of the installed `hstreamdb` package as JSON."""
 
 import importlib
 import inspect
 import json
 import sys
 
-#: Modules whose names programs import, with those names that are not theirs but somebody else's.
+#: The modules that programs import from.
 MODULES = ["hstreamdb", "hstreamdb.aio.client", "hstreamdb.aio.consumer", "hstreamdb.aio.producer"]
 MODULES += ["hstreamdb.types", "hstreamdb.utils"]
 FOREIGN = ("abc", "asyncio", "builtins", "collections", "contextlib", "functools", "grpc", "HStream", "google")
@@ -22,7 +22,7 @@ def parameters(function):
 
 
 def describe(value):
-    """What can be said about a public value."""
+    """Describes a public value."""
     if inspect.isclass(value):
         return describe_class(value)
     if inspect.isfunction(value):
@@ -53,7 +53,7 @@ def describe_class(value):
 
 
 def protobuf_fields():
-    """How an offset behaves to those who fill it in."""
+    """Describes how an offset behaves when its fields are assigned."""
     import hstreamdb
 
     offset, special = hstreamdb.ShardOffset(), hstreamdb.SpecialOffset

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the published Python client, unmodified, against this server, and then the same tests with our package in its place. Each
-# ends with a line `N passed, N failed`.
+# Runs the tests against this server, once with the unmodified upstream Python client and once with our package. Each run ends
+# with the line `N passed, N failed`.
 set -uo pipefail
 cd "$(dirname "$0")/../../.." || exit 1
 
@@ -15,7 +15,7 @@ dev/build.sh -q -p hstream-server -p hstream-conformance || broken "the server d
 export HSTREAM_SERVER_BINARY="$PWD/target/debug/hstream-server" HSTREAM_RUST_ADAPTER="$PWD/target/debug/conformance-rust"
 ours=$(tests/compat/python/environment-ours.sh) || broken "our package could not be installed in its place"
 status=0
-# Side by side: they wait more than they work.
+# Run both in parallel, because they mostly wait.
 published=$(mktemp)
 trap 'rm -f "$published"' EXIT
 timeout 600 "$python" -X faulthandler tests/compat/python >"$published" 2>&1 &

@@ -1,4 +1,4 @@
-"""What our client makes of queries, views, schemas and connectors, against a node that answers as published ones do."""
+"""Tests our client's query, view, schema and connector calls against a stub of an upstream node."""
 
 import json
 import unittest
@@ -23,7 +23,7 @@ class Answers(unittest.IsolatedAsyncioTestCase):
         await self.client.close()
 
     async def not_found(self, call, code, name):
-        """Everything that such an error says."""
+        """Checks every attribute of the error."""
         with self.assertRaises(hstreamdb.NotFoundError) as raised:
             await call
         error = raised.exception
@@ -58,7 +58,7 @@ class Answers(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await client.list_views(), [expected])
         self.assertEqual(await client.get_view("cities"), expected)
         (row,) = await client.execute_view_query("SELECT * FROM cities;")
-        # Beyond what a float holds.
+        # Too large for a float.
         self.assertEqual(hstreamdb.plain_row(row), {"city": "Ulm", "n": 9007199254740993})
         rows = await client.execute_view_query("SELECT * FROM cities;", namespace="team_")
         self.assertEqual(rows, [{"namespace": "team_"}])

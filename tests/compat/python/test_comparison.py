@@ -1,4 +1,4 @@
-"""Our package beside the published one: what programs see of both, and what the same programs get from both."""
+"""Compares our package with the upstream one: their public APIs, and the results of the same programs."""
 
 import json
 import os
@@ -13,8 +13,8 @@ from server import OURS, TEST_SECONDS, shared, wire
 HERE = os.path.dirname(os.path.abspath(__file__))
 PUBLISHED = os.environ.get("HSTREAM_PUBLISHED_PYTHON")
 
-#: Names that are not there any more, as the migration guide says: they take or make messages of protobuf, or are the
-#: inside of the old producer.
+#: Removed names, as listed in the migration guide. They take or return protobuf messages, or are internals of the old
+#: producer.
 GONE = {
     "hstreamdb.aio.consumer.decode_records",
     "hstreamdb.aio.producer.PayloadGroup",
@@ -22,10 +22,9 @@ GONE = {
     "hstreamdb.utils.encode_records",
     "hstreamdb.utils.encode_records_from_append_payload",
 }
-#: Classes that programs get from `new_producer` and `new_consumer`; what these pass on to the constructor is their
-#: business.
+#: Classes that programs get from `new_producer` and `new_consumer`. Their constructors are not compared.
 MADE_BY_THE_CLIENT = ("BufferedProducer", "Consumer")
-#: These were plain imports of the module and are at home elsewhere.
+#: Names that the upstream modules only imported from elsewhere.
 IMPORTED = {"hstreamdb.aio.consumer.RecordId", "hstreamdb.aio.consumer.record_id_to"}
 IMPORTED |= {"hstreamdb.utils." + each for each in ("Record", "RecordHeader", "Shard", "TimeStamp", "record_id_from")}
 
@@ -60,13 +59,13 @@ class Comparison(unittest.TestCase):
 
     def compare(self, name, published, ours):
         if name.rsplit(".", 1)[1] == "Consumer" and name.startswith("hstreamdb.Consumer"):
-            # The new API's, which accepts the other one in isinstance.
+            # This is the new API's class, whose isinstance check also accepts the old one.
             return
         self.assertEqual(ours["is"], published["is"], name)
         for each in ("tuple", "exception", "abstract", "behaviour"):
             self.assertEqual(ours.get(each), published.get(each), "%s: %s" % (name, each))
         if "parameters" in published and name.rsplit(".", 1)[1] not in MADE_BY_THE_CLIENT:
-            # More may follow, if it has a default.
+            # Additional parameters are allowed if they have defaults.
             count = len(published["parameters"])
             mine, more = ours["parameters"][:count], ours["parameters"][count:]
             if not name.endswith("__aexit__"):

@@ -1,4 +1,4 @@
-"""Subscriptions and consumers."""
+"""Tests of subscriptions and consumers."""
 
 import asyncio
 
@@ -164,7 +164,7 @@ class Consumers(PublishedTestCase):
                     await self.client.new_consumer("same", subscription, process).start()
                     break
                 except grpc.aio.AioRpcError as error:
-                    # The call before is gone a moment after it was cancelled.
+                    # The server notices the cancellation of the previous call after a short delay.
                     self.assertEqual(error.code(), grpc.StatusCode.ALREADY_EXISTS)
                     await asyncio.sleep(0.01)
 

@@ -1,4 +1,4 @@
-"""Which exception with which content the client raises for each class of error."""
+"""Tests the exception and message that the client raises for each class of error."""
 
 import asyncio
 
@@ -94,7 +94,7 @@ class Refusals(PublishedTestCase):
         await self.refused(conflict, invalid, 901, "ConflictShardReaderOffset")
         await self.refused(self.client.append(stream, []), invalid, 206, "BatchedRecord shouldn't be Nothing", None)
         large = b"x" * (1024 * 1024 + 20)
-        # Ours does not even send it.
+        # Our client rejects the record without sending it.
         message = None if OURS else "Record size exceeds the maximum size limit"
         error = await self.refused(self.client.append(stream, [large]), invalid, 207, message)
         self.assertIn("1048", error.details())
@@ -103,7 +103,7 @@ class Refusals(PublishedTestCase):
 
     @single_node("there are others")
     async def test_streams_that_are_not_there_look_unavailable_and_a_single_node_has_no_other(self):
-        # Plain text, no JSON; the client takes it for a dead node and gives up on its only one.
+        # The error is plain text, not JSON. The client treats it as a node failure and has no other node.
         for call in [
             lambda client: client.list_shards("none"),
             lambda client: client.append("none", [b"x"]),
@@ -117,7 +117,7 @@ class Refusals(PublishedTestCase):
                 continue
             with self.assertRaisesRegex(RuntimeError, "No unavailable targets"):
                 await call(client)
-        # With known shards it is the append itself that says so.
+        # Once the shards are cached, the append itself reports the error.
         stream = await self.stream()
         await self.client.append(stream, [b"x"])
         await self.client.delete_stream(stream)
@@ -184,7 +184,7 @@ class Outages(PublishedTestCase):
         await asyncio.sleep(0)
         self.server.kill()
         if OURS:
-            # It connects again, for as long as it takes.
+            # The consumer keeps reconnecting indefinitely.
             running.cancel()
             await running
         else:
@@ -196,12 +196,12 @@ class Outages(PublishedTestCase):
         self.server.start()
         client = await self.connect_again()
         self.assertEqual([each.name for each in await client.list_streams()], [stream])
-        # Everything acknowledged is there; a reader goes on no later than where it was.
+        # Every acknowledged record survives, and a reader resumes at or before its previous position.
         again = list(await client.read_reader(reader, 100))
         self.assertEqual([record.id for record in again], acknowledged[-len(again) :])
         self.assertGreaterEqual(len(again), 17)
         self.assertEqual(list(await client.append(stream, [b"after"]))[0] > acknowledged[-1], True)
-        # What was acknowledged with a clean end does not come again.
+        # Records acknowledged before a graceful close are not redelivered.
         rest = await consume(client, subscription, 21 - len(first))
         self.assertEqual([record.payload for record in first + rest], [b"%d" % n for n in range(20)] + [b"after"])
 

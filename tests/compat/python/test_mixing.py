@@ -1,4 +1,4 @@
-"""Old and new parts on one server: what one client writes, the other one reads."""
+"""Tests that the upstream client and our clients read each other's records."""
 
 import unittest
 
@@ -33,7 +33,7 @@ class Mixing(PublishedTestCase):
                     written = sorted((id, key or None, payload) for id, (key, payload) in zip(ids, RECORDS))
                     read = sorted((text(record.id), record.header.key, record.payload) for record in records)
                     self.assertEqual(read, written)
-                    # Both find the shard of a key, so an append of the published client lands behind ours.
+                    # Both map a key to the same shard, so the upstream client's append follows ours.
                     (id,) = await self.client.append(stream, [b"3"], key="a")
                     self.assertEqual(str(id.shard_id), ids[1].split("-")[0])
 
@@ -71,14 +71,14 @@ class Mixing(PublishedTestCase):
                         self.assertTrue(await ours.detach())
                         await ours.do("close")
                     self.assertEqual(sorted(read), sorted(written))
-                    # Acknowledged by ours: the published consumer gets only what is new.
+                    # Our client acknowledged the records, so the upstream consumer gets only new ones.
                     await self.client.append(stream, [b"new"])
                     (record,) = await consume(self.client, subscription, 1)
                     self.assertEqual(record.payload, b"new")
 
     async def test_two_clients_share_one_subscription(self):
         stream = await self.stream(shard_count=4)
-        # What one received and left unacknowledged comes to the other soon.
+        # Records that one client leaves unacknowledged are soon redelivered to the other.
         subscription = await self.subscription(stream, ack_timeout=1)
         for number in range(40):
             await self.client.append(stream, [b"%d" % number], key=str(number))

@@ -1,4 +1,4 @@
-"""Polled readers that move to another node while they are read, through the published API over our client."""
+"""Tests polled readers that move to another node between reads, using the upstream API of our package."""
 
 import json
 import unittest
@@ -13,7 +13,7 @@ SHARD = 7
 
 
 class Place:
-    """Where the reader is, as both nodes know it."""
+    """The reader's location, shared by both nodes."""
 
     def __init__(self):
         self.owner = None
@@ -21,14 +21,14 @@ class Place:
 
 
 class ReaderNode(PublishedNode):
-    """Serves the reader if it is here."""
+    """A stub node that serves the reader only while it owns it."""
 
     def __init__(self, place):
         super().__init__()
         self.place = place
 
     async def _here(self, context):
-        # It moves when it is wanted, so whoever has looked it up is mistaken.
+        # The reader moves on access, so the client's lookup result is stale.
         if self.place.next is not None:
             self.place.owner, self.place.next = self.place.next, None
         if self.place.owner is not self:

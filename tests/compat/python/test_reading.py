@@ -1,4 +1,4 @@
-"""Polled readers, all offsets."""
+"""Tests of polled readers with every kind of offset."""
 
 import asyncio
 
@@ -82,7 +82,7 @@ class Readers(PublishedTestCase):
         self.assertEqual(len(list(await self.client.read_reader(reader, 2))), 5)
 
     async def test_answers_fit_into_what_the_client_takes(self):
-        # It stops at 4 MiB, eight of these are more.
+        # A response is limited to 4 MiB, which eight of these records exceed.
         stream = await self.stream()
         for _ in range(8):
             await self.client.append(stream, [b"x" * 1_000_000])

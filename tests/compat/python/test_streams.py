@@ -1,4 +1,4 @@
-"""Connecting, streams and shards."""
+"""Tests of connecting, streams and shards."""
 
 import hashlib
 import inspect

@@ -1,4 +1,4 @@
-"""The published stubs: every kind of call that the client itself does not make, over gRPC's own implementation."""
+"""Tests the calls that the client does not make, using the upstream stubs and grpcio."""
 
 import grpc
 import hstreamdb

@@ -1,4 +1,4 @@
-"""`secure_client`, with and without a certificate of the client's own."""
+"""Tests `secure_client` with and without a client certificate."""
 
 import os
 import shutil
@@ -132,7 +132,7 @@ class SeveralNodes(Tls):
         for _ in range(200):
             if len(owners) == self.nodes:
                 break
-            # Each is served by one of them, and none takes clear text.
+            # Each subscription is served by one of the nodes, and no node accepts plaintext.
             subscription = unique("sub")
             await client.create_subscription(subscription, stream, offset=hstreamdb.SpecialOffset.EARLIEST)
             self.assertEqual([record.payload for record in await consume(client, subscription, 1)], [b"secret"])
@@ -140,5 +140,5 @@ class SeveralNodes(Tls):
         self.assertEqual(len(owners), self.nodes)
 
 
-#: The base class is no test.
+#: Keep the base class from running as a test.
 del Tls

@@ -1,4 +1,4 @@
-"""`append` and the buffered producer."""
+"""Tests of `append` and the buffered producer."""
 
 import asyncio
 
@@ -21,7 +21,7 @@ class Reports(hstreamdb.BufferedProducer.AppendCallback):
 
 class Writing(PublishedTestCase):
     async def read_all(self, stream):
-        """Everything in a stream of one shard, through a polled reader."""
+        """Reads all records of a single-shard stream with a polled reader."""
         records = []
         start = offset(special=hstreamdb.SpecialOffset.EARLIEST)
         async with self.client.with_reader(stream, "reader-" + stream, start, 0) as reader:
@@ -122,7 +122,7 @@ class Writing(PublishedTestCase):
         await self.leave(producer)
 
     async def test_a_producer_that_retries_gets_through_once_the_stream_takes_it(self):
-        # A stale shard id: the client keeps its list for ever, and an unknown shard is UNAVAILABLE to it.
+        # A stale shard id: the client caches its list forever, and gets UNAVAILABLE for an unknown shard.
         stream = await self.stream()
         reports = Reports()
         producer = self.client.new_producer(append_callback=reports, retry_count=2, retry_max_delay=0)
@@ -137,7 +137,7 @@ class Writing(PublishedTestCase):
         if OURS:
             await producer.wait_and_close()
             return
-        # That client never flushes a group again after a failure; leaving is all that is left.
+        # The upstream client never flushes a group again after a failure, so stop its workers.
         for worker in producer._workers:
             worker.cancel()
 

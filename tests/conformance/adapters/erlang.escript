@@ -1,10 +1,10 @@
 #!/usr/bin/env escript
-%% The Erlang adapter: the application's public API behind JSON lines.
+%% The Erlang adapter: exposes the application's public API as JSON lines.
 -mode(compile).
 -export([init/1, handle_records/2]).
 
 -define(CLOSE_MS, 20000).
-%% Longest wait of one question to a reader that the server keeps.
+%% Maximum wait of one poll of a server-side reader.
 -define(WAIT_MS, 100).
 
 main(_) ->
@@ -13,7 +13,7 @@ main(_) ->
     loop(#{}).
 
 loop(State) ->
-    %% Bytes, not characters: io:get_line would encode them once more.
+    %% Read bytes: io:get_line would encode the characters a second time.
     case file:read_line(standard_io) of
         eof ->
             ok;
@@ -53,7 +53,7 @@ run(<<"integer">>, #{<<"stream">> := Stream, <<"number">> := Number}, #{producer
             {ok, [#{payload := Payload} | _]} = hstreamdb:read(Reader, ?CLOSE_MS),
             ok = hstreamdb:close_reader(Reader),
             {ok, #{<<"n">> := Read}} = hstreamdb:hrecord_decode(Payload),
-            %% Beyond 2^53 it is text.
+            %% Integers above 2^53 are strings.
             Digits = if is_integer(Read) -> integer_to_binary(Read); true -> Read end,
             {{ok, #{<<"number">> => Digits}}, State};
         {error, _} = Error ->
@@ -74,7 +74,7 @@ run(<<"attach">>, #{<<"subscription">> := Id, <<"consumer">> := Name, <<"options
     keep({consumer, Name}, hstreamdb:subscribe(client(State), Id, Options), State#{{asked, Name} => false});
 run(<<"receive">>, #{<<"consumer">> := Name, <<"timeout_ms">> := TimeoutMs, <<"ack">> := Ack}, State) ->
     Consumer = maps:get({consumer, Name}, State),
-    %% What an earlier command asked for and did not get is still on its way.
+    %% A batch that an earlier command requested may still be pending.
     maps:get({asked, Name}, State) orelse (ok = hstreamdb:set_active(Consumer, 1)),
     receive
         {hstreamdb_records, Consumer, #{records := Records} = Batch} ->
@@ -146,7 +146,7 @@ run(<<"close">>, _, State) ->
 run(<<"call">>, Command, State) ->
     {manage(client(State), Command), State}.
 
-%% A handler that tells what it was given and leaves.
+%% A handler that reports the record it received and then leaves the subscription.
 init(Argument) -> {ok, Argument}.
 
 handle_records(#{records := Records} = Batch, {Adapter, Leave} = State) ->
@@ -154,7 +154,7 @@ handle_records(#{records := Records} = Batch, {Adapter, Leave} = State) ->
     _ = Leave(Batch),
     {ok, State}.
 
-%% A call of the core's table, by the function of its name: `placed' arguments in their order, the others in a map.
+%% Makes a call from the core's table. The `placed' arguments are positional, and the others go in a map.
 manage(Client, #{<<"name">> := Name, <<"arguments">> := Given, <<"placed">> := Placed}) ->
     Taken = [argument(maps:get(Each, Given, undefined)) || Each <- Placed],
     Named = maps:without([<<"options">> | Placed], Given),
@@ -166,7 +166,7 @@ manage(Client, #{<<"name">> := Name, <<"arguments">> := Given, <<"placed">> := P
         {error, _} = Error -> Error
     end.
 
-%% Functions that are older than the table give less than it says.
+%% Functions that predate the table return less than it specifies.
 result(Function, _) when Function =:= create_stream; Function =:= create_subscription ->
     #{<<"answer">> => undefined, <<"short">> => true};
 result(list_streams, Names) ->
@@ -176,7 +176,7 @@ result(list_subscriptions, Ids) ->
 result(_, Result) ->
     #{<<"answer">> => plain(Result)}.
 
-%% A result as JSON has it: record ids, errors and numbers that a double cannot hold are text.
+%% Converts a result to JSON. Record ids, errors and integers that do not fit a double become strings.
 plain({record_id, _, _, _} = Id) -> hstreamdb:record_id_to_binary(Id);
 plain(#{kind := _, message := Message, may_have_been_applied := _}) -> Message;
 plain(Map) when is_map(Map) -> maps:from_list([{name(Name), plain(Value)} || {Name, Value} <- maps:to_list(Map)]);
@@ -187,7 +187,7 @@ plain(Value) -> Value.
 name(Id) when is_integer(Id) -> integer_to_binary(Id);
 name(Name) -> Name.
 
-%% An argument of JSON: the other way round.
+%% Converts an argument from JSON.
 argument(List) when is_list(List) -> [argument(Value) || Value <- List];
 argument(Text) when is_binary(Text) ->
     case re:run(Text, "^([0-9]{16,}|[0-9]+-[0-9]+-[0-9]+)$", [{capture, none}]) of
@@ -201,7 +201,7 @@ argument(Text) when is_binary(Text) ->
 argument(Value) ->
     Value.
 
-%% The same command over several connections at once, each in a process of its own.
+%% Runs a command concurrently over several connections, each in its own process.
 together(Url, Connections, Command) ->
     Clients = [element(2, {ok, _} = hstreamdb:connect(Url)) || _ <- lists:seq(1, Connections)],
     Self = self(),
@@ -269,7 +269,7 @@ received(Records) ->
     end,
     #{<<"records">> => lists:map(Show, Records)}.
 
-%% JSON as far as the runner speaks it; OTP has none of its own before 27.
+%% The subset of JSON that the runner uses. OTP has no JSON module before release 27.
 
 decode(<<"{", Rest/binary>>) -> members(skip(Rest), #{});
 decode(<<"[", Rest/binary>>) -> items(skip(Rest), []);

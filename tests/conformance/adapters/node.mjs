@@ -1,4 +1,4 @@
-// The Node adapter: the package's public API behind JSON lines.
+// The Node adapter: exposes the package's public API as JSON lines.
 
 import { createInterface } from 'node:readline'
 import { ClosedError, CodecError, connect, HStreamError, RecordId } from '../../bindings-node/dist/index.js'
@@ -7,20 +7,20 @@ const timeoutMs = 20_000
 let address, client, producer, reader, rows
 const consumers = new Map()
 
-/** Longest wait of one question to a reader that the server keeps. */
+/** Maximum wait of one poll of a server-side reader. */
 const waitMs = 100
 
 const camel = (name) => name.replace(/_([a-z0-9])/g, (_, letter) => letter.toUpperCase())
 const snake = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
 
-/** An argument with its names as they are in this language. Those of a configuration are not ours. */
+/** Converts an argument's keys to camel case. The keys of a connector configuration stay unchanged. */
 function given(value, name) {
   if (Array.isArray(value)) return value.map((member) => given(member))
   if (value === null || typeof value !== 'object' || name === 'config') return value
   return Object.fromEntries(Object.entries(value).map(([name, member]) => [camel(name), given(member, name)]))
 }
 
-/** A result as JSON has it: record ids, errors and numbers that a double cannot hold are text. */
+/** Converts a result to JSON. Record ids, errors and integers that do not fit a double become strings. */
 function plain(value) {
   if (typeof value === 'bigint') return value > 2n ** 53n ? String(value) : Number(value)
   if (value === null || typeof value !== 'object') return value
@@ -31,7 +31,7 @@ function plain(value) {
   return Object.fromEntries(Object.entries(value).map(([name, member]) => [snake(name), plain(member)]))
 }
 
-/** A call of the core's table, by the method of its name: `placed` arguments in their order, the others in an object. */
+/** Makes a call from the core's table. The `placed` arguments are positional, and the others go in an object. */
 async function manage(client, { name, arguments: { options, ...named }, placed }) {
   const taken = placed.map((name) => given(named[name], name))
   placed.forEach((name) => delete named[name])
@@ -146,7 +146,7 @@ function appendMany(records) {
   )
 }
 
-/** The next batch, or 'late'; one asked for in vain belongs to the next call. */
+/** Returns the next batch, or 'late' on timeout. A request that timed out stays pending for the next call. */
 async function next(source, timeoutMs) {
   source.waiting ??= source.handle.nextBatch()
   let timer

@@ -1,4 +1,4 @@
-"""The Python adapter: the package's public API behind JSON lines."""
+"""The Python adapter: exposes the package's public API as JSON lines."""
 
 import asyncio
 import base64
@@ -9,7 +9,7 @@ import sys
 import hstreamdb
 
 CLOSE_SECONDS = 20
-#: Longest wait of one question to a reader that the server keeps.
+#: Maximum wait of one poll of a server-side reader.
 WAIT_MS = 100
 
 
@@ -37,24 +37,24 @@ def ids_of(texts):
     return [hstreamdb.RecordId.parse(text) for text in texts]
 
 
-#: Results of calls that are older than the core's table of calls, in the form of the table.
+#: Converts the results of calls that predate the core's table to the table's format.
 RESULTS = {
     "get_subscription": lambda pair: {**plain(pair[0]), "checkpoints": plain(pair[1])},
     "trim_shards": lambda points: plain(list(points.values())),
 }
-#: Fields of a `Subscription`, as the table calls them.
+#: The table's names for the fields of a `Subscription`.
 FIELDS = {
     "subscription_id": "id",
     "stream_name": "stream",
     "ack_timeout": "ack_timeout_secs",
     "max_unacks": "max_unacked_records",
 }
-#: Calls whose results have less than the table says: a `Shard` does not say whether it takes records.
+#: Calls whose results omit fields of the table: a `Shard` does not say whether it accepts records.
 SHORT = ("list_shards", "shard_for_key")
 
 
 def plain(value):
-    """A result as JSON has it: record ids, errors and numbers that a double cannot hold are text."""
+    """Converts a result to JSON. Record ids, errors and integers that do not fit a double become strings."""
     if isinstance(value, (hstreamdb.RecordId, hstreamdb.HStreamError)):
         return str(value)
     if isinstance(value, int) and not isinstance(value, bool) and abs(value) > 2**53:
@@ -73,7 +73,7 @@ def plain(value):
 
 
 def given(value):
-    """An argument of JSON: the other way round."""
+    """Converts an argument from JSON."""
     if isinstance(value, dict) and "columns" in value:
         return hstreamdb.Schema(value["owner"], [hstreamdb.Column(**given(column)) for column in value["columns"]])
     if isinstance(value, dict):
@@ -88,7 +88,7 @@ def given(value):
 
 
 async def manage(client, name, arguments, **_):
-    """A call of the core's table, by the method of its name."""
+    """Makes a call from the core's table through the method of the same name."""
     arguments = given(arguments)
     options = arguments.pop("options", {})
     result = await getattr(client, name)(**arguments, **options)
@@ -97,7 +97,7 @@ async def manage(client, name, arguments, **_):
 
 
 class ById:
-    """A reader that the server keeps for every program that knows its id."""
+    """A server-side reader that any program can poll by its id."""
 
     def __init__(self, client, reader_id):
         self.client = client

@@ -1,4 +1,4 @@
-//! One language's adapter process: JSON lines in, JSON lines out, one answer per command.
+//! Drives a language's adapter process, which answers each JSON command line with one JSON line.
 
 use anyhow::{Context as _, Result, bail};
 use hstreamdb::bindings::call_table;
@@ -10,17 +10,17 @@ use tokio::{
     time::timeout,
 };
 
-/// An adapter that answers nothing for this long hangs.
+/// An adapter that does not answer for this long is considered hung.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// How an adapter is started.
+/// The command that starts an adapter.
 #[derive(Debug, Clone)]
 pub struct AdapterCommand {
     /// Language, for messages.
     pub language: String,
     /// Program and arguments.
     pub command: Vec<String>,
-    /// Folder it runs in.
+    /// Working directory.
     pub folder: PathBuf,
 }
 
@@ -32,19 +32,19 @@ pub struct Failure {
     /// Server code, if any.
     #[serde(default)]
     pub code: Option<i64>,
-    /// Whether sending again could double.
+    /// Whether a retry could create a duplicate.
     #[serde(default)]
     pub may_have_been_applied: bool,
-    /// The sentence.
+    /// The error message.
     #[serde(default)]
     pub message: String,
 }
 
-/// What a command gives, or how it failed.
+/// The result of a command.
 pub type Answer = Result<Map<String, Value>, Failure>;
 
-/// The command for a call of the core's table, with its arguments by name. `placed` names those that languages take in their
-/// order.
+/// Builds the command for a call from the core's table, with named arguments. Its `placed` field lists the arguments that the
+/// languages take positionally.
 pub fn managing(name: &str, arguments: &Value) -> Value {
     let call = call_table().iter().find(|call| call.name == name);
     let placed = call.into_iter().flat_map(|call| call.arguments).filter(|argument| !argument.is_named);
@@ -87,7 +87,7 @@ impl Adapter {
     /// # Errors
     /// When the adapter is gone or an answer is outstanding.
     pub async fn send(&mut self, command: &Value) -> Result<()> {
-        anyhow::ensure!(!self.pending, "a command is under way");
+        anyhow::ensure!(!self.pending, "a command is already pending");
         let mut line = command.to_string();
         line.push('\n');
         self.input
@@ -99,10 +99,10 @@ impl Adapter {
         Ok(())
     }
 
-    /// The answer of the command that was sent.
+    /// Waits for the answer to the outstanding command.
     ///
     /// # Errors
-    /// When the adapter hangs, ends or says something that is no answer.
+    /// If the adapter hangs, exits or prints an invalid answer.
     pub async fn answer(&mut self) -> Result<Answer> {
         let line = timeout(ANSWER_TIMEOUT, self.output.next_line()).await.with_context(|| {
             format!("the {} adapter gave no answer within {ANSWER_TIMEOUT:?}", self.language)
@@ -129,16 +129,16 @@ impl Adapter {
         self.answer().await
     }
 
-    /// Makes a call of the core's table, which must succeed.
+    /// Makes a call from the core's table and requires it to succeed.
     ///
     /// # Errors
-    /// Also when the call fails.
+    /// As [`Adapter::call`], or if the call fails.
     pub async fn manage(&mut self, name: &str, arguments: &Value) -> Result<Value> {
         let mut ok = self.done(&managing(name, arguments)).await?;
         Ok(ok.remove("answer").unwrap_or_default())
     }
 
-    /// SIGKILL: the application goes without a word to anybody.
+    /// Kills the adapter with SIGKILL, to simulate an application crash.
     ///
     /// # Errors
     /// When it cannot be killed.
@@ -146,10 +146,10 @@ impl Adapter {
         Ok(self.child.kill().await?)
     }
 
-    /// A command that must succeed.
+    /// Sends a command and requires it to succeed.
     ///
     /// # Errors
-    /// Also when the command fails.
+    /// As [`Adapter::call`], or if the command fails.
     pub async fn done(&mut self, command: &Value) -> Result<Map<String, Value>> {
         match self.call(command).await? {
             Ok(ok) => Ok(ok),

@@ -1,4 +1,4 @@
-//! Deliberately broken servers and the scenario that must notice each; every scenario is here.
+//! Pairs each scenario with a server fault that it must detect.
 
 use hstream_testkit::Fault;
 
@@ -106,7 +106,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
         Fault::WrongErrors,
         "a push query gives the rows of what is appended after it, and says where a statement is wrong",
     ),
-    // Without an identity the client cannot tell.
+    // Without a cluster identity, the client cannot detect the other cluster.
     (Fault::Published, "another cluster at an announced address is left alone"),
     (Fault::ForgetAppends, "closing a producer sends what it has and reports what stays open"),
 ];

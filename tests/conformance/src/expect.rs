@@ -1,13 +1,13 @@
-//! Answers and errors against what a scenario says of them.
+//! Compares answers and errors with a scenario's expectations.
 
 use crate::{adapter::Answer, scenario::ExpectedError};
 use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 
-/// The command must have failed as expected.
+/// Checks that a command failed with the expected error.
 ///
 /// # Errors
-/// How it ended instead.
+/// Describes the actual outcome if it differs.
 pub fn failed(answer: Answer, expected: &ExpectedError) -> Result<()> {
     let failure = match answer {
         Ok(ok) => bail!("it succeeded: {}", Value::Object(ok)),
@@ -24,8 +24,8 @@ pub fn failed(answer: Answer, expected: &ExpectedError) -> Result<()> {
     Ok(())
 }
 
-/// Whether `actual` holds at least what `expected` says: members of objects may be left out, lists must be equally
-/// long. `null` expects nothing. Of an answer that `is_short` what is missing counts as there.
+/// Whether `actual` matches `expected`. Expected objects may omit fields, lists must have the same length, and `null` matches
+/// anything. With `is_short`, fields that are missing from `actual` also match.
 pub fn holds(actual: &Value, expected: &Value, is_short: bool) -> bool {
     match (actual, expected) {
         (_, Value::Null) => true,
@@ -40,20 +40,20 @@ pub fn holds(actual: &Value, expected: &Value, is_short: bool) -> bool {
             actual.len() == expected.len()
                 && actual.iter().zip(expected).all(|(actual, expected)| holds(actual, expected, is_short))
         }
-        // JSON text, which some calls give, may be written in several ways.
+        // Some calls return JSON as a string, whose formatting may vary.
         (Value::String(actual), Value::Object(_)) => {
             serde_json::from_str(actual).is_ok_and(|actual| holds(&actual, expected, is_short))
         }
         (Value::String(text), Value::String(expected)) if text != expected && expected.starts_with('{') => {
             serde_json::from_str(expected).is_ok_and(|expected| holds(actual, &expected, is_short))
         }
-        // Languages with one type of numbers write 2.0 as 2.
+        // Languages with a single number type write 2.0 as 2.
         (Value::Number(actual), Value::Number(expected)) => actual.as_f64() == expected.as_f64(),
         (actual, expected) => actual == expected,
     }
 }
 
-/// Whether two answers say the same.
+/// Whether two answers are equivalent.
 pub fn is_same(actual: &Value, expected: &Value, is_short: bool) -> bool {
     holds(actual, expected, is_short) && holds(expected, actual, false)
 }

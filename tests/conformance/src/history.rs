@@ -1,4 +1,4 @@
-//! What was acknowledged against what was delivered.
+//! Compares acknowledged appends with deliveries.
 
 use anyhow::{Result, ensure};
 use std::collections::{HashMap, HashSet};
@@ -10,20 +10,20 @@ struct Appended {
     payload: Vec<u8>,
 }
 
-/// What may be delivered more than once.
+/// The records that may be delivered more than once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Redelivery {
-    /// Nothing.
+    /// No records.
     #[default]
     None,
-    /// What the consumer has not acknowledged.
+    /// Records that the consumer has not acknowledged.
     Unacked,
-    /// Anything: after a lost connection an acknowledgement may be lost, too (design of the protocol).
+    /// Any record. The protocol can lose acknowledgements when a connection breaks.
     Any,
 }
 
-/// Everything that happened in one scenario.
+/// The appends, deliveries and acknowledgements of one scenario.
 #[derive(Debug, Default)]
 pub struct History {
     appended: HashMap<String, Appended>,
@@ -31,24 +31,24 @@ pub struct History {
     ids: Vec<String>,
     /// Ids per key in the order of the appends.
     order: HashMap<String, Vec<String>>,
-    /// Payloads whose append failed with an outcome that is not known.
+    /// Payloads whose append has an unknown outcome.
     unclear: HashSet<Vec<u8>>,
     seen: HashSet<String>,
-    /// What the consumer has acknowledged.
+    /// Ids that the consumer has acknowledged.
     acked: HashSet<String>,
     doubled: usize,
     doubled_after_ack: usize,
     /// Position in `order` of the newest first delivery per key.
     newest: HashMap<String, usize>,
-    /// Compression of a batch when it came first, where the language can tell.
+    /// Compression of each batch at its first delivery, if the language reports it.
     compression: HashMap<String, String>,
 }
 
 impl History {
-    /// An append was acknowledged under `id`.
+    /// Records that an append was acknowledged with `id`.
     ///
     /// # Errors
-    /// When the id was given out before.
+    /// If the id was already assigned.
     pub fn acknowledged(&mut self, id: &str, key: &str, payload: &[u8]) -> Result<()> {
         let record = Appended { key: key.to_owned(), payload: payload.to_vec() };
         ensure!(self.appended.insert(id.to_owned(), record).is_none(), "id {id} was given to two records");
@@ -57,7 +57,7 @@ impl History {
         Ok(())
     }
 
-    /// An append ended without a known outcome.
+    /// Records an append with an unknown outcome.
     pub fn unclear(&mut self, payload: &[u8]) {
         self.unclear.insert(payload.to_vec());
     }
@@ -72,10 +72,10 @@ impl History {
         self.appended.get(id).map(|record| record.key.as_str())
     }
 
-    /// A record is what was appended under its id; false when that append has no known outcome.
+    /// Checks that a record matches the append with its id. Returns false if it comes from an append with an unknown outcome.
     ///
     /// # Errors
-    /// When nobody appended it or it was altered.
+    /// If the record was never appended or was altered.
     pub fn is_faithful(&self, id: &str, key: &str, payload: &[u8]) -> Result<bool> {
         let Some(record) = self.appended.get(id) else {
             ensure!(self.unclear.contains(payload), "record {id} was delivered but never acknowledged");
@@ -85,10 +85,10 @@ impl History {
         Ok(true)
     }
 
-    /// A record was delivered to a consumer.
+    /// Records a delivery to a consumer.
     ///
     /// # Errors
-    /// When nobody appended it, it was altered, or it overtook an earlier one of its key.
+    /// If the record was never appended, was altered, or overtook an earlier record with the same key.
     pub fn delivered(&mut self, id: &str, key: &str, payload: &[u8]) -> Result<()> {
         if !self.is_faithful(id, key, payload)? {
             return Ok(());
@@ -105,10 +105,10 @@ impl History {
         Ok(())
     }
 
-    /// The compression with which a batch was delivered.
+    /// Records the compression of a delivered batch.
     ///
     /// # Errors
-    /// When it is another one than at its first delivery.
+    /// If it differs from the compression at the first delivery.
     pub fn compressed(&mut self, id: &str, compression: &str) -> Result<()> {
         let batch = id.rsplit_once('-').map_or(id, |(batch, _)| batch);
         let first = self.compression.entry(batch.to_owned()).or_insert_with(|| compression.to_owned());
@@ -116,12 +116,12 @@ impl History {
         Ok(())
     }
 
-    /// The consumer acknowledged a record.
+    /// Records that the consumer acknowledged a record.
     pub fn acked(&mut self, id: &str) {
         self.acked.insert(id.to_owned());
     }
 
-    /// What was delivered and is not acknowledged by the consumer, in the order of the appends.
+    /// Returns the ids that were delivered but not acknowledged, in append order.
     pub fn open(&self) -> Vec<String> {
         let open = |id: &&String| self.seen.contains(*id) && !self.acked.contains(*id);
         self.ids.iter().filter(open).cloned().collect()
@@ -132,10 +132,10 @@ impl History {
         self.ids.iter().filter(|id| !self.seen.contains(*id)).count()
     }
 
-    /// The check at the end.
+    /// Runs the final check.
     ///
     /// # Errors
-    /// When acknowledged records are missing, or records were doubled without leave.
+    /// If acknowledged records are missing, or records were redelivered where that is not allowed.
     pub fn check(&self, complete: bool, redelivery: Redelivery) -> Result<()> {
         let doubled = match redelivery {
             Redelivery::None => self.doubled,

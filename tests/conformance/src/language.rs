@@ -1,4 +1,4 @@
-//! The languages, and how the adapter of each is started.
+//! The languages under test and the commands that start their adapters.
 
 use crate::adapter::AdapterCommand;
 use anyhow::{Context as _, Result};
@@ -8,9 +8,9 @@ use std::path::PathBuf;
 /// A language with an adapter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Language {
-    /// The wire, without a client of ours.
+    /// Plain gRPC, without our client.
     Raw,
-    /// The core.
+    /// The Rust client.
     Rust,
     /// The Python package.
     Python,
@@ -21,10 +21,10 @@ pub enum Language {
 }
 
 impl Language {
-    /// The adapter, to be run in the folder of this crate.
+    /// Returns the command that starts the adapter in `folder`, the folder of this crate.
     ///
     /// # Errors
-    /// When the environment does not say where Python is.
+    /// If the environment does not name the Python interpreter.
     pub fn adapter(self, folder: PathBuf) -> Result<AdapterCommand> {
         let own = |name: &str| -> Result<Vec<String>> {
             let path = std::env::current_exe()?.with_file_name(name);

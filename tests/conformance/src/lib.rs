@@ -1,7 +1,7 @@
-//! One set of scenarios every language must pass.
+//! The conformance suite: scenarios that every language must pass.
 //!
-//! A scenario is data (`scenarios/*.json`). The runner owns the server process, the fault proxy and the check of
-//! what happened; each language has one adapter process over its public API that speaks JSON lines.
+//! Scenarios are data (`scenarios/*.json`). The runner manages the server process and the fault proxy, and checks the results.
+//! Each language has an adapter process that exposes its public API as JSON lines.
 #![warn(missing_docs)]
 
 pub mod adapter;

@@ -1,4 +1,4 @@
-//! Runs the scenarios against the languages and ends with `conformance: N passed, N failed`.
+//! Runs the scenarios in each language. The last line is `conformance: N passed, N failed`.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
@@ -21,23 +21,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// One set of scenarios every language must pass.
+/// Runs the conformance scenarios that every language must pass.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// Folder of this crate, where scenarios and adapters are.
+    /// Folder of this crate, which contains the scenarios and adapters.
     #[arg(long, default_value = "tests/conformance")]
     folder: PathBuf,
-    /// Languages.
+    /// Languages to test.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Language::Raw, Language::Rust])]
     languages: Vec<Language>,
-    /// Only scenarios whose name contains this.
+    /// Run only the scenarios whose name contains this text.
     #[arg(long, default_value = "")]
     only: String,
-    /// Also runs against deliberately broken servers, each of which some scenario must notice.
+    /// Also run against deliberately broken servers, and check that the scenarios detect each fault.
     #[arg(long)]
     broken: bool,
-    /// How many scenarios run at a time, each with a server and an adapter of its own. They wait more than they work.
+    /// Number of scenarios to run in parallel, each with its own server and adapter. They mostly wait and use little CPU.
     #[arg(long, default_value_t = 10)]
     jobs: usize,
 }
@@ -54,7 +54,7 @@ async fn main() -> ExitCode {
     }
 }
 
-/// A case, its name first.
+/// The name of a case and the future that runs it.
 type Case<'a> = (String, BoxFuture<'a, Result<()>>);
 
 async fn run(arguments: &Arguments) -> Result<usize> {
@@ -64,7 +64,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
     for language in &arguments.languages {
         let adapter = language.adapter(arguments.folder.clone())?;
         for set in vectors::SETS.into_iter().filter(|set| chosen(set)) {
-            // Which kind an error is of is a client's business; the wire has status and body only.
+            // Error kinds are assigned by clients. The protocol has only a status and a body.
             if matches!(language, Language::Raw) && set == "errors" {
                 continue;
             }
@@ -83,7 +83,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
     }
     for scenario in &scenarios {
         let covered = BROKEN.iter().any(|(_, name)| *name == scenario.name);
-        ensure!(covered, "no broken server is known that {:?} notices", scenario.name);
+        ensure!(covered, "no server fault is listed for scenario {:?}", scenario.name);
     }
     if arguments.broken {
         for (fault, name) in BROKEN.iter().filter(|(_, name)| chosen(name)) {
@@ -101,7 +101,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
             let result = case.await;
             (name, result, began.elapsed())
         })
-        // In the order of their ends: a slow one keeps no other from its turn.
+        // Unordered, so that a slow case does not block the others.
         .buffer_unordered(arguments.jobs.max(1));
     while let Some((name, result, took)) = results.next().await {
         times.add(&name, took)?;
@@ -120,7 +120,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
     Ok(failed)
 }
 
-/// The file HSTREAM_TEST_TIMES, in which `make test` collects how long each test took.
+/// Appends test durations to the file HSTREAM_TEST_TIMES, which `make test` collects.
 struct Times {
     file: Option<File>,
     suite: &'static str,
@@ -139,7 +139,7 @@ impl Times {
 
     fn add(&mut self, name: &str, took: Duration) -> Result<()> {
         if let Some(file) = &mut self.file {
-            // One write, so that lines of programs beside this one stay whole.
+            // A single write, so that lines from concurrent programs do not interleave.
             let line = format!("{:.3}\t{}\t{name}\n", took.as_secs_f64(), self.suite);
             file.write_all(line.as_bytes()).context("HSTREAM_TEST_TIMES")?;
         }
@@ -163,11 +163,11 @@ fn case(scenario: &Scenario, adapter: AdapterCommand) -> Case<'_> {
     (name, run.boxed())
 }
 
-/// Somebody must notice: the Rust client, or, where it makes up for the fault, the wire itself.
+/// The Rust adapter must detect the fault or, if the client compensates for it, the raw adapter.
 fn broken_case(scenario: &Scenario, adapters: [AdapterCommand; 2], fault: Fault) -> Case<'_> {
     let name = format!("broken server {fault:?} is noticed by {:?}", scenario.name);
     let run = async move {
-        // Who cannot pass anyway says nothing about the server.
+        // An adapter that is expected to fail this scenario proves nothing about the server.
         for adapter in adapters.iter().filter(|adapter| !scenario.except.contains_key(&adapter.language)) {
             if runner::run(scenario, adapter, Some(fault)).await.is_err() {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! Scenarios as data.
+//! The format of scenario files.
 
 use crate::history::Redelivery;
 use anyhow::{Context as _, Result};
@@ -7,42 +7,46 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, fs, path::Path};
 
-/// One scenario: steps in order, then the check of the history.
+/// A scenario: a sequence of steps, followed by a check of the history.
 ///
-/// In the commands, options and answers of its steps `$id:7` stands for the id of the record appended as number 7 (from 0),
-/// `$batch:7` for that of its batch, `$shard:1` for the second shard of the stream by range, `$time:name` for the time of that
-/// [`Step::Mark`], `$node:0` for the address of the first node.
+/// Commands, options and answers may contain placeholders:
+///
+/// - `$id:7`: the id of the record appended as number 7, counted from 0.
+/// - `$batch:7`: the id of that record's batch.
+/// - `$shard:1`: the second shard of the stream, by hash range.
+/// - `$time:name`: the time of that [`Step::Mark`].
+/// - `$node:0`: the address of the first node.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// Says the behaviour.
+    /// The behaviour under test.
     pub name: String,
-    /// Nodes of the cluster. With more than one there is no proxy before them.
+    /// Number of nodes. With more than one there is no proxy.
     #[serde(default = "one")]
     pub nodes: u32,
-    /// Whether the only node can run the source and the destination `fixture` of the server's tests.
+    /// Whether the single node has the `fixture` source and destination from the server's tests.
     #[serde(default)]
     pub connectors: bool,
-    /// Shards of the stream.
+    /// Number of shards of the stream.
     #[serde(default = "one")]
     pub shards: u32,
-    /// Whether the subscription is there from the start, before anything is appended.
+    /// Whether the subscription is created before the first step.
     #[serde(default = "yes")]
     pub subscribe: bool,
-    /// Options of that subscription; without them it starts at the earliest record and waits 600 s for an ack.
+    /// Options of that subscription. By default it starts at the earliest record and has an ack timeout of 600 s.
     #[serde(default)]
     pub subscription: Map<String, Value>,
-    /// Whether the subscription must have delivered everything acknowledged by the end.
+    /// Whether the subscription must have delivered every acknowledged record by the end.
     #[serde(default = "yes")]
     pub complete: bool,
-    /// What may be delivered again.
+    /// The records that may be redelivered.
     #[serde(default)]
     pub redelivery: Redelivery,
-    /// Languages that cannot pass, each with the reason. They run all the same: one that passes is an error, so that
-    /// this list can only shrink.
+    /// Languages that are expected to fail, each with the reason. They still run, and passing is an error, so the list can only
+    /// shrink.
     #[serde(default)]
     pub except: BTreeMap<String, String>,
-    /// What happens.
+    /// The steps, in order.
     pub steps: Vec<Step>,
 }
 
@@ -62,24 +66,24 @@ fn main_only() -> Vec<String> {
     vec![main_consumer()]
 }
 
-/// One step.
+/// One step of a scenario.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Step {
-    /// Opens a producer; options as in the core's table.
+    /// Opens a producer.
     Producer {
-        /// Options.
+        /// Producer options, as in the core's table.
         #[serde(default)]
         options: Map<String, Value>,
     },
     /// Appends `records` records over `keys` keys and waits for their ids.
     Append {
-        /// How many.
+        /// Number of records.
         records: usize,
-        /// Over how many keys.
+        /// Number of keys.
         #[serde(default = "three")]
         keys: usize,
-        /// Bytes of each payload; 0 takes what a short text needs.
+        /// Size of each payload in bytes. With 0, the payload is a short text.
         #[serde(default)]
         bytes: usize,
         /// The subscription must not deliver them.
@@ -94,19 +98,19 @@ pub enum Step {
         /// The records.
         records: Vec<(String, String)>,
     },
-    /// Appends a structured record with this whole number, and reads it: it must come back with the same digits.
+    /// Appends a structured record with this integer and checks that it is read back unchanged.
     Integer {
-        /// As text.
+        /// The integer as a decimal string.
         number: String,
-        /// Expected error instead.
+        /// Expected error instead of the record.
         #[serde(default)]
         error: Option<ExpectedError>,
     },
-    /// Starts an append and goes on; [`Step::Await`] collects it.
+    /// Starts an append without waiting. [`Step::Await`] waits for it.
     StartAppend {
-        /// How many.
+        /// Number of records.
         records: usize,
-        /// Over how many keys.
+        /// Number of keys.
         #[serde(default = "three")]
         keys: usize,
     },
@@ -114,191 +118,190 @@ pub enum Step {
     Await {},
     /// Appends `records` records and closes the producer at once, without waiting for their ids.
     CloseProducer {
-        /// How many.
+        /// Number of records.
         records: usize,
-        /// Longest time of the close, milliseconds.
+        /// Timeout of the close, in milliseconds.
         timeout_ms: u64,
-        /// Whether they get their ids in that time; otherwise the report and the append must say that it is open.
+        /// Whether the records are stored in that time. Otherwise the close report and the append must report them as unresolved.
         stored: bool,
     },
-    /// Stores a batch that no language can read; the runner writes it without a client.
+    /// Stores an undecodable batch. The runner writes it without a client.
     Poison {
-        /// In which way it is broken.
+        /// The kind of corruption.
         kind: Poison,
     },
     /// Creates the subscription.
     Subscribe {
-        /// Its options.
+        /// Subscription options.
         #[serde(default)]
         options: Map<String, Value>,
     },
     /// Attaches a consumer.
     Attach {
-        /// What later steps call it.
+        /// The name by which later steps refer to the consumer.
         #[serde(default = "main_consumer")]
         consumer: String,
-        /// The name it gives to the server.
+        /// The consumer name that is sent to the server.
         #[serde(default)]
         name: Option<String>,
     },
     /// Receives at least `records` records, acknowledging them or not.
     Receive {
-        /// How many.
+        /// Minimum number of records.
         records: usize,
         /// Whether to acknowledge.
         #[serde(default = "yes")]
         ack: bool,
-        /// Who receives, all together.
+        /// The consumers that receive. Their records are counted together.
         #[serde(default = "main_only")]
         consumers: Vec<String>,
     },
     /// Receives and acknowledges until everything that was appended so far has been delivered.
     ReceiveAll {
-        /// Who receives.
+        /// The consumer that receives.
         #[serde(default = "main_consumer")]
         consumer: String,
     },
-    /// Everything delivered and not acknowledged comes again, and nothing else does; it is acknowledged then.
+    /// Checks that exactly the unacknowledged records are redelivered, and acknowledges them.
     ReceiveAgain {
-        /// Who receives.
+        /// The consumer that receives.
         #[serde(default = "main_consumer")]
         consumer: String,
     },
-    /// Nothing may arrive for this long.
+    /// Checks that nothing is delivered for a time.
     ReceiveNothing {
-        /// Milliseconds.
+        /// The time to wait, in milliseconds.
         within_ms: u64,
-        /// Who waits.
+        /// The consumer that waits.
         #[serde(default = "main_consumer")]
         consumer: String,
     },
-    /// A batch arrives that cannot be read; the language says so and goes on.
+    /// Checks that the client reports an undecodable batch and continues.
     ReceiveUnreadable {
         /// Whether to acknowledge it.
         #[serde(default = "yes")]
         ack: bool,
     },
-    /// Acknowledges what was received and not acknowledged: all of it, or every record with an even index in its batch.
+    /// Acknowledges the records that were received and not yet acknowledged.
     Ack {
-        /// Leave those with an odd index open.
+        /// Acknowledges only the records with an even index in their batch.
         #[serde(default)]
         even_only: bool,
     },
-    /// The consumer is told that it is over.
+    /// Checks that the consumer ends with an error.
     Ended {
-        /// Who.
+        /// The consumer that ends.
         #[serde(default = "main_consumer")]
         consumer: String,
-        /// How.
+        /// The expected error.
         error: ExpectedError,
     },
-    /// Runs a handler that leaves the subscription while it handles a record: the call must not wait for the handler that makes it.
-    /// The handler succeeds, so the record counts as acknowledged.
+    /// Runs a handler that leaves the subscription while it handles a record. That call must not wait for the handler itself. The
+    /// handler succeeds, so the record counts as acknowledged.
     LeaveInHandler {
-        /// Closes the whole client in place of stopping the consumer; [`Step::KillClient`] starts another one.
+        /// Closes the whole client instead of stopping the consumer. [`Step::KillClient`] starts a new one.
         #[serde(default)]
         close: bool,
     },
-    /// Leaves cleanly.
+    /// Closes a consumer gracefully.
     Detach {
-        /// Who.
+        /// The consumer to close.
         #[serde(default = "main_consumer")]
         consumer: String,
     },
-    /// Reads with a reader of the language and compares.
+    /// Reads with a reader and checks the records.
     Read(Read),
-    /// Remembers the time as `$time:name`, with no append in the same millisecond.
+    /// Saves the current time as `$time:name`. No append has the same millisecond.
     Mark {
-        /// Its name.
+        /// The name of the mark.
         name: String,
     },
-    /// Every record appended so far lies in the shard whose range holds its key, as the language lists shards.
+    /// Checks that every record is in the shard whose hash range, as the client lists it, contains its key.
     CheckRouting {},
     /// Sets the proxy's fault.
     Fault {
-        /// Which.
+        /// The fault to inject.
         fault: Fault,
     },
-    /// A command of the server's operator, given by the runner without a client.
+    /// Sends an admin command directly, without a client.
     Operator {
-        /// As `SendAdminCommand` takes it.
+        /// The command, in the format of `SendAdminCommand`.
         command: String,
     },
     /// Breaks every open connection.
     CutConnections {},
-    /// The address that the cluster announces for its node leads to another cluster from now on, which has a stream, a subscription
-    /// and records of the same names.
+    /// Points the advertised node address at another cluster, which has records and a stream and subscription with the same
+    /// names.
     AnnounceStranger {
-        /// How many records.
+        /// Number of records in the other cluster.
         records: usize,
     },
-    /// SIGKILL, then a start on the same directory.
+    /// Kills the server with SIGKILL and restarts it on the same directory.
     KillServer {},
-    /// Switches a node of the cluster off without a word: its sockets stay as they are and say nothing.
+    /// Crashes a cluster node. Its sockets stay open and send nothing.
     KillNode {
-        /// Which.
+        /// The node to crash.
         #[serde(default)]
         which: Victim,
-        /// Meanwhile and once more afterwards so many records are appended at a time; 0 appends nothing.
+        /// Appends groups of this many records during the step and once after it. 0 appends nothing.
         #[serde(default)]
         append: usize,
     },
-    /// Starts the nodes that were killed, and waits until all serve.
+    /// Restarts the killed nodes and waits until all are ready.
     StartNode {
         /// As for [`Step::KillNode`].
         #[serde(default)]
         append: usize,
     },
-    /// Stops every node in order and starts it again, one after the other.
+    /// Restarts the nodes gracefully, one at a time.
     RollingRestart {
         /// As for [`Step::KillNode`].
         #[serde(default)]
         append: usize,
     },
-    /// SIGKILL of the application, consumers and all; another one connects.
+    /// Kills the adapter and its consumers with SIGKILL, and starts a new one.
     KillClient {},
-    /// A call of the core's table; its answer holds at least what is said here.
+    /// Makes a call from the core's table and checks its result.
     Call {
-        /// Its name.
+        /// The call's name.
         name: String,
-        /// Its arguments by name.
+        /// Named arguments.
         #[serde(default)]
         arguments: Map<String, Value>,
-        /// Members of the answer.
+        /// Expected fields of the result.
         #[serde(default)]
         answer: Value,
-        /// Ask again until the answer is as expected: what it shows may lag behind.
+        /// Retries until the result matches, for state that is updated asynchronously.
         #[serde(default)]
         eventually: bool,
     },
-    /// A call of the core's table, which must fail as expected.
+    /// Makes a call from the core's table and checks that it fails.
     Refused {
-        /// Its name.
+        /// The call's name.
         name: String,
-        /// Its arguments by name.
+        /// Named arguments.
         #[serde(default)]
         arguments: Map<String, Value>,
-        /// What it fails with.
+        /// The expected error.
         error: ExpectedError,
     },
-    /// A call of the core's table that several connections of the language make at the same time: one succeeds, the others
-    /// fail.
+    /// Makes the same call concurrently over several connections, and checks that exactly one succeeds.
     OneWins {
-        /// How many make it.
+        /// Number of connections.
         connections: usize,
-        /// Its name.
+        /// The call's name.
         name: String,
-        /// Its arguments by name.
+        /// Named arguments.
         #[serde(default)]
         arguments: Map<String, Value>,
-        /// What the others fail with.
+        /// The expected error of the other calls.
         error: ExpectedError,
     },
-    /// Any other command of the adapter.
+    /// Runs any other adapter command.
     Command {
         /// The command with its arguments.
         command: Value,
-        /// Members of the answer.
+        /// Expected fields of the answer.
         #[serde(default)]
         answer: Value,
         /// As for [`Step::Call`].
@@ -314,34 +317,34 @@ fn three() -> usize {
     3
 }
 
-/// A read and what it must give.
+/// A read and its expected result.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Read {
-    /// `shard`, `stream`, `key`, `single`, `polled`, or `by_id`: a polled reader that is made by one call and read by others.
+    /// `shard`, `stream`, `key`, `single`, `polled`, or `by_id` (a polled reader that one call creates and other calls read).
     pub kind: String,
-    /// Batches on the way that cannot be read; the reader says so and goes on.
+    /// Number of undecodable batches that the reader must report and skip.
     #[serde(default)]
     pub unreadable: usize,
-    /// Of a shard reader.
+    /// The shard, for a shard reader.
     #[serde(default)]
     pub shard: Option<String>,
-    /// Of a key reader.
+    /// The key, for a key reader.
     #[serde(default)]
     pub key: Option<String>,
     /// Options, as in the core's table.
     #[serde(default)]
     pub options: Map<String, Value>,
-    /// From this number of the appended records on …
+    /// Number of the first expected record.
     #[serde(default)]
     pub first: usize,
-    /// … until before this one; those with the reader's key only, if it has one.
+    /// Number after the last expected record. A key reader must return only the records with its key.
     #[serde(default)]
     pub end: usize,
-    /// Whether the reader comes to an end by itself.
+    /// Whether the reader ends by itself.
     #[serde(default = "yes")]
     pub ends: bool,
-    /// Appended while the reader is open, before anything is read.
+    /// Number of records to append after opening the reader and before reading.
     #[serde(default)]
     pub append: usize,
     /// Expected error instead of records.
@@ -349,54 +352,54 @@ pub struct Read {
     pub error: Option<ExpectedError>,
 }
 
-/// Which node it is.
+/// The node that a step kills.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Victim {
-    /// One that runs.
+    /// Any running node.
     #[default]
     Any,
     /// The owner of the subscription.
     Owner,
 }
 
-/// What is wrong with a batch.
+/// A kind of batch corruption.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Poison {
-    /// Bytes that are no records.
+    /// Bytes that do not decode as records.
     Garbage,
     /// The first half of a gzip stream.
     TruncatedGzip,
-    /// Bytes that are no zstd.
+    /// Bytes that are not valid zstd.
     GarbageZstd,
-    /// A compression nobody knows.
+    /// An unknown compression type.
     UnknownCompression,
-    /// Fewer records than it claims.
+    /// Fewer records than the batch declares.
     FewerRecords,
 }
 
-/// How a command must fail.
+/// The error that a command must fail with.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExpectedError {
-    /// Any of these kinds.
+    /// The acceptable error kinds.
     pub kind: Vec<String>,
-    /// Server code, where one is promised.
+    /// The expected server code, if specified.
     #[serde(default)]
     pub code: Option<i64>,
-    /// Whether sending again could double a record, where it is promised.
+    /// Whether a retry could duplicate a record, if specified.
     #[serde(default)]
     pub may_have_been_applied: Option<bool>,
-    /// A part of the message, where it is promised.
+    /// Text that the message must contain.
     #[serde(default)]
     pub says: String,
 }
 
-/// All scenarios of a folder, by file name.
+/// Loads all scenarios in a folder, sorted by file name.
 ///
 /// # Errors
-/// When a file cannot be read or is no scenario.
+/// If a file cannot be read or is not a valid scenario.
 pub fn load(folder: &Path) -> Result<Vec<Scenario>> {
     let mut paths: Vec<_> = fs::read_dir(folder)
         .with_context(|| format!("cannot read {}", folder.display()))?
@@ -408,7 +411,7 @@ pub fn load(folder: &Path) -> Result<Vec<Scenario>> {
         .iter()
         .map(|path| {
             let text = fs::read_to_string(path)?;
-            serde_json::from_str(&text).with_context(|| format!("{} is no scenario", path.display()))
+            serde_json::from_str(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
         })
         .collect()
 }

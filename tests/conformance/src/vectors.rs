@@ -1,7 +1,7 @@
-//! The golden vectors, through every language's public API.
+//! Checks the golden vectors through each language's public API.
 //!
-//! Routing shows in the shard of a record's id, encoding in what the server has stored, decoding in what is
-//! delivered of a batch another writer has stored, error bodies in the error of a call the proxy answers.
+//! Routing is checked by the shard in a record's id, and encoding by the stored bytes. Decoding is checked with batches that the
+//! runner stores, and error bodies with responses from the proxy.
 
 use crate::adapter::{Adapter, AdapterCommand, managing};
 use anyhow::{Context as _, Result, ensure};
@@ -16,16 +16,16 @@ use std::{
 };
 use tonic::{Request, transport::Channel};
 
-/// Bound on the delivery of one batch.
+/// Timeout for the delivery of one batch.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Names of the three sets.
 pub const SETS: [&str; 3] = ["routing", "codec", "errors"];
 
-/// Holds one language to one set.
+/// Checks one language against one set of vectors.
 ///
 /// # Errors
-/// What differs.
+/// Describes the difference.
 pub async fn run(set: &str, folder: &Path, command: &AdapterCommand) -> Result<()> {
     let text = fs::read_to_string(folder.join("vectors").join(format!("{set}.json")))?;
     let vectors: Value = serde_json::from_str(&text)?;
@@ -61,14 +61,14 @@ fn text<'a>(value: &'a Value, name: &str) -> Result<&'a str> {
 }
 
 impl Check {
-    /// A fresh stream with a producer; its shards by ascending range.
+    /// Creates a stream and a producer. Returns the shards by ascending hash range.
     async fn stream(&mut self, name: &str, shards: u64) -> Result<Vec<u64>> {
         let arguments = json!({ "name": name, "options": { "shard_count": shards } });
         self.adapter.manage("create_stream", &arguments).await?;
         self.adapter.done(&json!({ "do": "producer", "stream": name, "options": {} })).await?;
         let request = api::ListShardsRequest { stream_name: name.to_owned() };
         let mut listed = self.raw.list_shards(Request::new(request)).await?.into_inner().shards;
-        // Listed in text order.
+        // The server lists shards in lexical order.
         listed.sort_by_key(|shard| shard.start_hash_range_key.parse::<u128>().unwrap_or(u128::MAX));
         Ok(listed.into_iter().map(|shard| shard.shard_id).collect())
     }
@@ -77,7 +77,7 @@ impl Check {
     async fn append(&mut self, records: &[(&str, &str)]) -> Result<Vec<hstreamdb::RecordId>> {
         let ok = self.adapter.done(&json!({ "do": "append", "records": records })).await?;
         let ids = ok.get("ids").and_then(Value::as_array).context("no ids")?;
-        ids.iter().map(|id| Ok(id.as_str().context("an id is no text")?.parse()?)).collect()
+        ids.iter().map(|id| Ok(id.as_str().context("an id is not a string")?.parse()?)).collect()
     }
 
     async fn routing(&mut self, vectors: &Value) -> Result<()> {
@@ -98,7 +98,7 @@ impl Check {
         let mut compared = 0;
         for case in cases {
             let records = list(case, "records")?;
-            // What the adapters' append cannot express is covered by the core's own tests.
+            // The core's own tests cover the records that the adapters' append command cannot express.
             let plain = |record: &Value| record["kind"] == "raw" && record["attributes"] == json!({});
             if !records.iter().all(plain) {
                 continue;

@@ -1,4 +1,4 @@
-//! A connection that can be broken from outside.
+//! A TCP stream that another task can break.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 type Cut = Pin<Box<dyn std::future::Future<Output = ()> + Send>>;
 
-/// Reads and writes fail as soon as the watched number changes.
+/// A TCP stream whose reads and writes fail once the watched counter changes.
 pub struct BreakableStream {
     inner: TcpStream,
     cut: Cut,
@@ -22,11 +22,11 @@ pub struct BreakableStream {
 }
 
 impl BreakableStream {
-    /// A connection broken by the next change of `cuts`.
+    /// Wraps `inner`. The next change of `cuts` breaks the connection.
     pub fn new(inner: TcpStream, mut cuts: watch::Receiver<u64>) -> Self {
         cuts.mark_unchanged();
         let cut = Box::pin(async move {
-            // An error means the proxy is gone, which is a cut, too.
+            // An error means that the proxy was dropped, which also breaks the connection.
             let _ = cuts.changed().await;
         });
         BreakableStream { inner, cut, is_cut: false }

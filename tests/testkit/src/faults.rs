@@ -1,7 +1,7 @@
-//! What the proxy can do to calls, one fault at a time.
+//! The faults that the gRPC proxy can inject, one at a time.
 //!
-//! A fault changes messages on their way in ([`Fault::of_requests`]), on their way out ([`Fault::of_responses`]), or
-//! answers in the server's place ([`Fault::instead`], [`Fault::refusal`]).
+//! A fault changes requests ([`Fault::of_requests`]), changes responses ([`Fault::of_responses`]), or responds in place of the
+//! server ([`Fault::instead`], [`Fault::refusal`]).
 
 use crate::messages::{Change, MessageBody};
 use bytes::Bytes;
@@ -10,81 +10,80 @@ use prost::Message;
 use std::collections::{HashSet, VecDeque};
 use tonic::{Code, body::Body, codegen::http};
 
-/// Most bytes a batch may take when the proxy looks into it.
+/// Maximum size of a batch that the proxy decodes, in bytes.
 const MAX_CONTENT: usize = 64 << 20;
 
-/// What the proxy does to the calls that pass.
+/// A fault that the proxy injects into calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// Nothing.
+    /// No fault.
     None,
-    /// Appends are stored, then answered UNAVAILABLE; each count is used up by one append.
+    /// The next N appends are stored but fail with UNAVAILABLE.
     LoseReplies(u32),
-    /// Readers are created or polled, which moves them, and the call is then answered UNAVAILABLE; each count is used
-    /// up by one call.
+    /// The next N calls that create or poll a reader take effect but fail with UNAVAILABLE.
     LoseReaderReplies(u32),
-    /// Appends never get an answer.
+    /// Appends never get a response.
     Hang,
-    /// Every append reaches the server up to so many milliseconds late, also when the client has given it up by then,
-    /// and so before earlier ones.
+    /// Each append is delayed by up to this many milliseconds, so appends can be reordered. It reaches the server even if the
+    /// client has cancelled it.
     Late(u32),
-    /// Appends are acknowledged with invented ids and thrown away.
+    /// Appends are acknowledged with fake ids and discarded.
     ForgetAppends,
-    /// Appends that the server refuses are acknowledged with an invented id.
+    /// Appends that the server rejects are acknowledged with a fake id.
     AcceptEverything,
     /// Acks of a streaming fetch never reach the server.
     DropAcks,
-    /// Each pair of delivered batches changes places.
+    /// Each pair of delivered batches is swapped.
     Reorder,
     /// Every delivered batch arrives twice.
     Duplicate,
-    /// Every second delivered batch vanishes.
+    /// Every second delivered batch is dropped.
     LoseBatches,
-    /// Batches that nobody can read are never delivered.
+    /// Undecodable batches are never delivered.
     SkipPoison,
-    /// A batch that is delivered again claims another compression than it has.
+    /// A redelivered batch is labelled with the wrong compression.
     WrongCompression,
-    /// Producer stamps never reach the server, which therefore stores a repeat again.
+    /// Producer stamps never reach the server, so it does not deduplicate retries.
     DropStamps,
     /// Redelivery policies never reach the server, which creates subscriptions without them.
     DropPolicies,
-    /// No fault of the server's: it speaks the published protocol and nothing beyond it.
+    /// Not a fault: the server speaks only the upstream protocol, without our extensions.
     Published,
-    /// Commands of operators are answered and not carried out.
+    /// Admin commands succeed without being executed.
     IgnoreCommands,
-    /// Whatever the server refuses is refused with an error of another class.
+    /// The server's errors are replaced by errors of another class.
     WrongErrors,
-    /// Subscriptions know no bound on what is unacknowledged.
+    /// Subscriptions have no limit on unacknowledged records.
     IgnoreMaxUnacked,
     /// A subscription from the earliest record starts at the latest, and the other way round.
     SwapStarts,
-    /// Two consumers of one name are two consumers.
+    /// Two consumers with the same name are both accepted.
     ShareNames,
-    /// A consumer is not told that its call is over.
+    /// The end of a consumer's response stream never reaches the client.
     EndlessConsumers,
-    /// Deletions are answered and not done.
+    /// Deletions succeed without being executed.
     ForgetDeletes,
-    /// Trims are answered and not done.
+    /// Trims succeed without being executed.
     IgnoreTrims,
     /// Reads start at the oldest record and end, if at all, at the newest.
     IgnoreOffsets,
-    /// Reads know no bound on their batches.
+    /// Reads ignore their batch limit.
     IgnoreMaxBatches,
-    /// A read by key gives the records of another key.
+    /// A read by key returns the records of another key.
     OtherKey,
-    /// Whoever creates a stream that is there is told that it was created.
+    /// Creating a stream that already exists succeeds.
     EveryCreatorWins,
-    /// Each shard is said to take the keys of another one.
+    /// Each shard is listed with the hash range of another shard.
     WrongRanges,
-    /// The server takes no delivery reports, like earlier releases.
+    /// The server does not accept delivery reports, like earlier releases.
     DropReports,
-    /// Streams and subscriptions are described with other figures than they were created with.
+    /// Streams and subscriptions are described with settings that differ from those they were created with.
     WrongDescriptions,
 }
 
 impl Fault {
-    /// Metadata of requests that the server never sees.
+    /// Request metadata keys that the proxy removes.
     pub(crate) fn hidden_keys(self) -> &'static [&'static str] {
         match self {
             Fault::DropStamps => {
@@ -115,7 +114,7 @@ impl Fault {
         }
     }
 
-    /// Metadata of responses that the client never sees.
+    /// Response metadata keys that the proxy removes.
     pub(crate) fn hidden_answers(self) -> &'static [&'static str] {
         match self {
             Fault::Published => &[
@@ -128,12 +127,12 @@ impl Fault {
         }
     }
 
-    /// Whether it shows in single appends only: clients are to make no others.
+    /// Whether the fault affects only unary appends, so that clients must be made to use those.
     pub(crate) fn needs_single_appends(self) -> bool {
         matches!(self, Fault::DropStamps | Fault::ForgetAppends | Fault::AcceptEverything)
     }
 
-    /// The change of the messages of a request, if the fault is one of those.
+    /// Returns the transformation of request messages, if this fault has one.
     pub(crate) fn of_requests(self, method: &str) -> Option<Change> {
         Some(match (method, self) {
             ("StreamingFetch", Fault::DropAcks) => {
@@ -186,7 +185,7 @@ impl Fault {
         })
     }
 
-    /// The change of the messages of a response, if the fault is one of those.
+    /// Returns the transformation of response messages, if this fault has one.
     pub(crate) fn of_responses(self, method: &str) -> Option<Change> {
         Some(match (method, self) {
             ("StreamingFetch", Fault::Duplicate) => Box::new(|message| vec![message.clone(), message]),
@@ -242,7 +241,7 @@ impl Fault {
         })
     }
 
-    /// What is answered without asking the server.
+    /// Returns the response to send without calling the server, if any.
     pub(crate) fn instead(self, method: &str) -> Option<Vec<u8>> {
         match (method, self) {
             ("DeleteStream" | "DeleteSubscription", Fault::ForgetDeletes) => Some(Vec::new()),
@@ -252,7 +251,7 @@ impl Fault {
         }
     }
 
-    /// What is answered where the server refused with this status.
+    /// Returns the response that replaces a server error with this status, if any.
     pub(crate) fn refusal(self, method: &str, status: Code) -> Option<Vec<u8>> {
         match (method, self, status) {
             ("CreateStream", Fault::EveryCreatorWins, Code::AlreadyExists) => Some(Vec::new()),
@@ -270,7 +269,7 @@ fn newest() -> api::ShardOffset {
     api::ShardOffset { offset: Some(latest) }
 }
 
-/// A change of the decoded message; one that cannot be decoded passes as it is.
+/// Applies `change` to each decoded message. An undecodable message passes unchanged.
 pub(crate) fn decoded<M: Message + Default>(mut change: impl FnMut(&mut M) + Send + 'static) -> Change {
     Box::new(move |message| match M::decode(message.clone()) {
         Ok(mut decoded) => {
@@ -289,7 +288,7 @@ fn is_readable(message: &Bytes) -> bool {
     content.is_ok_and(|content| split_records(&content).is_ok())
 }
 
-/// An acknowledgement for an append that goes nowhere.
+/// Acknowledges an append without forwarding it.
 pub(crate) fn forget(request: http::Request<Body>) -> http::Response<Body> {
     let mut next = 2_000_000_000_000_000_000;
     let acknowledge = move |message: Bytes| {
@@ -305,7 +304,7 @@ pub(crate) fn forget(request: http::Request<Body>) -> http::Response<Body> {
     respond(MessageBody::new(request.into_body(), Box::new(acknowledge)).with_ok_trailers())
 }
 
-/// An answer of the proxy's own.
+/// Builds a response that the proxy sends itself.
 pub(crate) fn respond(body: MessageBody) -> http::Response<Body> {
     let mut response = http::Response::new(Body::new(body));
     response.headers_mut().insert("content-type", http::HeaderValue::from_static("application/grpc"));

@@ -1,6 +1,9 @@
-//! What tests of every crate share: real server processes on free ports, killed on drop; real NATS servers ([`nats`]) and a PostgreSQL server ([`Postgres`]);
-//! waiting for a condition with a deadline instead of sleeping; a bad network ([`Link`]) and a bad server ([`RpcProxy`]) on purpose; and a check of what
-//! happened against the delivery contract ([`history`]).
+//! Test support shared by all crates.
+//!
+//! - Real servers on free ports, killed on drop: [`ServerProcess`], [`nats`] and [`Postgres`].
+//! - Polling with a deadline instead of sleeping.
+//! - Fault injection for the network ([`Link`]) and for gRPC calls ([`RpcProxy`]).
+//! - A checker that compares a recorded run with the delivery contract ([`history`]).
 #![warn(missing_docs)]
 
 mod breakable_stream;

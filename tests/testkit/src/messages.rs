@@ -1,4 +1,4 @@
-//! A gRPC body whose messages can be changed, dropped, doubled or swapped as they pass.
+//! A gRPC body that can change, drop, duplicate or reorder its messages.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http_body::{Body as _, Frame};
@@ -10,13 +10,13 @@ use std::{
 };
 use tonic::{Status, body::Body, codegen::http::HeaderMap};
 
-/// Compression flag and length.
+/// Length of the gRPC message prefix: compression flag and length.
 const PREFIX: usize = 5;
 
-/// Decides what becomes of one message.
+/// Maps one message to the messages that replace it.
 pub type Change = Box<dyn FnMut(Bytes) -> Vec<Bytes> + Send>;
 
-/// See the module.
+/// A gRPC body that passes each message through a [`Change`].
 pub struct MessageBody {
     inner: Body,
     received: BytesMut,
@@ -34,7 +34,7 @@ impl fmt::Debug for MessageBody {
 }
 
 impl MessageBody {
-    /// `inner` with every message passed through `change`.
+    /// Wraps `inner` and passes every message through `change`.
     pub fn new(inner: Body, change: Change) -> Self {
         MessageBody {
             inner,
@@ -47,20 +47,20 @@ impl MessageBody {
         }
     }
 
-    /// One message and nothing else.
+    /// Creates a body with a single message.
     pub fn holding(message: Bytes) -> Self {
         let mut body = MessageBody::new(Body::empty(), Box::new(|message| vec![message]));
         body.ready.push_back(message);
         body
     }
 
-    /// Goes on for ever, silently, where it would end.
+    /// Makes the body stay pending forever instead of ending.
     pub fn without_end(mut self) -> Self {
         self.endless = true;
         self
     }
 
-    /// Ends with status OK, for a body that answers instead of a server.
+    /// Ends the body with status OK, for a response that does not come from a server.
     pub fn with_ok_trailers(mut self) -> Self {
         let mut trailers = HeaderMap::new();
         trailers.insert("grpc-status", tonic::codegen::http::HeaderValue::from_static("0"));
@@ -68,7 +68,7 @@ impl MessageBody {
         self
     }
 
-    /// The next message after the change, without its prefix; `None` at the end.
+    /// Polls for the next transformed message, without its prefix. Returns `None` at the end.
     pub fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         loop {
             if let Some(message) = self.ready.pop_front() {

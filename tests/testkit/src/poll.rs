@@ -1,12 +1,12 @@
-//! Waiting for a condition with a deadline.
+//! Polls a condition with a deadline.
 
 use std::{future::Future, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// Runs `check` until it returns a value, every few milliseconds, at most for `deadline`.
+/// Calls `check` every few milliseconds until it returns a value, for at most `deadline`.
 ///
 /// # Panics
-/// When the deadline passes; the message says what was awaited.
+/// If the deadline passes. The message includes `what`.
 pub async fn eventually<T, F, Fut>(what: &str, deadline: Duration, mut check: F) -> T
 where
     F: FnMut() -> Fut,

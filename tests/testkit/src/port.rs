@@ -1,24 +1,25 @@
-//! Ports for servers that have to keep theirs while they are away.
+//! Reserves ports for servers that restart on the same port.
 
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-/// A port of the loopback interface, TCP and UDP, kept as long as this lives: no socket that asks for any free port is given it,
-/// neither here nor in another process. A server can listen there, go away and come back; without one, whoever connects is
-/// refused.
+/// A loopback port, TCP and UDP, reserved until this value is dropped.
+///
+/// No socket that binds to port 0 gets it, in any process. A server can listen on it, exit and listen again. While no server
+/// listens, connections are refused.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
-    /// Bound and never listening. Servers share it because they, too, allow that an address is used again.
+    /// Bound but never listening. Servers can share the port because they also allow address reuse.
     _kept: Socket,
 }
 
 impl Port {
-    /// One that nobody uses.
+    /// Reserves an unused port.
     ///
     /// # Panics
-    /// When there is none left.
+    /// If no port is free.
     pub fn keep() -> Port {
         loop {
             let kept = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
@@ -32,13 +33,13 @@ impl Port {
         }
     }
 
-    /// Its number.
+    /// Returns the port number.
     pub fn number(&self) -> u16 {
         self.number
     }
 }
 
-/// The number of a [`Port`] that is kept until this process ends.
+/// Reserves a [`Port`] until this process exits, and returns its number.
 pub fn free_port() -> u16 {
     static RESERVED: Mutex<Vec<Port>> = Mutex::new(Vec::new());
     let port = Port::keep();

@@ -1,4 +1,4 @@
-//! A real PostgreSQL server in a folder of its own.
+//! Runs a real PostgreSQL server in a temporary folder.
 
 use crate::{free_port, reaper};
 use anyhow::{Context as _, Result, bail, ensure};
@@ -12,14 +12,14 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// Names the folder of the programs; without it they are looked for on the PATH and where Debian puts them.
+/// The environment variable that names the folder of the executables. The default is the PATH, then Debian's location.
 const VARIABLE: &str = "HSTREAM_POSTGRES_BIN";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between the columns and rows that `psql` prints: neither stands in values.
+/// The column and row separators for `psql`. Neither occurs in values.
 const SEPARATORS: [char; 2] = ['\x1f', '\x1e'];
 
-/// A PostgreSQL server on a free port of the loopback interface and on a Unix socket, killed on drop and whenever this process
-/// ends. What it has written survives neither: it does not sync.
+/// A PostgreSQL server on a free loopback port and a Unix socket. It is killed on drop and when this process exits. It does not
+/// sync, and its data is not kept.
 #[derive(Debug)]
 pub struct Postgres {
     process: Child,
@@ -28,7 +28,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// The password of the user `tester`, who may do everything.
+    /// The password of the superuser `tester`.
     pub const PASSWORD: &str = "s3cret/word'";
 
     /// Creates a database cluster, starts the server and waits until it answers.
@@ -39,7 +39,7 @@ impl Postgres {
         Postgres::start_with(|_| Ok(Vec::new()))
     }
 
-    /// The same with further settings, `name=value`. They may name files that the closure writes into the folder it is given.
+    /// Like [`Postgres::start`], with additional `name=value` settings. The closure gets a folder for the files that they name.
     ///
     /// # Errors
     /// As [`Postgres::start`], and those of the closure.
@@ -90,7 +90,7 @@ impl Postgres {
         while let Err(error) = server.ask("SELECT 1") {
             if let Some(status) = server.process.try_wait()? {
                 let log = fs::read_to_string(server.folder.path().join("log")).unwrap_or_default();
-                bail!("PostgreSQL has ended by itself ({status}); it said:\n{log}");
+                bail!("PostgreSQL exited unexpectedly ({status}); its log:\n{log}");
             }
             ensure!(Instant::now() < end, "PostgreSQL is not ready: {error}");
             std::thread::sleep(Duration::from_millis(20));
@@ -98,15 +98,15 @@ impl Postgres {
         Ok(server)
     }
 
-    /// Its port on 127.0.0.1.
+    /// Returns the server's port on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Runs SQL as `tester` in the database `postgres` and gives the rows as `psql` shows them, with `null` for NULL.
+    /// Runs SQL as `tester` in the database `postgres`. Returns the rows as `psql` prints them, with `null` for NULL.
     ///
     /// # Panics
-    /// When the server refuses.
+    /// If the statement fails.
     pub fn query(&self, sql: &str) -> Vec<Vec<String>> {
         self.ask(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
@@ -133,12 +133,12 @@ impl Postgres {
             .output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let text = String::from_utf8(output.stdout)?;
-        // Each result ends with a line end.
+        // Each result ends with a newline.
         let rows = text.strip_suffix('\n').map_or(Vec::new(), |text| text.split(SEPARATORS[1]).collect());
         Ok(rows.into_iter().map(|row| row.split(SEPARATORS[0]).map(str::to_owned).collect()).collect())
     }
 
-    /// The configuration with which `hstream-destination` writes to it.
+    /// Returns the `hstream-destination` configuration for this server.
     pub fn config(&self) -> Value {
         json!({"host": "127.0.0.1", "port": self.port, "user": "tester", "password": Postgres::PASSWORD, "database": "postgres"})
     }
@@ -152,7 +152,7 @@ impl Drop for Postgres {
     }
 }
 
-/// PostgreSQL refuses to run as root. Then it runs as the user that Debian's package has created, or as `nobody`.
+/// PostgreSQL refuses to run as root. Under root, use the user that Debian's package creates, or `nobody`.
 fn owner() -> Result<Option<(u32, u32)>> {
     let id = |arguments: &[&str]| -> Result<u32> {
         let output = Command::new("id").args(arguments).output()?;

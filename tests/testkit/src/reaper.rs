@@ -1,8 +1,8 @@
-//! Processes and folders that end with this process, however it ends.
+//! Kills child processes and removes folders when this process exits for any reason.
 //!
-//! A value that ends its process on drop is not enough: statics are never dropped, and nothing is dropped when a test
-//! run is killed. So one small shell waits at the other end of a pipe for as long as this process lives; when the pipe
-//! closes, it kills and removes what is left. It needs no `unsafe` and works wherever there is a `/bin/sh`.
+//! `Drop` is not enough: statics are never dropped, and nothing is dropped when a test run is killed. A small shell script
+//! therefore reads from a pipe that this process holds open. When the pipe closes, the script kills the registered processes and
+//! removes the registered folders. This needs no `unsafe`, only `/bin/sh`.
 
 use parking_lot::Mutex;
 use std::{
@@ -13,7 +13,7 @@ use std::{
     sync::LazyLock,
 };
 
-/// Reads `+ PID`, `- PID` and `/ FOLDER`. Signals that end a whole foreground group must not end the leash first.
+/// Reads the commands `+ PID`, `- PID` and `/ FOLDER`. It must survive signals sent to the whole foreground group.
 const SCRIPT: &str = r#"
 trap '' INT TERM HUP
 pids=" "
@@ -42,23 +42,23 @@ static REAPER: LazyLock<Mutex<Option<Child>>> = LazyLock::new(|| {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .current_dir("/")
-        // Whoever kills the group of a test run does not kill this one with it.
+        // A separate process group survives when the test run's group is killed.
         .process_group(0)
         .spawn();
     Mutex::new(shell.ok())
 });
 
-/// The process with this number is killed when this one ends, however that happens. For one that has no value to end it.
+/// Kills the given process when this one exits for any reason. Use it for a process that no value owns.
 pub fn hold(pid: u32) {
     send_line(&format!("+ {pid}\n"));
 }
 
-/// The process has been killed and is about to be awaited: its number may soon be somebody else's.
+/// Unregisters a killed process before it is reaped, because its pid may then be reused.
 pub(crate) fn release(pid: u32) {
     send_line(&format!("- {pid}\n"));
 }
 
-/// This folder is removed when we end.
+/// Removes the folder when this process exits.
 pub(crate) fn remove_at_end(folder: &Path) {
     send_line(&format!("/ {}\n", folder.display()));
 }
@@ -66,7 +66,7 @@ pub(crate) fn remove_at_end(folder: &Path) {
 fn send_line(line: &str) {
     let mut shell = REAPER.lock();
     if let Some(input) = shell.as_mut().and_then(|shell| shell.stdin.as_mut()) {
-        // Without the shell there is still the drop.
+        // If the shell is gone, `Drop` still cleans up.
         let _ = input.write_all(line.as_bytes());
     }
 }
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
     use std::time::{Duration, Instant};
 
-    /// Runs in a process of its own: see the tests below.
+    /// The helper test that the tests below run in a child process.
     const PART: &str = "reaper::tests::part_that_leaves_a_process_behind";
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
         }
     }
 
-    /// Starts the part, ends it as told and checks what it leaves.
+    /// Runs the helper test, optionally kills it, and checks that it leaves nothing behind.
     fn nothing_is_left(killed: bool) {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("with a blank");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     fn runs(pid: u32) -> bool {
-        // One that nobody awaits any more (its parent is gone) is no longer listed, or listed as a zombie.
+        // An orphan that has exited is either not listed or listed as a zombie.
         std::fs::read_to_string(format!("/proc/{pid}/stat"))
             .is_ok_and(|stat| !stat.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('Z')))
     }

@@ -1,7 +1,7 @@
-//! A gRPC proxy that misbehaves on purpose, message by message.
+//! A gRPC proxy that injects faults into individual messages.
 //!
-//! It stands between any client and any server of the protocol, so the same faults reach every language. Node
-//! addresses in answers are rewritten to the proxy's own, otherwise discovery would lead clients around it.
+//! It works with any client and server of the protocol, so every language is tested with the same faults. It rewrites node
+//! addresses in responses to its own, so that discovery does not bypass it.
 
 use crate::{
     faults::{Fault, decoded, forget, respond},
@@ -42,17 +42,17 @@ pub struct RpcProxy {
 struct Shared {
     upstream: Mutex<Channel>,
     fault: Mutex<Fault>,
-    /// Stays whatever `fault` becomes.
+    /// A permanent fault, applied in addition to `fault`.
     broken: Fault,
-    /// Method, and the status it is answered with.
+    /// A method, and the status that the proxy returns for it.
     canned: Mutex<Option<(String, Status)>>,
-    /// Appends that are being kept back.
+    /// Number of delayed appends.
     late: AtomicUsize,
-    /// What clients are told as the port of every node.
+    /// The port that the proxy advertises for every node.
     announced: AtomicU16,
 }
 
-/// An append that is being kept back.
+/// Counts a delayed append until it is dropped.
 struct DelayedAppend(Arc<Shared>);
 
 impl DelayedAppend {
@@ -69,7 +69,7 @@ impl Drop for DelayedAppend {
 }
 
 impl Shared {
-    /// Uses up one lost reply to `method`.
+    /// Whether to drop this reply to `method`. Decrements the remaining count.
     fn lose_reply(&self, method: &str) -> bool {
         match (method, &mut *self.fault.lock()) {
             ("Append" | "AppendBatches", Fault::LoseReplies(left))
@@ -85,7 +85,7 @@ impl Shared {
 }
 
 impl RpcProxy {
-    /// A proxy on a free port of the loopback interface in front of the server on `upstream_port`.
+    /// Starts a proxy on a free loopback port in front of the server on `upstream_port`.
     ///
     /// # Errors
     /// When no port can be opened.
@@ -93,7 +93,7 @@ impl RpcProxy {
         RpcProxy::start_broken(upstream_port, Fault::None).await
     }
 
-    /// A proxy that makes a broken server of the one behind it for good; [`RpcProxy::set`] adds to that.
+    /// Starts a proxy with a permanent fault, to simulate a broken server. [`RpcProxy::set`] adds a second fault.
     ///
     /// # Errors
     /// As [`RpcProxy::start`].
@@ -112,7 +112,7 @@ impl RpcProxy {
             });
             // Ends only when the task is aborted.
             let _ = tonic::transport::Server::builder()
-                // A client may give up many calls at once, and does when a server stands still.
+                // A client may cancel many calls at once, for example when a server is frozen.
                 .http2_max_pending_accept_reset_streams(Some(1024))
                 .add_service(service)
                 .serve_with_incoming(connections)
@@ -121,7 +121,7 @@ impl RpcProxy {
         Ok(RpcProxy { port, shared, cut, task })
     }
 
-    /// Sends calls to a server on another port from now on, as after a restart.
+    /// Forwards later calls to another port, for example after a server restart.
     ///
     /// # Errors
     /// As [`RpcProxy::start`].
@@ -130,7 +130,7 @@ impl RpcProxy {
         Ok(())
     }
 
-    /// Names this port of the loopback interface as that of every node from now on, instead of the proxy's own.
+    /// Advertises this loopback port for every node, instead of the proxy's own port.
     pub fn announce(&self, port: u16) {
         self.shared.announced.store(port, Ordering::Release);
     }
@@ -145,28 +145,28 @@ impl RpcProxy {
         format!("hstream://127.0.0.1:{}", self.port)
     }
 
-    /// What happens to calls from now on.
+    /// Sets the fault for later calls.
     pub fn set(&self, fault: Fault) {
         *self.shared.fault.lock() = fault;
     }
 
-    /// Answers every call of `method` with this status from now on; the server is not asked.
+    /// Fails every later call of `method` with this status, without calling the server.
     pub fn answer(&self, method: &str, status: i32, message: &str) {
         *self.shared.canned.lock() = Some((method.to_owned(), Status::new(status.into(), message)));
     }
 
-    /// Appends that were held up and have not been answered by the server.
+    /// Returns the number of delayed appends that the server has not answered yet.
     pub fn late(&self) -> usize {
         self.shared.late.load(Ordering::Acquire)
     }
 
-    /// Breaks every connection that is open now; new ones work.
+    /// Breaks all open connections. New ones are not affected.
     pub fn cut_connections(&self) {
         self.cut.send_modify(|cuts| *cuts += 1);
     }
 }
 
-/// Lazy: the server may be down now and back later.
+/// Connects lazily, because the server may be down at the moment.
 fn channel(port: u16) -> Result<Channel> {
     let address = format!("http://127.0.0.1:{port}");
     Ok(tonic::transport::Endpoint::from_shared(address).context("the upstream address")?.connect_lazy())
@@ -293,7 +293,7 @@ impl Proxy {
         }
     }
 
-    /// Forwards an append whatever the client does meanwhile.
+    /// Forwards an append after a delay, even if the client cancels it.
     async fn forward_late(
         &mut self,
         request: Request,
@@ -331,7 +331,7 @@ fn answer_with(message: Vec<u8>) -> Response {
     respond(MessageBody::holding(message.into()).with_ok_trailers())
 }
 
-/// Puts this port in the place of every node's that an answer of `method` names.
+/// Replaces every node's port in the responses of `method` with `port`.
 fn redirect(method: &str, port: u16) -> Option<Change> {
     let port = u32::from(port);
     Some(match method {

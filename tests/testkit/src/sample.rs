@@ -1,5 +1,6 @@
-//! How many cases of a test that could try thousands are tried: a sample that differs from run to run, or all of them
-//! if `HSTREAM_TEST_ALL` is set, as `make test-all` does.
+//! Samples the cases of large tests.
+//!
+//! By default each run tries a different sample. With `HSTREAM_TEST_ALL` set, as in `make test-all`, it tries all cases.
 
 use proptest::test_runner::{Config as ProptestConfig, RngSeed};
 use std::fmt::Debug;
@@ -9,8 +10,7 @@ fn all() -> bool {
     std::env::var_os("HSTREAM_TEST_ALL").is_some_and(|value| !value.is_empty() && value != "0")
 }
 
-/// Every `step`-th of `cases`, from one of the first `step` on that chance picks; its number is printed, so that a test that
-/// fails shows it.
+/// Returns every `step`-th of `cases`, from a random offset below `step`. The offset is printed, so a failing test shows it.
 pub fn every<T>(step: usize, cases: Range<T>) -> impl Iterator<Item = T>
 where
     Range<T>: Iterator<Item = T> + Debug,
@@ -20,7 +20,7 @@ where
     cases.skip(first).step_by(step)
 }
 
-/// For properties of what peers and disks may send: every run tries the same cases, and more of them if all are wanted.
+/// A proptest configuration with a fixed seed, for input from peers and disks. `HSTREAM_TEST_ALL` adds more cases.
 pub fn seeded() -> ProptestConfig {
     ProptestConfig {
         rng_seed: RngSeed::Fixed(1),
@@ -29,7 +29,7 @@ pub fn seeded() -> ProptestConfig {
     }
 }
 
-/// What a test is run with, such as a number of cases or a list of sizes: a part of it, or all.
+/// Returns `everything` if `HSTREAM_TEST_ALL` is set, and `some` otherwise.
 pub fn some_or_all<T>(some: T, everything: T) -> T {
     if all() { everything } else { some }
 }

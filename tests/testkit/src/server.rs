@@ -1,4 +1,4 @@
-//! A real `hstream-server` process.
+//! Runs a real `hstream-server` process.
 
 use crate::{
     Store, reaper,
@@ -14,36 +14,36 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a server may take until it is ready, recovery included.
+/// Timeout for a server to become ready, including recovery.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a server may take to stop in order.
+/// Timeout of a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Log lines kept for error messages.
 const LOG_TAIL_LINES: usize = 20;
 
-/// What a server process is started with.
+/// Options for starting a server process.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
     /// The executable; see [`server_binary`].
     pub binary: PathBuf,
     /// Data directory; starting again on the same one recovers its data.
     pub data_dir: PathBuf,
-    /// What it stands on; by default what `HSTREAM_TEST_STORE` says.
+    /// The store. By default `HSTREAM_TEST_STORE` selects it.
     pub store: Store,
     /// Client port; 0 takes a free one.
     pub port: u16,
     /// Port for other nodes; 0 takes a free one.
     pub internal_port: u16,
-    /// Nodes in the process; with several of them ports rise in steps of 10.
+    /// Number of nodes in the process. Their ports increase in steps of 10.
     pub nodes: u32,
-    /// Further flags.
+    /// Additional flags.
     pub flags: Vec<String>,
-    /// A file that what it logs is added to; by default nobody keeps it.
+    /// A file to append the server's log to. By default the log is discarded.
     pub log: Option<PathBuf>,
 }
 
 impl ServerOptions {
-    /// The server of this build, a free port.
+    /// Options for the server of this build on a free port.
     pub fn new(data_dir: impl Into<PathBuf>) -> Self {
         ServerOptions {
             binary: server_binary(),
@@ -58,11 +58,11 @@ impl ServerOptions {
     }
 }
 
-/// A running server, killed on drop and whenever this process ends.
+/// A running server. It is killed on drop and when this process exits.
 #[derive(Debug)]
 pub struct ServerProcess {
     child: Child,
-    /// Of each node; the first one is there.
+    /// The client port of each node. Never empty.
     ports: Vec<u16>,
 }
 
@@ -73,7 +73,7 @@ pub fn server_binary() -> PathBuf {
         return path.into();
     }
     let own = std::env::current_exe().unwrap_or_default();
-    // target/debug/hstream-demo, target/debug/deps/test-…: the server lies in one of the folders above.
+    // The caller is target/debug/hstream-demo or target/debug/deps/test-…, so the server is in an ancestor folder.
     own.ancestors()
         .skip(1)
         .take(3)
@@ -86,7 +86,7 @@ impl ServerProcess {
     /// Starts a server and waits until it is ready.
     ///
     /// # Errors
-    /// When it cannot be started, ends early or is not ready in time; with its last log lines.
+    /// If the server cannot be started, exits or is not ready in time. The error includes its last log lines.
     pub fn start(options: &ServerOptions) -> Result<ServerProcess> {
         let mut command = Command::new(&options.binary);
         match options.store.url(&options.data_dir)? {
@@ -105,8 +105,8 @@ impl ServerProcess {
         ServerProcess::start_nodes(command, options.nodes as usize, options.log.as_deref())
     }
 
-    /// Starts a server that a test has put together by itself, for example the test executable again with another
-    /// environment. It says that it is ready as `hstream-server` does, on stderr: see [`announce_ready`].
+    /// Starts a server from a custom command, for example the test executable with another environment. The command must report
+    /// readiness on stderr as `hstream-server` does: see [`announce_ready`].
     ///
     /// # Errors
     /// As [`ServerProcess::start`].
@@ -116,9 +116,9 @@ impl ServerProcess {
 
     fn start_nodes(mut command: Command, nodes: usize, log: Option<&Path>) -> Result<ServerProcess> {
         let mut log = log.map(|path| File::options().create(true).append(true).open(path)).transpose()?;
-        // No test cuts the power of this machine. Servers of older releases do not know the variable.
+        // No test simulates a power failure, so syncing is unnecessary. Older releases ignore the variable.
         command.env("HSTREAM_NO_SYNC", "true");
-        // Set globally on some machines; a server has to do without them.
+        // Some machines set these globally, and the server must work without them.
         command.env_remove("PYTHONUNBUFFERED").env_remove("PYTHONDONTWRITEBYTECODE");
         let mut child = command
             .stdin(Stdio::null())
@@ -135,7 +135,7 @@ impl ServerProcess {
                 if let Some(log) = &mut log {
                     let _ = writeln!(log, "{line}");
                 }
-                // Nobody listens after start-up; lines are then dropped.
+                // The receiver is gone after start-up, so later lines are dropped.
                 let _ = sender.try_send(line);
             }
         });
@@ -169,26 +169,26 @@ impl ServerProcess {
         self.child.id()
     }
 
-    /// SIGSTOP: it stands still, its sockets stay open.
+    /// Sends SIGSTOP. The server freezes, and its sockets stay open.
     ///
     /// # Errors
-    /// When it has ended.
+    /// If the process has exited.
     pub fn pause(&self) -> Result<()> {
         pause(self.child.id())
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     ///
     /// # Errors
-    /// When it has ended.
+    /// If the process has exited.
     pub fn resume(&self) -> Result<()> {
         signal(self.child.id(), "CONT")
     }
 
-    /// SIGTERM, and waits for the end: it hands over what it serves.
+    /// Sends SIGTERM and waits while the server hands over its resources and exits.
     ///
     /// # Errors
-    /// When it has ended before, or does not end in time.
+    /// If the process has already exited or does not exit in time.
     pub fn stop(mut self) -> Result<()> {
         signal(self.child.id(), "TERM")?;
         let end = Instant::now() + STOP_TIMEOUT;
@@ -199,7 +199,7 @@ impl ServerProcess {
         Ok(())
     }
 
-    /// SIGKILL; nothing in the server gets to run any more.
+    /// Sends SIGKILL, so that no shutdown code runs.
     ///
     /// # Errors
     /// When the process cannot be killed or awaited.
@@ -223,12 +223,12 @@ fn end(child: &mut Child) {
     let _ = child.wait();
 }
 
-/// Says on stderr, as `hstream-server` does, that the server of this process is ready on `port`.
+/// Reports on stderr, in the format of `hstream-server`, that this process is ready on `port`.
 pub fn announce_ready(port: u16) {
     eprintln!("Server is started on port {port}\nCluster is ready!");
 }
 
-/// Waits until so many nodes are ready; their ports.
+/// Waits until `nodes` nodes are ready and returns their ports.
 fn await_ready(lines: &mpsc::Receiver<String>, nodes: usize) -> Result<Vec<u16>> {
     let end = Instant::now() + READY_TIMEOUT;
     let mut seen: Vec<String> = Vec::new();

@@ -1,4 +1,4 @@
-//! Which store the nodes of tests stand on: the one place that decides it for all of them.
+//! Selects the store for all test nodes.
 
 use crate::nats::Nats;
 use anyhow::{Result, bail};
@@ -10,29 +10,28 @@ use std::{
     path::Path,
 };
 
-/// `embedded` (or nothing), `nats` for a NATS server that the tests start themselves, or the address of one that runs.
+/// `embedded` (the default), `nats` for a NATS server that the tests start, or the URL of a running server.
 const VARIABLE: &str = "HSTREAM_TEST_STORE";
 
-/// What a node of a test stands on.
+/// The store of a test node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Store {
-    /// Whatever `HSTREAM_TEST_STORE` says.
+    /// The store that `HSTREAM_TEST_STORE` selects.
     #[default]
     Chosen,
-    /// The data directory: for tests about the embedded engine itself.
+    /// The data directory, for tests of the embedded engine itself.
     Embedded,
-    /// This address, as `--store` takes it.
+    /// The store at this URL, in the format of `--store`.
     At(String),
 }
 
 impl Store {
-    /// The address of the store for a node with this data directory, `None` if that directory is the store.
+    /// Returns the store URL for a node with this data directory, or `None` for the embedded store.
     ///
-    /// Each directory has a namespace of its own in NATS, so that "started again on the same data" means there what it
-    /// means on disk.
+    /// Each directory maps to its own NATS namespace, so a restart on the same directory finds the same data with either store.
     ///
     /// # Errors
-    /// When there should be a NATS server and is none, and when the variable names no store.
+    /// If the required NATS server cannot be started, or the variable's value is invalid.
     pub fn url(&self, data_dir: &Path) -> Result<Option<String>> {
         match self {
             Store::Chosen => chosen(env::var_os(VARIABLE).as_deref(), data_dir),
@@ -53,7 +52,7 @@ fn chosen(value: Option<&OsStr>, data_dir: &Path) -> Result<Option<String>> {
     }
 }
 
-/// Of a data directory.
+/// Returns the NATS namespace of a data directory.
 fn namespace(data_dir: &Path) -> String {
     let mut hash = DefaultHasher::new();
     data_dir.hash(&mut hash);

@@ -1,4 +1,4 @@
-//! The Rust adapter: the core's public API behind JSON lines.
+//! The Rust adapter: exposes the client's public API as JSON lines.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hstreamdb::{
@@ -14,9 +14,9 @@ use tokio::{
 };
 
 const CLOSE: Duration = Duration::from_secs(20);
-/// Of a call that a handler makes: the default of other languages.
+/// Timeout of a call made from a handler. It matches the default of the other languages.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest wait of one poll.
+/// Maximum wait of one poll.
 const POLL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ struct Adapter {
 enum AnyReader {
     Stream(Reader),
     Polled(PolledReader),
-    /// Kept by the server for every program that knows its id.
+    /// A server-side reader that any program can poll by its id.
     ById(Client, String),
 }
 
@@ -79,7 +79,7 @@ fn missing(what: &str) -> Error {
     Error::new(ErrorKind::InvalidArgument, "adapter command").with_message(format!("no {what}"))
 }
 
-/// A number, or text where a double cannot hold it.
+/// Reads the shard id: a number, or a string if it does not fit a double.
 fn shard(command: &Value) -> Result<u64, Error> {
     command["shard_id"].to_string().trim_matches('"').parse().map_err(|_| missing("shard"))
 }
@@ -89,7 +89,7 @@ fn ids(command: &Value) -> Result<Vec<RecordId>, Error> {
     ids.iter().map(|id| id.as_str().unwrap_or_default().parse()).collect()
 }
 
-/// Hands the options of a command to a `set` of the core.
+/// Passes the options of a command to a builder's `set` method.
 fn set_all<B>(
     builder: B,
     command: &Value,
@@ -183,7 +183,7 @@ impl Adapter {
         self.consumers.get(text(command, "consumer")).cloned().ok_or_else(|| missing("consumer"))
     }
 
-    /// The same command over several connections at once.
+    /// Runs a command concurrently over several connections.
     async fn together(&self, command: &Value) -> Result<Value, Error> {
         let mut clients = Vec::new();
         for _ in 0..command["connections"].as_u64().unwrap_or_default() {
@@ -329,7 +329,7 @@ async fn read_next(reader: &Reader, command: &Value) -> Result<Value, Error> {
     }
 }
 
-/// Whole numbers that a double cannot hold are text.
+/// Converts integers that do not fit a double to strings.
 fn shown(value: Value) -> Value {
     match value {
         Value::Number(number) if number.as_i64().is_some_and(|whole| whole.unsigned_abs() > 1 << 53) => {
@@ -341,7 +341,7 @@ fn shown(value: Value) -> Value {
     }
 }
 
-/// A call of the table of calls.
+/// Makes a call from the core's table.
 async fn manage(client: &Client, command: &Value) -> Result<Value, Error> {
     let arguments = command["arguments"].as_object().cloned().unwrap_or_default();
     let arguments = arguments.into_iter().map(|(name, value)| (name, value.into()));

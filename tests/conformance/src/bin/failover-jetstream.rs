@@ -1,5 +1,6 @@
-//! Three NATS peers and three nodes under load, of which one of either or both is killed or stands still in every round; says
-//! what came of it. Ends with `failover-jetstream: 1 passed, 0 failed`, or the other way round.
+//! Failover test with three NATS peers and three nodes under load.
+//!
+//! Each round kills or freezes a peer, a node or both. On success the last line is `failover-jetstream: 1 passed, 0 failed`.
 
 use anyhow::Result;
 use clap::Parser;
@@ -9,35 +10,35 @@ use hstream_conformance::{
 };
 use std::{path::PathBuf, process::ExitCode};
 
-/// A cluster on JetStream under faults and load.
+/// Tests the failover of a cluster on JetStream under load.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// Folder of this crate, where adapters are.
+    /// Folder of this crate, which contains the adapters.
     #[arg(long, default_value = "tests/conformance")]
     folder: PathBuf,
-    /// Languages that make the load.
+    /// Languages that generate the load.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Language::Rust])]
     languages: Vec<Language>,
-    /// So many appenders and consumers of each language.
+    /// Number of producers and consumers per language.
     #[arg(long, default_value_t = 3)]
     times: usize,
-    /// Faults.
+    /// Number of faults to inject.
     #[arg(long, default_value_t = 30)]
     rounds: usize,
-    /// Who fails, each as often as it is named.
+    /// Processes to fail. Repeat a value to make it more frequent.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Victim::ALL)]
     victims: Vec<Victim>,
-    /// How, each as often as it is named.
+    /// Failure modes. Repeat a value to make it more frequent.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = FailureMode::DEFAULT_MIX)]
     ways: Vec<FailureMode>,
-    /// When the peers sync what they write: `always`, or a time such as `10s`; as NATS has it if it is missing.
+    /// Sync interval of the peers: `always`, or a duration such as `10s`. Default: that of NATS.
     #[arg(long)]
     sync_interval: Option<String>,
-    /// The server; the one of this build if it is missing.
+    /// Server executable. Default: the one from this build.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Decides which faults happen to whom and when; by chance if it is missing.
+    /// Seed for the choice and timing of faults. Default: random.
     #[arg(long)]
     seed: Option<u64>,
 }

@@ -1,5 +1,6 @@
-//! Kills, pauses and cuts off the nodes of a cluster under load from every language, and says what came of it.
-//! Ends with `failover: 1 passed, 0 failed`, or the other way round.
+//! Failover test that kills, pauses and isolates cluster nodes under load from every language.
+//!
+//! On success the last line is `failover: 1 passed, 0 failed`.
 
 use anyhow::Result;
 use clap::Parser;
@@ -10,33 +11,33 @@ use hstream_conformance::{
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 use tracing_subscriber::EnvFilter;
 
-/// A cluster under faults and load.
+/// Tests the failover of a cluster under load.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// Folder of this crate, where adapters are.
+    /// Folder of this crate, which contains the adapters.
     #[arg(long, default_value = "tests/conformance")]
     folder: PathBuf,
-    /// Languages that make the load.
+    /// Languages that generate the load.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Language::Rust])]
     languages: Vec<Language>,
-    /// Nodes.
+    /// Number of nodes.
     #[arg(long, default_value_t = 3)]
     nodes: u32,
-    /// How long faults happen, in seconds.
+    /// How long to inject faults, in seconds.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
-    /// Faults, each as often as it is named.
+    /// Faults to inject. Repeat a value to make it more frequent.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Fault::Kill])]
     faults: Vec<Fault>,
-    /// Decides which faults happen to whom and when; by chance if it is missing.
+    /// Seed for the choice and timing of faults. Default: random.
     #[arg(long)]
     seed: Option<u64>,
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    // `RUST_LOG=hstream=info,hstreamdb=debug` says what the nodes and our own clients do.
+    // `RUST_LOG=hstream=info,hstreamdb=debug` shows the logs of the nodes and of the in-process clients.
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::from_default_env())
         .with_writer(std::io::stderr)

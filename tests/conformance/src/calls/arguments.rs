@@ -1,4 +1,4 @@
-//! Something to call with, for every kind of argument.
+//! Sample values for every kind of argument.
 
 use anyhow::{Result, bail};
 use hstreamdb::{
@@ -9,12 +9,12 @@ use hstreamdb::{
 };
 use serde_json::{Map, Value, json};
 
-/// Beyond what a double holds, so text in JSON.
+/// Too large for a double, so it is a string in JSON.
 const ID: &str = "9223372036854775813";
-/// What a polled reader takes of the options of readers.
+/// The reader options that apply to a polled reader.
 const POLLED: &[&str] = &["from", "timeout_ms", "reader_id"];
 
-/// Arguments of a call by name: all of them, or those that it must have.
+/// Returns named arguments for a call: all of them, or only the required ones.
 pub(super) fn of(call: &CallSpec, all: bool, node: &str) -> Result<Value> {
     let given = call.arguments.iter().filter(|argument| all || argument.is_required);
     let given =
@@ -28,7 +28,7 @@ fn value(kind: ArgumentKind, name: &str, node: &str) -> Result<Value> {
         ArgumentKind::Integer => 7.into(),
         ArgumentKind::Id => ID.into(),
         ArgumentKind::Text => text(name),
-        // The only texts of which calls take several.
+        // Statistic names are the only string lists that calls take.
         ArgumentKind::TextList => Stat::ALL.iter().take(2).map(|stat| stat.name()).collect(),
         ArgumentKind::Word(words) => words.last().copied().into(),
         ArgumentKind::Offset => "latest".into(),
@@ -42,7 +42,7 @@ fn value(kind: ArgumentKind, name: &str, node: &str) -> Result<Value> {
     })
 }
 
-/// A name that every resource can have, with a letter beyond ASCII.
+/// Returns a name that is valid for every resource and contains a non-ASCII letter.
 fn text(name: &str) -> Value {
     format!("{name}-é").into()
 }

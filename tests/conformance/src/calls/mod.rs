@@ -1,8 +1,7 @@
-//! Every call of the core's table, in every language: the same request as Rust's, the same answer, the same error.
+//! Checks that every management call has the same request, result and error in each language as in Rust.
 //!
-//! Requests go to a [`SampleServer`], which knows every rpc and gives every field. What a call takes, what the server
-//! answers and what must come of it are made from the table and the published descriptors, so a new call is compared as soon
-//! as it has its row.
+//! Requests go to a [`SampleServer`], which implements every rpc and fills in every field. Arguments, responses and expected
+//! results are derived from the core's table and the upstream descriptors, so a new call is tested as soon as it is in the table.
 
 mod arguments;
 mod sample_server;
@@ -19,21 +18,21 @@ use serde_json::{Map, Value, json};
 /// Name of the case.
 pub const NAME: &str = "every call asks and answers as in Rust";
 
-/// How a call is made.
+/// The variants in which each call is made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
-    /// With everything that it takes.
+    /// With all arguments.
     Whole,
-    /// With what it must have, so that defaults count.
+    /// With only the required arguments, to test the defaults.
     Shortest,
-    /// With everything, and the server refuses it.
+    /// With all arguments, and the server rejects the call.
     Refused,
 }
 
-/// Compares one language with Rust; Rust itself with the table.
+/// Compares a language with Rust, or Rust itself with the table.
 ///
 /// # Errors
-/// Every difference.
+/// Lists every difference.
 pub async fn run(command: &AdapterCommand, rust: &AdapterCommand) -> Result<()> {
     let server = SampleServer::start().await?;
     let mut rust = Caller::start(rust, &server).await?;
@@ -49,7 +48,7 @@ pub async fn run(command: &AdapterCommand, rust: &AdapterCommand) -> Result<()> 
             } else {
                 match compare(&other.call(call, &arguments).await?, &expected) {
                     Err(_) => {
-                        // Once more, as a busy machine makes clients repeat what takes too long.
+                        // Retry once, because on a busy machine clients repeat slow requests.
                         let found = other.call(call, &arguments).await?;
                         let again = rust.call(call, &arguments).await?;
                         compare(
@@ -72,13 +71,13 @@ pub async fn run(command: &AdapterCommand, rust: &AdapterCommand) -> Result<()> 
     Ok(())
 }
 
-/// A language that makes calls.
+/// The adapter of a language under comparison.
 struct Caller<'a> {
     adapter: Adapter,
     server: &'a SampleServer,
 }
 
-/// What became of a call.
+/// The requests and the result of a call.
 #[derive(Clone)]
 struct Outcome {
     sent: Vec<Sent>,
@@ -86,7 +85,7 @@ struct Outcome {
 }
 
 impl Outcome {
-    /// Without what Rust itself does in another way the second time: it remembers what it has looked up, and invents ids.
+    /// Removes what differs between two calls from Rust itself, which caches lookups and generates ids.
     fn without_changes(&self, first: &Outcome, second: &Outcome) -> Outcome {
         let is_steady = |rpc: &str| {
             let of = |outcome: &Outcome| -> Vec<Sent> {
@@ -117,7 +116,7 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// Rust's answers must be whole, or comparing others with them says nothing.
+/// Checks that Rust's result is complete. Otherwise comparing with it proves nothing.
 fn check(call: &CallSpec, form: Form, answer: &Answer) -> Result<()> {
     match answer {
         Err(failure) if form == Form::Refused => {
@@ -181,7 +180,7 @@ mod tests {
 
     #[test]
     fn only_what_rust_does_anew_every_time_may_differ() {
-        // It looks up once, and invents the id that it creates.
+        // The client looks up only once, and generates the id of the resource that it creates.
         let first = outcome(&[("Lookup", 1), ("Create", 5), ("Delete", 1)], "id-5");
         let second = outcome(&[("Create", 6), ("Delete", 1)], "id-6");
         let is_same = |other: Outcome| {

@@ -1,6 +1,6 @@
-//! A server of the protocol that has everything and keeps nothing.
+//! A stateless stub server that implements every rpc.
 //!
-//! It answers each rpc with a message that has every field, made from the published descriptors, and notes what it was asked.
+//! It builds each response from the upstream descriptors, with every field set, and records the requests.
 
 use anyhow::{Context as _, Result};
 use hstreamdb_proto::{DESCRIPTORS, metadata};
@@ -28,11 +28,11 @@ use tonic::{
 };
 
 const SERVICE: &str = "hstream.server.HStreamApi";
-/// Asked in the background, too, and never refused: clients connect with it.
+/// Clients call this to connect and in the background, so it is never rejected.
 const DISCOVERY: &str = "DescribeCluster";
-/// Asked without a text when an answer takes long.
+/// Clients call this with an empty message as a liveness probe.
 const PROBE: &str = "Echo";
-/// What it says to everything else when it refuses: no call repeats that.
+/// The non-retryable error for all other calls while the server is rejecting.
 const REFUSAL: &str = r#"{"error":305,"extra":null,"message":"it is refused"}"#;
 
 /// The running server, stopped on drop.
@@ -41,7 +41,7 @@ pub(super) struct SampleServer {
     task: JoinHandle<()>,
 }
 
-/// A request: its rpc, its fields, and the metadata that is beyond the published protocol.
+/// A recorded request: its rpc, its fields, and the metadata that extends the upstream protocol.
 pub(super) type Sent = (String, Json, Vec<(String, String)>);
 
 struct Shared {
@@ -80,12 +80,12 @@ impl SampleServer {
         format!("127.0.0.1:{}", self.shared.port)
     }
 
-    /// Whether calls are refused from now on.
+    /// Sets whether later calls are rejected.
     pub fn refuse(&self, refuses: bool) {
         self.shared.state().refuses = refuses;
     }
 
-    /// What was sent since the last time.
+    /// Returns and clears the recorded requests.
     pub fn take_sent(&self) -> Vec<Sent> {
         std::mem::take(&mut self.shared.state().sent)
     }
@@ -129,11 +129,11 @@ impl Shared {
         if state.refuses { Err(Status::failed_precondition(REFUSAL)) } else { Ok(response) }
     }
 
-    /// A message with every field; of fields that exclude each other the first. What the client has asked about comes back.
+    /// Builds a message with every field set, using the first field of each oneof. Values from the request are echoed.
     fn message(&self, of: &MessageDescriptor, asked: &DynamicMessage) -> DynamicMessage {
         let mut message = DynamicMessage::new(of.clone());
         if of.full_name() == "google.protobuf.Struct" {
-            // Its values contain each other without an end.
+            // This type is recursive, so use a fixed value.
             let _ = message.merge(&*row().encode_to_vec());
             return message;
         }
@@ -151,7 +151,7 @@ impl Shared {
             let key = match self.value(&entry.map_entry_key_field(), name, asked) {
                 Value::U64(id) => MapKey::U64(id),
                 Value::String(text) => MapKey::String(text),
-                other => panic!("{other:?} is no name that maps have here"),
+                other => panic!("unexpected map key type {other:?}"),
             };
             return Value::Map([(key, self.value(&entry.map_entry_value_field(), name, asked))].into());
         }
@@ -163,7 +163,7 @@ impl Shared {
         }
     }
 
-    /// One value; `name` says what it is about.
+    /// Builds one value. `name` determines its content.
     fn value(&self, field: &FieldDescriptor, name: &str, asked: &DynamicMessage) -> Value {
         let number = field.number();
         match field.kind() {
@@ -178,14 +178,14 @@ impl Shared {
             Kind::Uint32 | Kind::Fixed32 => Value::U32(1000 + number),
             Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Value::I32(2000 + number as i32),
             Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => Value::I64(3000 + i64::from(number)),
-            // Ids need all bits; what counts does not.
+            // Ids use all 64 bits, but counts do not.
             Kind::Uint64 | Kind::Fixed64 if names_something(name) => Value::U64(u64::MAX - u64::from(number)),
             Kind::Uint64 | Kind::Fixed64 => Value::U64(4000 + u64::from(number)),
         }
     }
 }
 
-/// The fields that are set, to be compared and read.
+/// Converts the fields that are set to JSON, for comparison and display.
 fn fields(message: &DynamicMessage) -> Json {
     message
         .fields()
@@ -198,7 +198,7 @@ fn shown(value: &Value) -> Json {
     match value {
         Value::Message(message) => fields(message),
         Value::List(values) => values.iter().map(shown).collect(),
-        // JSON in a text may be written with other spaces.
+        // Parse embedded JSON, because its whitespace may differ.
         Value::String(text) => match serde_json::from_str(text) {
             Ok(Json::Object(members)) => members.into(),
             _ => text.as_str().into(),
@@ -216,7 +216,7 @@ fn names_something(field: &str) -> bool {
     field.ends_with("Id") || field == "trimPoints"
 }
 
-/// Texts that clients read as something else have that form.
+/// Returns a string in the format that clients expect for this field.
 fn text(field: &str) -> String {
     match field {
         "host" => "127.0.0.1".into(),
@@ -229,7 +229,7 @@ fn text(field: &str) -> String {
     }
 }
 
-/// A row of a query with a value of every kind.
+/// Builds a query row with a value of every type.
 fn row() -> prost_types::Struct {
     use prost_types::{ListValue, Struct, Value, value::Kind};
     let value = |kind| Value { kind: Some(kind) };
@@ -278,7 +278,7 @@ impl tower::Service<http::Request<Body>> for Service {
     }
 }
 
-/// Messages by their descriptor; it is the one of requests.
+/// A codec for dynamic messages. The descriptor is that of the request.
 struct MessageCodec(MessageDescriptor);
 
 impl Codec for MessageCodec {

@@ -1,4 +1,4 @@
-//! What happens to the nodes.
+//! Chooses node faults and injects them.
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -10,33 +10,33 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// How long a node is away: long enough for the cluster to give what it owned to others, and for that to be noticed.
+/// Duration of an outage in milliseconds: long enough for the cluster to reassign the node's resources and for clients to notice.
 const AWAY: std::ops::Range<u64> = 7_000..9_000;
-/// How long one is paused: some pauses are over before anybody takes over, others are not.
+/// Duration of a pause in milliseconds. Only some pauses are long enough to cause a takeover.
 const PAUSED: std::ops::Range<u64> = 500..8_000;
-/// Between two faults.
+/// Delay between two faults, in milliseconds.
 const REST: std::ops::Range<u64> = 500..2_000;
 
-/// Something that happens to one node.
+/// A fault of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, ValueEnum)]
 pub enum Fault {
-    /// Switched off without a word, and started again later.
+    /// The node crashes without closing its connections, and restarts later.
     Kill,
-    /// Stands still, and goes on later.
+    /// The node freezes, and resumes later.
     Pause,
-    /// Loses the other nodes; clients and the store still reach it.
+    /// The node cannot reach the other nodes. Clients and the store still reach it.
     Partition,
-    /// Loses the store.
+    /// The node cannot reach the store.
     CutOff,
-    /// Stopped in order, and started again.
+    /// The node shuts down gracefully and restarts.
     Stop,
 }
 
 impl Fault {
-    /// All of them.
+    /// All faults.
     pub const ALL: [Fault; 5] = [Fault::Kill, Fault::Pause, Fault::Partition, Fault::CutOff, Fault::Stop];
 
-    /// In words.
+    /// Returns the fault's name for reports.
     pub fn name(self) -> &'static str {
         match self {
             Fault::Kill => "killed",
@@ -48,20 +48,20 @@ impl Fault {
     }
 }
 
-/// One fault: to which node, from when on, and whose subscriptions the node owned.
+/// One injected fault: its node, its timing, and the subscriptions that the node owned.
 #[derive(Debug)]
 pub struct Round {
-    /// Which.
+    /// The kind of fault.
     pub fault: Fault,
     /// Number of the node.
     pub node: u32,
-    /// Languages whose subscriptions it owned.
+    /// Languages whose subscriptions the node owned.
     pub owned: Vec<String>,
-    /// When it began.
+    /// Start of the fault.
     pub at: Instant,
-    /// For how long it lasts.
+    /// Duration of the fault.
     pub lasting: Duration,
-    /// Until everything was well again.
+    /// Time until the cluster had recovered.
     pub over_after: Duration,
 }
 
@@ -78,7 +78,7 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// Lets it happen, and waits until the cluster is well again.
+    /// Injects the fault and waits until the cluster has recovered.
     pub(super) async fn happen(mut self, cluster: &TestCluster, ready_within: Duration) -> Result<Round> {
         let node = self.node;
         self.at = Instant::now();
@@ -102,7 +102,7 @@ impl Round {
     }
 }
 
-/// What happens next, by a seed.
+/// A seeded generator of faults.
 pub(super) struct Plan {
     random: StdRng,
     faults: Vec<Fault>,
@@ -113,7 +113,7 @@ impl Plan {
         Plan { random: StdRng::seed_from_u64(seed), faults }
     }
 
-    /// The next fault. Mostly to a node that owns something, so that many subscriptions have to move.
+    /// Chooses the next fault. It prefers nodes that own subscriptions, so that many of them have to move.
     pub(super) fn round(&mut self, nodes: &[u32], owners: Vec<(String, u32)>) -> Round {
         let fault = self.faults.choose(&mut self.random).copied().unwrap_or(Fault::Kill);
         let owner = owners.choose(&mut self.random).map(|(_, node)| *node);

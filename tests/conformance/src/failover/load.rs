@@ -1,4 +1,4 @@
-//! What one language does all the time: one process appends, another one consumes.
+//! The load of a failover run: one producer process and one consumer process per language.
 
 use super::stream::{SETTLE_TIMEOUT, STREAM, subscription};
 use crate::adapter::{Adapter, AdapterCommand, Failure};
@@ -17,32 +17,32 @@ use std::{
 };
 use tokio::{sync::watch, time::sleep};
 
-/// Between two appends of one language.
+/// Interval between two appends of one language.
 const APPEND_INTERVAL: Duration = Duration::from_millis(40);
-/// Shards that one append goes to. Every record is a batch, and every consumer takes one batch at a time: more of them than the
-/// slowest language can take on a busy machine would measure that.
+/// Number of shards per append. Each record is a batch, and consumers receive one batch at a time. With more shards, the test
+/// would measure the throughput of the slowest language.
 const SHARDS_PER_APPEND: usize = 2;
-/// A consumer that has had something that was appended so lately has had everything before.
+/// A consumer counts as caught up if it has received a record appended within this time.
 const UP_TO_DATE: Duration = Duration::from_secs(1);
-/// Longest wait for one batch.
+/// Maximum wait for one batch.
 const RECEIVE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Of every payload.
+/// Size of every payload.
 const PAYLOAD_BYTES: usize = 100;
-/// Between two looks at what is waited for.
+/// Interval between checks of an awaited condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How far the run is.
+/// The phase of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
 pub(super) enum Phase {
-    /// Everything goes on.
+    /// Producers and consumers are running.
     Load,
-    /// Nothing is appended any more.
+    /// Producers have stopped.
     Drain,
     /// Consumers leave.
     Leave,
 }
 
-/// When each record was appended.
+/// The append time of each record.
 #[derive(Debug, Default)]
 pub(super) struct Clock(Mutex<HashMap<u64, Instant>>);
 
@@ -57,22 +57,22 @@ impl Clock {
     }
 }
 
-/// What all of it has in common.
+/// State shared by all producers and consumers.
 #[derive(Debug, Clone)]
 pub(super) struct Load {
     pub url: String,
     pub history: Arc<History>,
     pub clock: Arc<Clock>,
-    /// One of every shard.
+    /// One key for each shard.
     pub keys: Arc<Vec<String>>,
     pub phases: watch::Receiver<Phase>,
 }
 
-/// A key for every shard of the stream.
+/// Finds a key for each shard of the stream.
 pub(super) async fn keys(client: &Client, stream: &str) -> Result<Vec<String>> {
     let map = client.shard_map(stream).await?;
     let key_of = |id| (0..10_000).map(|n| format!("key-{n}")).find(|key| map.shard_for_key(key) == Some(id));
-    map.shard_ids().map(|id| key_of(id).context("a shard that no key is of")).collect()
+    map.shard_ids().map(|id| key_of(id).context("found no key for a shard")).collect()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -82,7 +82,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The appends of one language.
 #[derive(Debug)]
 pub struct Appending {
-    /// Which.
+    /// The language's name.
     pub language: String,
     /// When each append began, and when it was acknowledged.
     successes: Mutex<Vec<(Instant, Instant)>>,
@@ -95,14 +95,14 @@ impl Appending {
         Arc::new(Appending { language: language.into(), successes, ended })
     }
 
-    /// How long after this moment an append was acknowledged that began then or later.
+    /// Returns the time from `moment` until the first append that began at or after it was acknowledged.
     pub(super) fn first_after(&self, moment: Instant) -> Option<Duration> {
         let successes = lock(&self.successes);
         let first = successes.iter().find(|(begun, _)| *begun >= moment);
         first.map(|(_, done)| done.duration_since(moment))
     }
 
-    /// Appends one record to some of the shards, again and again.
+    /// Repeatedly appends one record to each of a few shards.
     pub(super) async fn run(self: Arc<Self>, command: AdapterCommand, load: Load) -> Result<()> {
         let mut adapter = Adapter::start(&command)?;
         adapter.done(&json!({ "do": "connect", "url": load.url })).await?;
@@ -137,20 +137,20 @@ impl Appending {
     }
 }
 
-/// Against a cluster that tells repeats and comes back within the delivery timeout, nothing may fail.
+/// No call may fail: the cluster deduplicates retries and recovers within the delivery timeout.
 fn failed(language: &str, what: &str, failure: &Failure) -> anyhow::Error {
     anyhow::anyhow!("{language}: {what} failed: {}: {}", failure.kind, failure.message)
 }
 
-/// How far behind a consumer was at this moment: the age of the newest record that it had received. A delivery is when it came, and when
-/// its newest record was appended.
+/// Returns a consumer's lag at `moment`: the age of the newest record it had received. Each delivery is a pair of its arrival
+/// time and the append time of its newest record.
 fn behind(deliveries: &[(Instant, Instant)], moment: Instant) -> Duration {
     let before = deliveries.iter().take_while(|(came, _)| *came < moment);
     let newest = before.map(|(_, appended)| *appended).max();
     newest.map_or(Duration::ZERO, |newest| moment.saturating_duration_since(newest))
 }
 
-/// The longest time between these moments in which nothing came.
+/// Returns the longest gap between deliveries in the given interval.
 fn silence(deliveries: &[(Instant, Instant)], from: Instant, until: Instant) -> (Instant, Instant) {
     let within = deliveries.iter().map(|(came, _)| *came).filter(|came| (from..until).contains(came));
     let marks: Vec<Instant> = [from].into_iter().chain(within).chain([until]).collect();
@@ -161,10 +161,10 @@ fn silence(deliveries: &[(Instant, Instant)], from: Instant, until: Instant) -> 
 /// The deliveries of one language.
 #[derive(Debug)]
 pub struct Consuming {
-    /// Which.
+    /// The language's name.
     pub language: String,
     number: u32,
-    /// When each batch came, and when the newest of its records was appended.
+    /// The arrival time of each batch, and the append time of its newest record.
     deliveries: Mutex<Vec<(Instant, Instant)>>,
     acked: Mutex<HashSet<Id>>,
 }
@@ -175,8 +175,8 @@ impl Consuming {
         Arc::new(Consuming { language: language.into(), number, deliveries, acked })
     }
 
-    /// How long after this moment records came again: the first that was appended then or later, or, of a consumer that was busy with
-    /// older ones, the first after its longest silence.
+    /// Returns the time from `moment` until deliveries resumed. That is the first record appended at or after `moment` or, for a
+    /// lagging consumer, the first delivery after its longest gap.
     pub(super) fn first_after(&self, moment: Instant) -> Option<Duration> {
         let deliveries = lock(&self.deliveries);
         let first = deliveries.iter().find(|(_, appended)| *appended >= moment);
@@ -193,8 +193,7 @@ impl Consuming {
         lock(&self.deliveries).last().is_some_and(|(_, appended)| appended.elapsed() < UP_TO_DATE)
     }
 
-    /// What came between this moment and the end of a wait: it tells a subscription that stood still from a consumer that
-    /// was busy with what is older.
+    /// Describes the deliveries during a wait, to distinguish a stalled subscription from a lagging consumer.
     pub(super) fn between(&self, moment: Instant, waited: Duration) -> String {
         let deliveries = lock(&self.deliveries);
         let behind = behind(&deliveries, moment);
@@ -209,7 +208,7 @@ impl Consuming {
         )
     }
 
-    /// Receives and acknowledges until everybody leaves.
+    /// Receives and acknowledges records until the leave phase.
     pub(super) async fn run(self: Arc<Self>, command: AdapterCommand, load: Load) -> Result<()> {
         let mut adapter = Adapter::start(&command)?;
         adapter.done(&json!({ "do": "connect", "url": load.url })).await?;
@@ -261,13 +260,13 @@ fn records_of(answer: &Map<String, Value>) -> Result<Vec<(Id, u64)>> {
 }
 
 fn id_of(id: &Value) -> Result<Id> {
-    let text = id.as_str().context("an id is no text")?;
+    let text = id.as_str().context("an id is not a string")?;
     let mut parts = text.split('-');
-    let mut part = || parts.next().with_context(|| format!("{text:?} is no id"));
+    let mut part = || parts.next().with_context(|| format!("{text:?} is not a record id"));
     Ok(Id { shard: part()?.parse()?, batch: part()?.parse()?, index: part()?.parse()? })
 }
 
-/// Waits until every language has appended and received something.
+/// Waits until every language has appended and received a record.
 pub(super) async fn begun(appending: &[Arc<Appending>], consuming: &[Arc<Consuming>]) -> Result<()> {
     within(SETTLE_TIMEOUT, || {
         let waits = appending
@@ -283,7 +282,7 @@ pub(super) async fn begun(appending: &[Arc<Appending>], consuming: &[Arc<Consumi
     .await
 }
 
-/// Waits until nothing is appended any more.
+/// Waits until all producers have stopped.
 pub(super) async fn ended(appending: &[Arc<Appending>]) -> Result<()> {
     within(SETTLE_TIMEOUT, || {
         let goes_on = appending.iter().filter(|of| !of.ended.load(Ordering::Acquire));
@@ -292,7 +291,7 @@ pub(super) async fn ended(appending: &[Arc<Appending>]) -> Result<()> {
     .await
 }
 
-/// Waits until every subscription has had and acknowledged everything.
+/// Waits until every subscription has received and acknowledged all records.
 pub(super) async fn drained(consuming: &[Arc<Consuming>], stored: &[(Id, u64)]) -> Result<()> {
     within(SETTLE_TIMEOUT, || {
         let left = |of: &Consuming| {
@@ -307,7 +306,7 @@ pub(super) async fn drained(consuming: &[Arc<Consuming>], stored: &[(Id, u64)]) 
     .await
 }
 
-/// Waits until every subscription has what was appended lately, but not for long.
+/// Waits at most `limit` until every subscription has caught up.
 pub(super) async fn caught_up(consuming: &[Arc<Consuming>], limit: Duration) {
     let end = Instant::now() + limit;
     while Instant::now() < end && !consuming.iter().all(|of| of.is_up_to_date()) {
@@ -336,7 +335,8 @@ mod tests {
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         let consuming = Consuming::new("rust", 0);
-        // The node is killed at 30, when what came was appended at 7; nothing comes until 34, and the new records at 50.
+        // The node is killed at 30, when the last delivered record is from 7. Deliveries resume at 34, and new records arrive at
+        // 50.
         let deliveries =
             [(29, 6), (30, 7), (34, 8), (36, 20), (50, 31)].map(|(came, appended)| (at(came), at(appended)));
         *lock(&consuming.deliveries) = deliveries.to_vec();
@@ -348,7 +348,7 @@ mod tests {
         *lock(&consuming.deliveries) =
             [(29, 6), (34, 8), (36, 20), (38, 31)].map(|(came, appended)| (at(came), at(appended))).to_vec();
         assert_eq!(consuming.first_after(at(30)), Some(Duration::from_secs(4)));
-        // One that was up to date.
+        // A consumer that had caught up.
         *lock(&consuming.deliveries) =
             [(29, 29), (33, 29), (35, 31)].map(|(came, appended)| (at(came), at(appended))).to_vec();
         assert_eq!(consuming.first_after(at(30)), Some(Duration::from_secs(5)));

@@ -1,6 +1,6 @@
-//! Load from every language on a cluster whose nodes are killed, paused, cut off and restarted all the time, and what came
-//! of it: whether anything that was acknowledged was lost, doubled, reordered or forgotten, and how long everybody had to
-//! wait.
+//! The failover test: load from every language while nodes are killed, paused, isolated and restarted.
+//!
+//! It checks that no acknowledged record or ack was lost, duplicated or reordered, and measures recovery times.
 
 mod faults;
 mod jetstream;
@@ -40,48 +40,48 @@ pub type Figures = RecoveryTimes;
 #[deprecated(note = "renamed to `FailureMode`")]
 pub type Way = FailureMode;
 
-/// So long a fault waits for consumers that are behind, so that most begin when everything goes on.
+/// Maximum wait for lagging consumers before a fault, so that most faults start from a steady state.
 const CATCH_UP: Duration = Duration::from_secs(5);
-/// A node that was started again serves within this time.
+/// Timeout for a restarted node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What to do.
+/// Settings of a failover run.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Nodes of the cluster.
+    /// Number of nodes.
     pub nodes: u32,
-    /// How long faults happen.
+    /// How long to inject faults.
     pub lasting: Duration,
-    /// Decides about all of them.
+    /// Seed for the choice and timing of faults.
     pub seed: u64,
-    /// Which faults there are.
+    /// The faults to choose from.
     pub faults: Vec<Fault>,
-    /// Who makes the load.
+    /// The adapters that generate the load.
     pub languages: Vec<AdapterCommand>,
 }
 
-/// How it went.
+/// Results of a failover run.
 #[derive(Debug)]
 pub struct Report {
-    /// What the history holds.
+    /// Counts from the history.
     pub summary: Summary,
     /// How often each fault happened.
     pub faults: Vec<(Fault, usize)>,
-    /// How long everybody waited, by fault.
+    /// Recovery times, by fault.
     pub pauses: Pauses,
     /// Longest time in which two nodes delivered the records of one subscription.
     pub longest_overlap: Duration,
-    /// Moves of the subscription that was watched for it.
+    /// Number of times that the witness subscription changed owner.
     pub moves: usize,
-    /// Looks at checkpoints.
+    /// Number of checkpoint samples.
     pub looks: usize,
 }
 
-/// Runs it.
+/// Runs the failover test.
 ///
 /// # Errors
-/// Everything that must not happen: what the history checker found, a checkpoint that went back, owners that overlapped for
-/// longer than a lease, a language whose calls failed, anything that did not go on.
+/// If the history has violations, a checkpoint moved backwards, two owners overlapped for longer than a lease, a call failed, or
+/// progress stopped.
 pub async fn run(settings: &Settings) -> Result<Report> {
     let cluster = TestCluster::builder().nodes(settings.nodes).seed(settings.seed).start().await?;
     let history = Arc::new(History::default());
@@ -89,7 +89,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
     direct.create_stream(STREAM, StreamOptions::new().shard_count(SHARDS)).await?;
     let names: Vec<String> = settings.languages.iter().map(|language| language.language.clone()).collect();
     for name in names.iter().map(String::as_str).chain([witness::NAME]) {
-        // Without a client that left in order, what was not acknowledged comes again after a while.
+        // If a client does not close gracefully, its unacknowledged records are redelivered after the ack timeout.
         let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(20);
         direct.create_subscription(&subscription(name), STREAM, options).await?;
     }
@@ -121,7 +121,6 @@ pub async fn run(settings: &Settings) -> Result<Report> {
             .map(|(language, consuming)| consuming.clone().run(language.clone(), load.clone())),
     );
     let main = async {
-        // Everybody has begun.
         load::begun(&appending, &consuming).await?;
         let rounds = disturb(&cluster, settings, &consuming, &history).await?;
         cluster.await_ready(READY_TIMEOUT).await?;
@@ -140,7 +139,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
 
     let looks = checkpoints.end().await?;
     let (moves, longest_overlap) = witness.end().await?;
-    // Told also of a run that has failed.
+    // Printed even if the run has failed.
     for wait in Pauses::explained(&rounds, &consuming, &timeline) {
         println!("{wait}");
     }
@@ -149,7 +148,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
         Ok(pauses) => println!("\n{pauses}\n"),
         Err(error) => println!("\n{error:#}\n"),
     }
-    // What was lost matters more than who waited too long.
+    // Report data loss before slow recovery.
     let summary = history.check().map_err(|violations| anyhow::anyhow!("{violations}"))?;
     let pauses = pauses?;
     direct.close(SETTLE_TIMEOUT).await?;
@@ -159,7 +158,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
     Ok(Report { summary, faults, pauses, longest_overlap, moves, looks })
 }
 
-/// One fault after another until the time is over.
+/// Injects faults one after another until the time is up.
 async fn disturb(
     cluster: &TestCluster,
     settings: &Settings,
@@ -174,7 +173,7 @@ async fn disturb(
         load::caught_up(consuming, CATCH_UP).await;
         let owners = owners(cluster, &names).await?;
         let round = plan.round(&cluster.nodes().collect::<Vec<_>>(), owners);
-        // What the server did not make durable may come again from here on …
+        // Records whose acks were not durable may be redelivered from here …
         history.note(Event::Restarted);
         let round = round.happen(cluster, READY_TIMEOUT).await?;
         // … until here.
@@ -187,7 +186,7 @@ async fn disturb(
     Ok(rounds)
 }
 
-/// The owners of the subscriptions as the cluster names them: language and number of the node.
+/// Returns the owner of each subscription, as pairs of language and node number.
 async fn owners(cluster: &TestCluster, names: &[String]) -> Result<Vec<(String, u32)>> {
     let address = cluster.addresses().first().copied().context("no node")?;
     let owners = names.iter().map(|name| async move {

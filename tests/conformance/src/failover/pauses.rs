@@ -1,4 +1,4 @@
-//! How long everybody waited after each fault.
+//! Recovery times after each fault.
 
 use super::{
     faults::{Fault, Round},
@@ -9,14 +9,14 @@ use super::{
 use anyhow::{Context as _, Result, ensure};
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-/// Design: first successful append after the kill of a node, p99.
+/// Design target (p99) for the first successful append after a node is killed.
 pub const DESIGN_APPEND: Duration = Duration::from_secs(1);
-/// Design: a subscription moves again after the kill of its owner, p99.
+/// Design target (p99) for a subscription to resume after its owner is killed.
 pub const DESIGN_SUBSCRIPTION: Duration = Duration::from_secs(6);
-/// What is asserted: generous, as the machine may be busy.
+/// The limit for every recovery time. It is generous, because the machine may be busy.
 const MAX_RECOVERY_TIME: Duration = Duration::from_secs(30);
 
-/// Many waits of one kind.
+/// The recovery times of one kind.
 #[derive(Debug, Clone, Default)]
 pub struct Row(Vec<Duration>);
 
@@ -25,12 +25,12 @@ impl Row {
         self.0.push(wait);
     }
 
-    /// How many there are.
+    /// Returns the number of samples.
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// The shortest that at least this share of all are not longer than.
+    /// Returns the smallest sample that at least `share` of all samples do not exceed.
     pub fn quantile(&self, share: f64) -> Duration {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();
@@ -39,7 +39,7 @@ impl Row {
     }
 }
 
-/// Waits by fault, by what was waited for and by language.
+/// Recovery times by fault, operation and language.
 #[derive(Debug, Default)]
 pub struct Pauses {
     rows: BTreeMap<(&'static str, &'static str, String), Row>,
@@ -83,7 +83,7 @@ impl Pauses {
         Ok(pauses)
     }
 
-    /// Tells of every wait for a record that was longer than it should be where it went.
+    /// Describes where the time went in each delivery wait that was longer than expected.
     pub(super) fn explained(
         rounds: &[Round],
         consuming: &[Arc<Consuming>],
@@ -115,12 +115,12 @@ impl Pauses {
         }
     }
 
-    /// Waits of all languages for an append after kills.
+    /// Returns the append recovery times of all languages after kills.
     pub fn appends_after_kills(&self) -> Option<&Row> {
         self.rows.get(&(Fault::Kill.name(), APPEND, ALL.to_owned()))
     }
 
-    /// Waits of all languages for their subscriptions after kills of the owners.
+    /// Returns the subscription recovery times of all languages after kills of the owner.
     pub fn subscriptions_after_kills(&self) -> Option<&Row> {
         self.rows.get(&(Fault::Kill.name(), SUBSCRIPTION, ALL.to_owned()))
     }

@@ -6,16 +6,16 @@ use hstreamdb::{Client, Offset};
 use std::time::Duration;
 
 pub(super) const STREAM: &str = "failover";
-/// Two for every node of three, so that every kill takes the node of some.
+/// Two shards for each of three nodes, so that every kill affects some shards.
 pub(super) const SHARDS: u32 = 6;
-/// Everything comes to an end within this time once the faults are over.
+/// Timeout for the run to finish after the last fault.
 pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) fn subscription(language: &str) -> String {
     format!("failover-{language}")
 }
 
-/// All that is stored, in its order.
+/// Reads all stored records in order.
 pub(super) async fn read_all(url: &str) -> Result<Vec<(Id, u64)>> {
     let client = Client::connect(url).await?;
     let mut stored = Vec::new();

@@ -1,4 +1,4 @@
-//! What every node says about every subscription, all the time: it tells afterwards where a long wait went.
+//! Records each node's view of each subscription over time, to explain slow recoveries.
 
 use anyhow::{Context as _, Result};
 use hstreamdb_proto::api::{
@@ -17,14 +17,14 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::{Channel, Endpoint};
 
-/// Between two questions to one node about one subscription.
+/// Interval between queries to one node about one subscription.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A node that has not answered for this long is silent.
+/// A node that does not respond in this time is recorded as silent.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// Changes that are told of one wait.
+/// Maximum number of changes reported for one wait.
 const MAX_CHANGES: usize = 60;
 
-/// A node says something else than before.
+/// A change in a node's response.
 #[derive(Debug, Clone)]
 struct Change {
     at: Instant,
@@ -34,7 +34,7 @@ struct Change {
 
 type Changes = Arc<Mutex<HashMap<String, Vec<Change>>>>;
 
-/// Asks until it is dropped.
+/// Polls the nodes until it is dropped.
 #[derive(Debug)]
 pub(super) struct Timeline {
     changes: Changes,
@@ -65,14 +65,14 @@ impl Timeline {
         Ok(Timeline { changes, tasks, _end: end.drop_guard() })
     }
 
-    /// What changed between two moments, in seconds after `zero`, with what was so before.
+    /// Describes the initial state and the changes in an interval. Times are in seconds after `zero`.
     pub(super) fn describe(&self, subscription: &str, zero: Instant, until: Instant) -> String {
         let changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
         let all = changes.get(subscription).map_or(&[][..], Vec::as_slice);
         let begin = zero.checked_sub(Duration::from_millis(500)).unwrap_or(zero);
         let mut shown: Vec<&Change> = Vec::new();
         let nodes: std::collections::BTreeSet<u32> = all.iter().map(|change| change.node).collect();
-        // How it was when it began.
+        // The state at the start of the interval.
         shown.extend(
             nodes
                 .iter()
@@ -117,7 +117,7 @@ async fn ask(node: u32, api: HStreamApiClient<Channel>, subscription: String, ch
 async fn answer(node: u32, mut api: HStreamApiClient<Channel>, subscription: &str) -> Result<String> {
     let request = LookupSubscriptionRequest { subscription_id: subscription.to_owned() };
     let owner = api.lookup_subscription(request).await?.into_inner();
-    let owner = owner.server_node.context("the owner is nobody")?.id;
+    let owner = owner.server_node.context("the lookup returned no owner")?.id;
     if owner != node {
         return Ok(format!("names node {owner}"));
     }

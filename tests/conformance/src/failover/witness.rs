@@ -1,4 +1,4 @@
-//! What only somebody who looks from outside notices: owners that overlap, checkpoints that go back.
+//! Observers that detect overlapping subscription owners and checkpoints that move backwards.
 
 use super::stream::SETTLE_TIMEOUT;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -13,32 +13,32 @@ use std::{
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Of its subscription.
+/// Name of the witness subscription.
 pub(super) const NAME: &str = "witness";
-/// How long a node may serve what it owns without having renewed its lease: the default of a server.
+/// The server's default lease: how long a node may serve its resources without renewing.
 pub(super) const LEASE: Duration = Duration::from_secs(3);
-/// The same over a store that is replicated.
+/// The default lease with a replicated store.
 pub(super) const LEASE_OVER_STORE: Duration = Duration::from_secs(10);
-/// Consumers of the watched subscription: when it moves, one of them may still be served by the old owner.
+/// Number of witness consumers. When the subscription moves, one of them may still be served by the old owner.
 const CONSUMERS: usize = 2;
-/// Between two looks at the checkpoints.
+/// Interval between checkpoint samples.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The number of the node that the cluster names as the owner.
+/// Returns the number of the node that owns the subscription.
 pub(super) async fn owner_of(address: SocketAddr, subscription: &str) -> Result<u32> {
     let mut node = HStreamApiClient::connect(format!("http://{address}")).await?;
     let request = LookupSubscriptionRequest { subscription_id: subscription.to_owned() };
     let answer = node.lookup_subscription(request).await?.into_inner();
-    Ok(answer.server_node.context("the owner is nobody")?.id)
+    Ok(answer.server_node.context("the lookup returned no owner")?.id)
 }
 
-/// Everything that one node delivered over one session.
+/// The deliveries of one node in one session.
 #[derive(Debug, Clone)]
 struct Served {
     node: String,
     first: Instant,
     last: Instant,
-    /// What came before it was silent for longer than a lease, and so before anybody else could begin.
+    /// Earlier periods of delivery. Each ended with a gap longer than a lease, during which another node could take over.
     earlier: Vec<(Instant, Instant)>,
 }
 
@@ -47,7 +47,7 @@ impl Served {
         Served { node, first: now, last: now, earlier: Vec::new() }
     }
 
-    /// It goes on. A node that stood still did not meanwhile, and may send late what was on its way before it did.
+    /// Records a delivery. A long gap starts a new period, because a frozen node may send buffered data when it resumes.
     fn note(&mut self, now: Instant, lease: Duration) {
         if now.duration_since(self.last) > lease {
             self.earlier.push((self.first, self.last));
@@ -65,7 +65,7 @@ impl Served {
     }
 }
 
-/// Two consumers of one subscription that remember who served them.
+/// Two consumers of one subscription that record which node served them.
 pub(super) struct Witness {
     client: Client,
     lease: Duration,
@@ -97,8 +97,8 @@ impl Witness {
         Ok(Witness { client, lease, served, ended, tasks })
     }
 
-    /// How often the subscription moved, and the longest time in which two nodes served it.
-    /// Longer than a lease it must not be.
+    /// Returns how often the subscription moved, and the longest time in which two nodes served it. That time must not exceed a
+    /// lease.
     pub(super) async fn end(self) -> Result<(usize, Duration)> {
         self.ended.cancel();
         for task in self.tasks {
@@ -151,7 +151,7 @@ async fn follow(
     Ok(())
 }
 
-/// The longest time in which two of different nodes were both going on.
+/// Returns the longest overlap between the delivery periods of two different nodes.
 fn longest_overlap(served: &[Served]) -> Duration {
     let mut longest = Duration::ZERO;
     for (place, one) in served.iter().enumerate() {
@@ -167,7 +167,7 @@ fn longest_overlap(served: &[Served]) -> Duration {
     longest
 }
 
-/// Who served when, a line for each session; times count from the first delivery.
+/// Describes each session on one line. Times are relative to the first delivery.
 fn describe(served: &[Served]) -> String {
     let Some(base) = served.iter().map(Served::began).min() else { return String::new() };
     let since = |time: Instant| time.duration_since(base).as_secs_f64();
@@ -179,7 +179,7 @@ fn describe(served: &[Served]) -> String {
     served.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Looks at the checkpoints of subscriptions all the time.
+/// Continuously samples the checkpoints of subscriptions.
 pub(super) struct Checkpoints {
     ended: CancellationToken,
     task: JoinHandle<Result<usize>>,
@@ -192,7 +192,7 @@ impl Checkpoints {
         Checkpoints { ended, task }
     }
 
-    /// How many looks there were.
+    /// Stops sampling and returns the number of samples.
     pub(super) async fn end(self) -> Result<usize> {
         self.ended.cancel();
         self.task.await?
@@ -205,7 +205,7 @@ async fn look(client: Client, subscriptions: Vec<String>, ended: CancellationTok
     let mut looks = 0;
     while !ended.is_cancelled() {
         for (number, id) in subscriptions.iter().enumerate() {
-            // Nobody may know while the owner is away.
+            // The call may fail while the owner is down.
             let Ok((_, checkpoints)) = client.get_subscription(id).await else { continue };
             looks += 1;
             for (shard, batch) in checkpoints {
@@ -232,7 +232,7 @@ mod tests {
 
     const LEASE: Duration = Duration::from_secs(3);
 
-    /// One that sends something in each of these seconds.
+    /// A session with a delivery in each of these seconds.
     fn served(node: &str, seconds: impl IntoIterator<Item = u64>, base: Instant) -> Served {
         let mut times = seconds.into_iter().map(|second| base + Duration::from_secs(second));
         let mut served = Served::new(node.into(), times.next().unwrap());

@@ -1,4 +1,4 @@
-//! Steps that store records.
+//! Scenario steps that append records.
 
 use super::{Run, STREAM};
 use crate::{
@@ -17,7 +17,7 @@ use prost::Message as _;
 use serde_json::{Map, Value, json};
 
 impl Run {
-    /// The next records of the scenario; every payload is another one.
+    /// Generates the scenario's next records, each with a unique payload.
     pub(super) fn numbered(&self, records: usize, keys: usize, bytes: usize) -> Vec<(String, Vec<u8>)> {
         (self.appended..self.appended + records)
             .map(|number| {
@@ -38,7 +38,7 @@ impl Run {
         let Some(expected) = error else { return self.finish_append(unrelated).await };
         let answer = self.adapter.answer().await?;
         for (_, payload) in std::mem::take(&mut self.started) {
-            // What was certainly not applied must never be delivered.
+            // A record that was definitely not applied must never be delivered.
             if expected.may_have_been_applied != Some(false) {
                 self.history.unclear(&payload);
             }
@@ -83,14 +83,14 @@ impl Run {
         self.take_ids(&ok, unrelated)
     }
 
-    /// The started records have these ids.
+    /// Assigns the returned ids to the records of the pending append.
     fn take_ids(&mut self, ok: &Map<String, Value>, unrelated: bool) -> Result<()> {
         let ids = ok.get("ids").and_then(Value::as_array).context("no ids")?;
         let records = std::mem::take(&mut self.started);
         ensure!(ids.len() == records.len(), "{} ids for {} records", ids.len(), records.len());
         for (id, (key, payload)) in ids.iter().zip(&records) {
-            let id = id.as_str().context("an id is no text")?;
-            // Nobody knows of an unrelated one, so its delivery shows.
+            let id = id.as_str().context("an id is not a string")?;
+            // Unrelated records stay out of the history, so delivering one is an error.
             if !unrelated {
                 self.history.acknowledged(id, key, payload)?;
             }
@@ -98,7 +98,7 @@ impl Run {
         Ok(())
     }
 
-    /// Appends, and closes the producer over it.
+    /// Appends records and closes the producer while they are in flight.
     pub(super) async fn close_producer(
         &mut self,
         records: Vec<(String, Vec<u8>)>,
@@ -134,7 +134,7 @@ impl Run {
         expect::failed(Err(failure), &expected)
     }
 
-    /// Stores a batch past every client.
+    /// Stores a malformed batch directly, without a client.
     pub(super) async fn poison(&mut self, kind: Poison) -> Result<()> {
         let record = HStreamRecord {
             header: Some(HStreamRecordHeader { flag: 1, key: "poison".into(), ..Default::default() }),
@@ -163,7 +163,7 @@ impl Run {
         let mut shards = Vec::new();
         let mut next = Some(0u128);
         for shard in listed.as_array().context("no list of shards")? {
-            // Numbers that a double cannot hold are text.
+            // Integers that do not fit a double are strings.
             let text = |name: &str| shard[name].to_string().trim_matches('"').to_owned();
             let (id, start, end): (u64, u128, u128) =
                 (text("id").parse()?, text("start").parse()?, text("end").parse()?);

@@ -1,4 +1,4 @@
-//! What a scenario happens on: one server process behind a proxy, or a cluster; on the store that `HSTREAM_TEST_STORE` names.
+//! Starts the server or cluster for a scenario, on the store that `HSTREAM_TEST_STORE` selects.
 
 use crate::scenario::{Scenario, Victim};
 use anyhow::{Context as _, Result, ensure};
@@ -10,34 +10,34 @@ use hstream_testkit::{Fault, RpcProxy, ServerOptions, ServerProcess, Store};
 use hstreamdb_proto::api::{LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient};
 use std::{path::Path, sync::Arc, time::Duration};
 
-/// A node that was started again serves within this time.
+/// Timeout for a restarted node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The servers that a scenario runs against.
 pub(super) enum Deployment {
-    /// A process; the proxy hides that it is another one after a restart.
+    /// One server process behind a proxy, which keeps the address stable across restarts.
     Server {
         options: Box<ServerOptions>,
         server: Option<ServerProcess>,
         proxy: RpcProxy,
-        /// A cluster of its own, at the address that this one announces.
+        /// A separate cluster at the address that this one advertises.
         stranger: Option<ServerProcess>,
         folder: tempfile::TempDir,
     },
-    /// Several nodes in this process. Clients talk to them directly, unless they are to be a broken cluster.
+    /// Several in-process nodes. Clients connect directly, unless the cluster must simulate a broken one.
     Cluster { cluster: Arc<Nodes> },
 }
 
-/// The nodes of a cluster and what is done to them.
+/// The nodes of a cluster, with methods to fail and restart them.
 pub(super) struct Nodes {
     cluster: TestCluster,
     _folder: tempfile::TempDir,
-    /// Stands for all nodes where the cluster is a broken one.
+    /// The proxy in front of all nodes of a broken cluster.
     proxy: Option<RpcProxy>,
 }
 
 impl Deployment {
-    /// `fixtures` is the folder of connectors that a single node is to have.
+    /// Starts the deployment. `fixtures` is the folder of the connectors for a single node.
     pub(super) async fn start(
         scenario: &Scenario,
         fixtures: Option<&Path>,
@@ -73,7 +73,7 @@ impl Deployment {
         })
     }
 
-    /// For clients.
+    /// Returns the URL for clients.
     pub(super) fn url(&self) -> String {
         match self {
             Deployment::Server { proxy, .. } => proxy.url(),
@@ -83,7 +83,7 @@ impl Deployment {
         }
     }
 
-    /// The proxy before the only server.
+    /// Returns the proxy in front of the single server.
     pub(super) fn proxy(&self) -> Result<&RpcProxy> {
         match self {
             Deployment::Server { proxy, .. } => Ok(proxy),
@@ -91,7 +91,7 @@ impl Deployment {
         }
     }
 
-    /// A port of a server, past the proxy.
+    /// Returns a server's own port, bypassing the proxy.
     pub(super) async fn port(&self) -> Result<u16> {
         match self {
             Deployment::Server { server, .. } => Ok(server.as_ref().context("the server is down")?.port()),
@@ -99,7 +99,7 @@ impl Deployment {
         }
     }
 
-    /// SIGKILL, then a start on the same directory.
+    /// Kills the server with SIGKILL and restarts it on the same directory.
     pub(super) fn kill_server(&mut self) -> Result<()> {
         let Deployment::Server { options, server, proxy, .. } = self else {
             anyhow::bail!("a cluster has no server process; kill a node")
@@ -107,14 +107,14 @@ impl Deployment {
         if let Some(server) = server.take() {
             server.kill()?;
         }
-        // The port of the old one may be taken by now; the proxy hides that it is another.
+        // The old port may be taken by now. The proxy hides the change.
         let started = ServerProcess::start(options)?;
         proxy.point_at(started.port())?;
         *server = Some(started);
         Ok(())
     }
 
-    /// Starts another cluster; its port.
+    /// Starts another cluster and returns its port.
     pub(super) fn start_other_cluster(&mut self) -> Result<u16> {
         let Deployment::Server { stranger, folder, .. } = self else {
             anyhow::bail!("a cluster announces its own nodes; give the scenario one")
@@ -132,9 +132,9 @@ impl Deployment {
     }
 }
 
-/// Flags of a server that may run the connectors of a folder.
+/// Returns the server flags that register the connectors in a folder.
 fn connectors(fixtures: &Path, folder: &Path) -> Vec<String> {
-    // The program itself where it is known: what stands in the path may be a script that looks for it, which takes long.
+    // Prefer the real interpreter: the one on the PATH may be a slow shim script.
     let python = Some("/usr/bin/python3").filter(|path| Path::new(path).is_file()).unwrap_or("python3");
     let program = |kind: &str, file: &str| {
         let program = fixtures.join(file);
@@ -162,7 +162,7 @@ impl Nodes {
         Ok(self.cluster.address(*running.first().context("no node runs")?)?.port())
     }
 
-    /// Switches a node off without a word.
+    /// Crashes a node without closing its connections.
     pub(super) async fn kill(&self, victim: Victim, subscription: &str) -> Result<()> {
         let node = match victim {
             Victim::Owner => self.owner(subscription).await?,
@@ -180,10 +180,10 @@ impl Nodes {
         let mut node = HStreamApiClient::connect(format!("http://127.0.0.1:{port}")).await?;
         let request = LookupSubscriptionRequest { subscription_id: subscription.to_owned() };
         let owner = node.lookup_subscription(request).await?.into_inner().server_node;
-        Ok(owner.context("the owner is nobody")?.id)
+        Ok(owner.context("the lookup returned no owner")?.id)
     }
 
-    /// Starts what is down, and waits until all serve.
+    /// Restarts the nodes that are down and waits until all are ready.
     pub(super) async fn start_again(&self) -> Result<()> {
         let killed = self.with_status(NodeStatus::Killed).await?;
         ensure!(!killed.is_empty(), "all nodes run");
@@ -193,7 +193,7 @@ impl Nodes {
         Ok(self.cluster.await_ready(READY_TIMEOUT).await?)
     }
 
-    /// Stops every node in order and starts it again, one after the other.
+    /// Restarts the nodes gracefully, one at a time.
     pub(super) async fn roll(&self) -> Result<()> {
         for node in self.cluster.nodes() {
             self.cluster.stop(node).await?;

@@ -27,19 +27,19 @@ use deployment::Deployment;
 
 const STREAM: &str = "conformance";
 const SUBSCRIPTION: &str = "conformance-reader";
-/// Programs of connectors, from the folder of this crate.
+/// The connector fixtures, relative to this crate's folder.
 const FIXTURES: &str = "../../server-sim/tests/connectors/fixtures";
-/// Bound on what a step expects to come.
+/// Timeout for records that a step expects.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same where it is expected not to come, because the server is broken or the language cannot.
+/// The shorter timeout for runs that are expected to fail, because the server is broken or the language is excepted.
 const BROKEN_RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before something is asked for again.
+/// Interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs `scenario`; `broken` makes the server a broken one, to see that the scenario notices.
+/// Runs `scenario`. `broken` injects a server fault, to check that the scenario detects it.
 ///
 /// # Errors
-/// What did not hold.
+/// Describes the expectation that failed.
 pub async fn run(scenario: &Scenario, command: &AdapterCommand, broken: Option<Fault>) -> Result<()> {
     let fixtures = scenario.connectors.then(|| command.folder.join(FIXTURES));
     let deployment = Deployment::start(scenario, fixtures.as_deref(), broken).await?;
@@ -72,7 +72,7 @@ struct Run {
     command: AdapterCommand,
     deployment: Deployment,
     history: History,
-    /// Numbers the records.
+    /// Number of records appended so far.
     appended: usize,
     started: Vec<(String, Vec<u8>)>,
     times: HashMap<String, u64>,
@@ -161,7 +161,7 @@ impl Run {
             }
             Step::Call { name, arguments, answer, eventually } => {
                 let command = self.managing(name, arguments).await?;
-                // One without an answer has none in every language.
+                // A call without a result must return nothing in every language.
                 let answer = if answer.is_null() { json!({}) } else { json!({ "answer": answer }) };
                 self.command(&command, &answer, *eventually).await?;
             }
@@ -194,7 +194,8 @@ impl Run {
         Ok(())
     }
 
-    /// Does something, and appends so many records at a time until it is done and once more after it; none if 0.
+    /// Runs an action while appending records in groups of the given size, then appends one more group. A size of 0 appends
+    /// nothing.
     async fn append_while(
         &mut self,
         records: usize,
@@ -230,7 +231,7 @@ impl Run {
         Ok(managing(name, &self.filled(&Value::Object(arguments.clone())).await?))
     }
 
-    /// Gives a command until its answer holds what is expected; once, unless that may come later.
+    /// Runs a command and checks its answer. With `eventually`, retries until the answer matches.
     async fn command(&mut self, command: &Value, expected: &Value, eventually: bool) -> Result<()> {
         let expected = &self.filled(expected).await?;
         let end = Instant::now() + self.within;
@@ -246,7 +247,7 @@ impl Run {
         }
     }
 
-    /// The clock after it has ticked: appends before and after lie in other milliseconds.
+    /// Returns the time after the clock has ticked, so that earlier and later appends have different timestamps.
     async fn new_millisecond(&self) -> Result<u64> {
         let now = || -> Result<u64> {
             Ok(u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?)
@@ -261,7 +262,7 @@ impl Run {
         }
     }
 
-    /// The server itself, past the proxy.
+    /// Connects directly to the server, bypassing the proxy.
     async fn raw(&self) -> Result<HStreamApiClient<Channel>> {
         let port = self.deployment.port().await?;
         Ok(HStreamApiClient::connect(format!("http://127.0.0.1:{port}")).await?)
@@ -282,7 +283,7 @@ impl Run {
         Ok(shards)
     }
 
-    /// `value` with what its `$` texts stand for.
+    /// Returns `value` with its `$` placeholders substituted.
     async fn filled(&self, value: &Value) -> Result<Value> {
         Ok(match value {
             Value::String(text) if text.starts_with('$') => self.meaning(text).await?,
@@ -329,7 +330,7 @@ impl Run {
     }
 }
 
-/// A whole number as answers have it: text where a double cannot hold it.
+/// Formats an integer as adapters do: as a string if it does not fit a double.
 fn whole(digits: &str) -> Value {
     match digits.parse::<u64>() {
         Ok(number) if number <= 1 << 53 => number.into(),

@@ -1,4 +1,4 @@
-//! Another cluster at the address that the cluster of the scenario announces.
+//! The scenario step that puts another cluster at the advertised address.
 
 use super::{Run, STREAM, SUBSCRIPTION};
 use anyhow::{Context as _, Result};

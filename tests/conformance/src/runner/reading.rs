@@ -1,4 +1,4 @@
-//! Steps of readers.
+//! Scenario steps that use readers.
 
 use super::{Run, STREAM, receiving};
 use crate::{adapter::Failure, expect, scenario::Read};
@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a reader that has given everything and does not end is listened to.
+/// How long to wait for unexpected records from a reader that does not end.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(300);
 
 impl Run {
@@ -95,7 +95,7 @@ impl Run {
     }
 }
 
-/// The same records, in the same order within each shard.
+/// Checks that the records are the same, and in the same order within each shard.
 fn same(ids: &[String], expected: &[String]) -> Result<()> {
     fn by_shard(ids: &[String]) -> HashMap<&str, Vec<&String>> {
         let mut shards: HashMap<&str, Vec<&String>> = HashMap::new();

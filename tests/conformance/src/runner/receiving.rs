@@ -1,4 +1,4 @@
-//! Steps of consumers.
+//! Scenario steps that use consumers.
 
 use super::{POLL_INTERVAL, RECEIVE_TIMEOUT, Run, SUBSCRIPTION};
 use crate::{adapter::Failure, expect, scenario::ExpectedError};
@@ -10,13 +10,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// One wait of several consumers that take turns.
+/// The wait per consumer when several are polled in turn.
 const RECEIVE_SLICE: Duration = Duration::from_millis(50);
 
-/// Less than a call takes that waits for its own handler: three quarters of the default timeout of 30 s.
+/// Shorter than a call that waits for its own handler, which takes three quarters of the default timeout of 30 s.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Bound on telling a consumer that it is over.
+/// Timeout for a consumer to learn that it has ended.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A received record.
@@ -82,7 +82,7 @@ impl Run {
 
     pub(super) async fn receive_again(&mut self, consumer: &str) -> Result<()> {
         let mut open: HashSet<String> = self.history.open().into_iter().collect();
-        ensure!(!open.is_empty(), "nothing is open that could come again");
+        ensure!(!open.is_empty(), "no record is awaiting redelivery");
         let end = Instant::now() + self.within;
         while !open.is_empty() {
             let left = end.saturating_duration_since(Instant::now());
@@ -128,10 +128,10 @@ impl Run {
             if answer.is_err() {
                 return expect::failed(answer, error);
             }
-            // What was on its way may come before the end.
+            // Batches in flight may arrive before the end.
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        bail!("the consumer was not told")
+        bail!("the consumer did not end")
     }
 
     pub(super) async fn leave_in_handler(&mut self, close: bool) -> Result<()> {
@@ -159,7 +159,7 @@ impl Run {
         self.adapter.call(&command).await
     }
 
-    /// One batch, or none in that time.
+    /// Receives one batch, or none if the wait times out.
     async fn batch(&mut self, consumer: &str, within: Duration, ack: bool) -> Result<Batch> {
         let answer = match self.ask_batch(consumer, within, ack).await? {
             Ok(answer) => answer,
@@ -188,6 +188,6 @@ impl Run {
 
 struct Batch {
     ids: Vec<String>,
-    /// It came and nobody can decode it.
+    /// The batch was delivered but cannot be decoded.
     unreadable: bool,
 }

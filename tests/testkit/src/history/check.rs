@@ -1,29 +1,29 @@
-//! The rules.
+//! Checks a history against the delivery contract.
 
 use super::event::{Event, Id, Outcome, Promise};
 use super::violation::{Violation, Violations};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// How much of what a history holds that passed.
+/// Counts from a history that passed the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Summary {
     /// Appends.
     pub appended: usize,
     /// Appends that were acknowledged.
     pub stored: usize,
-    /// Appends that certainly failed.
+    /// Appends that definitely failed.
     pub failed: usize,
-    /// Appends whose outcome was said to be unknown.
+    /// Appends with an unknown outcome.
     pub unknown: usize,
-    /// Records stored more often than once, where that is allowed.
+    /// Records stored more than once, where that is allowed.
     pub doubled: usize,
-    /// Records shown to consumers.
+    /// Records delivered to consumers.
     pub delivered: usize,
-    /// Those of them that had been shown before.
+    /// Deliveries that were redeliveries.
     pub redelivered: usize,
     /// Records acknowledged by consumers.
     pub acked: usize,
-    /// Records given by readers.
+    /// Records returned by readers.
     pub read: usize,
 }
 
@@ -49,7 +49,7 @@ struct Consumer {
     subscription: u32,
     attached_at: usize,
     in_order: bool,
-    /// Restarts of the server there had been when it began to leave.
+    /// Number of server restarts when the consumer began to leave.
     left_after: Option<u32>,
     acked: HashSet<Id>,
     newest: HashMap<u64, Id>,
@@ -57,7 +57,7 @@ struct Consumer {
 
 #[derive(Debug, Default)]
 struct Subscription {
-    /// Ids with the moment from which they are safe.
+    /// For each id, the event from which its acknowledgement is confirmed.
     confirmed: HashMap<Id, usize>,
     delivered: HashSet<Id>,
     acked: HashSet<Id>,
@@ -81,10 +81,10 @@ struct Run {
     consumers: HashMap<u32, Consumer>,
     subscriptions: BTreeMap<u32, Subscription>,
     readers: BTreeMap<u32, Reader>,
-    /// What each id was said to be, by whoever said it first.
+    /// The record that each id was first reported with.
     records: BTreeMap<Id, u64>,
     restarts: u32,
-    /// Shown to a consumer or given by a reader.
+    /// Records delivered to a consumer or returned by a reader.
     shown: BTreeMap<Id, u64>,
     kept: BTreeMap<Id, u64>,
 }
@@ -191,7 +191,7 @@ impl Run {
         }
     }
 
-    /// An id stands for one record, whoever says so.
+    /// Checks that all reports of an id name the same record.
     fn known(&mut self, id: Id, record: u64) {
         let known = *self.records.entry(id).or_insert(record);
         if known != record {
@@ -284,7 +284,7 @@ impl Run {
         }
     }
 
-    /// Per lane and shard, records are stored in the order of their appends.
+    /// Checks that records are stored in append order, per lane and shard.
     fn check_order(&mut self) {
         let mut places: HashMap<u64, Id> = HashMap::new();
         for (id, record) in &self.kept {
@@ -295,7 +295,7 @@ impl Run {
             for record in records {
                 let id = match self.appends.get(record).and_then(|append| append.outcome) {
                     Some(Outcome::Stored(id)) => Some(id),
-                    // Elsewhere nothing keeps a batch that was given up from coming late.
+                    // Under the other promises, an abandoned batch may be stored late.
                     _ if *promise == Some(Promise::ExactlyOnce) => places.get(record).copied(),
                     _ => None,
                 };
@@ -303,7 +303,7 @@ impl Run {
                 if let Some(later) = newest.get(&id.shard)
                     && later.1 > id
                 {
-                    // The one of higher id was appended before this one.
+                    // The record with the higher id was appended before this one.
                     self.violations.push(Violation::Inverted { earlier: *later, later: (*record, id) });
                     continue;
                 }

@@ -4,14 +4,14 @@ use hstreamdb_proto::api;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Identity and place of a stored record; ordered within a shard.
+/// The id of a stored record. Ids are ordered within a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Id {
-    /// Its shard.
+    /// The shard id.
     pub shard: u64,
-    /// Its batch.
+    /// The batch id.
     pub batch: u64,
-    /// Its place in the batch.
+    /// The record's index in the batch.
     pub index: u32,
 }
 
@@ -27,66 +27,66 @@ impl From<api::RecordId> for Id {
     }
 }
 
-/// What holds for the records of a lane.
+/// The delivery guarantee for the records of a lane (one sequential caller of appends).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Promise {
     /// Stored once and in order, whatever the outcome was.
     ExactlyOnce,
-    /// Stored at most once; one whose outcome is unknown may come late.
+    /// Stored at most once. A record with an unknown outcome may be stored late.
     AtMostOnce,
-    /// May be stored more than once; what is acknowledged is in order.
+    /// May be stored more than once. Acknowledged records are in order.
     Duplicates,
 }
 
-/// What an append was answered with.
+/// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It is stored under this id.
+    /// The record is stored under this id.
     Stored(Id),
-    /// It is certainly not stored.
+    /// The record is definitely not stored.
     Failed,
-    /// Nobody knows.
+    /// The record may or may not be stored.
     Unknown,
 }
 
-/// Something that happened. Numbers of records, lanes, producers, consumers, subscriptions and readers are the test's own.
+/// An event in a history. The test assigns the numbers of records, lanes, producers, consumers, subscriptions and readers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "event")]
 #[allow(missing_docs, reason = "the fields say what they are")]
 pub enum Event {
-    /// A caller begins that appends one record after the other.
+    /// A lane starts: a caller that appends records sequentially.
     Lane { lane: u32, promise: Promise },
     /// An append begins.
     Invoked { record: u64, lane: u32 },
-    /// An append has ended.
+    /// An append has completed.
     Resolved { record: u64, outcome: Outcome },
-    /// Nobody will hear how the append ended.
+    /// The receipt was dropped, so the outcome will not be reported.
     Released { record: u64 },
-    /// A producer says what it holds when all its records are resolved.
+    /// A producer reports its buffer usage after all its records have resolved.
     Idle { producer: u32, records: usize, bytes: usize },
-    /// A consumer begins. One that is `in_order` has had no loss of connection and no ack timeout to explain a step back.
+    /// A consumer attaches. With `in_order`, no lost connection or ack timeout can excuse an out-of-order delivery.
     Attached { consumer: u32, subscription: u32, in_order: bool },
-    /// A consumer was shown a batch.
+    /// A consumer received a batch.
     Delivered { consumer: u32, records: Vec<(Id, u64)> },
     /// A consumer has acknowledged records.
     Acked { consumer: u32, ids: Vec<Id> },
-    /// A consumer begins to leave in order.
+    /// A consumer begins a graceful close.
     Leaving { consumer: u32 },
-    /// The consumer has left in order: the server has read all that it had acknowledged.
+    /// The consumer has closed gracefully: the server has read all its acknowledgements.
     Confirmed { consumer: u32 },
-    /// The server forgets what it had not made durable, which includes acknowledgements behind an open record. To be
-    /// noted before and after.
+    /// The server loses state that was not durable, including acknowledgements after an unacknowledged record. Record this event
+    /// both before and after a restart.
     Restarted,
-    /// Everything stored is said to have been delivered and acknowledged.
+    /// The test claims that every stored record was delivered and acknowledged.
     Drained { subscription: u32 },
     /// A reader is opened at the earliest record of one shard or of all.
     Opened { reader: u32, shard: Option<u64> },
-    /// A reader has given a batch.
+    /// A reader has returned a batch.
     Read { reader: u32, records: Vec<(Id, u64)> },
-    /// A reader has come to its end, which was what was the newest record when it was opened.
+    /// A reader has reached its end: the newest record at the time it was opened.
     Finished { reader: u32 },
-    /// What is stored at the end, in the order in which it is read, all shards one after the other.
+    /// The records stored at the end of the run, in read order, shard by shard.
     Kept { records: Vec<(Id, u64)> },
 }

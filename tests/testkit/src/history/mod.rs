@@ -1,8 +1,8 @@
-//! What happened in a run, and whether it may have.
+//! Records the events of a test run and checks them against the delivery contract.
 //!
-//! A test records every append with its outcome, every delivery, acknowledgement and read, and at the end what is stored
-//! ([`History::keep`]). [`History::check`] compares all of it with the delivery contract. The events are plain data, so a
-//! history can also be put together by hand or come from another process as lines of JSON.
+//! A test records every append with its outcome, every delivery, acknowledgement and read, and finally the stored records
+//! ([`History::keep`]). [`History::check`] then reports all violations. Events are plain data, so a history can also be built by
+//! hand or read from another process as JSON lines.
 //!
 //! ```
 //! use hstream_testkit::history::{History, Id, Outcome, Promise};
@@ -30,7 +30,7 @@ pub use violation::{Violation, Violations};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// Everything that happened in one run, in the order in which it was noticed.
+/// The events of one run, in the order in which they were observed.
 #[derive(Debug, Default)]
 pub struct History {
     events: Mutex<Vec<Event>>,
@@ -52,88 +52,88 @@ impl History {
         self.events.lock().push(event);
     }
 
-    /// All events so far.
+    /// Returns all events so far.
     pub fn events(&self) -> Vec<Event> {
         self.events.lock().clone()
     }
 
-    /// A new caller of appends.
+    /// Starts a lane, which is a caller that appends sequentially, and returns its number.
     pub fn lane(&self, promise: Promise) -> u32 {
         let lane = self.lanes.fetch_add(1, Ordering::Relaxed);
         self.note(Event::Lane { lane, promise });
         lane
     }
 
-    /// An append of a new record begins; call it before the append.
+    /// Records the start of an append and returns the new record's number. Call it before the append.
     pub fn invoke(&self, lane: u32) -> u64 {
         let record = self.records.fetch_add(1, Ordering::Relaxed);
         self.note(Event::Invoked { record, lane });
         record
     }
 
-    /// An append has ended.
+    /// Records the outcome of an append.
     pub fn resolve(&self, record: u64, outcome: Outcome) {
         self.note(Event::Resolved { record, outcome });
     }
 
-    /// The receipt was dropped.
+    /// Records that the receipt of an append was dropped.
     pub fn release(&self, record: u64) {
         self.note(Event::Released { record });
     }
 
-    /// What a producer holds when all its records are resolved.
+    /// Records a producer's buffer usage after all its records have resolved.
     pub fn idle(&self, producer: u32, records: usize, bytes: usize) {
         self.note(Event::Idle { producer, records, bytes });
     }
 
-    /// A new consumer of a subscription.
+    /// Records a new consumer of a subscription and returns its number.
     pub fn attach(&self, subscription: u32, in_order: bool) -> u32 {
         let consumer = self.consumers.fetch_add(1, Ordering::Relaxed);
         self.note(Event::Attached { consumer, subscription, in_order });
         consumer
     }
 
-    /// A consumer was shown a batch.
+    /// Records that a consumer received a batch.
     pub fn deliver(&self, consumer: u32, records: &[(Id, u64)]) {
         self.note(Event::Delivered { consumer, records: records.to_vec() });
     }
 
-    /// A consumer has acknowledged records.
+    /// Records that a consumer acknowledged records.
     pub fn ack(&self, consumer: u32, ids: &[Id]) {
         self.note(Event::Acked { consumer, ids: ids.to_vec() });
     }
 
-    /// A consumer begins to leave in order.
+    /// Records that a consumer began a graceful close.
     pub fn leave(&self, consumer: u32) {
         self.note(Event::Leaving { consumer });
     }
 
-    /// The consumer has left in order.
+    /// Records that a consumer closed gracefully.
     pub fn confirm(&self, consumer: u32) {
         self.note(Event::Confirmed { consumer });
     }
 
-    /// A reader is opened at the earliest record, of one shard or of all.
+    /// Records that a reader was opened at the earliest record of one shard or of all, and returns its number.
     pub fn open(&self, shard: Option<u64>) -> u32 {
         let reader = self.readers.fetch_add(1, Ordering::Relaxed);
         self.note(Event::Opened { reader, shard });
         reader
     }
 
-    /// A reader has given a batch.
+    /// Records that a reader returned a batch.
     pub fn read(&self, reader: u32, records: &[(Id, u64)]) {
         self.note(Event::Read { reader, records: records.to_vec() });
     }
 
-    /// What is stored at the end.
+    /// Records the contents of the stream at the end of the run.
     pub fn keep(&self, records: &[(Id, u64)]) {
         self.note(Event::Kept { records: records.to_vec() });
     }
 
-    /// Compares everything with the contract.
+    /// Checks the history against the delivery contract.
     ///
     /// # Errors
-    /// All that must not have happened.
+    /// Returns all violations.
     pub fn check(&self) -> Result<Summary, Violations> {
         check::check(&self.events.lock())
     }

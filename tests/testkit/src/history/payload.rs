@@ -1,22 +1,22 @@
-//! Payloads that know which record they are.
+//! Verifiable payloads that encode their record number.
 
 const NUMBER: usize = size_of::<u64>();
 
-/// A payload of `length` bytes, at least 8, for a record.
+/// Builds the payload of a record. It has `length` bytes, but at least 8.
 pub fn payload(record: u64, length: usize) -> Vec<u8> {
     let mut bytes = record.to_be_bytes().to_vec();
     bytes.extend((NUMBER..length).map(|place| filler(record, place)));
     bytes
 }
 
-/// The record a payload is for; `None` when it is not one of [`payload`] or was altered.
+/// Returns the record number of a payload, or `None` if it was altered or not built by [`payload`].
 pub fn record_of(payload: &[u8]) -> Option<u64> {
     let record = u64::from_be_bytes(payload.get(..NUMBER)?.try_into().ok()?);
     let rest = payload.iter().enumerate().skip(NUMBER);
     rest.into_iter().all(|(place, byte)| *byte == filler(record, place)).then_some(record)
 }
 
-/// Compressible, and another byte for every record and place.
+/// A compressible filler byte that depends on the record and the position.
 fn filler(record: u64, place: usize) -> u8 {
     (record.wrapping_mul(31) as u8) ^ (place as u8 & 0x0f)
 }

@@ -1,4 +1,4 @@
-//! Every rule has a history that breaks it and one close by that does not.
+//! Tests each rule with a history that violates it and a similar one that does not.
 
 use super::*;
 

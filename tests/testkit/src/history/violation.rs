@@ -1,48 +1,48 @@
-//! What must not have happened.
+//! Violations of the delivery contract.
 
 use super::event::Id;
 use std::fmt;
 
-/// One thing that must not have happened.
+/// One violation of the delivery contract.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the fields say what they are")]
 pub enum Violation {
     /// An acknowledged record is not stored under its id.
     Lost { record: u64, id: Id },
-    /// A record is stored that nobody appended.
+    /// A stored record was never appended.
     Invented { record: u64, id: Id },
-    /// A record is stored whose append certainly failed.
+    /// A record is stored although its append definitely failed.
     FailedAndStored { record: u64, id: Id },
-    /// A record is stored twice and must not be.
+    /// A record is stored twice where duplicates are not allowed.
     Doubled { record: u64, first: Id, second: Id },
-    /// Two records of one lane are in a shard the other way round.
+    /// Two records of one lane are stored in a shard in reverse order.
     Inverted { earlier: (u64, Id), later: (u64, Id) },
-    /// One id stands for two records.
+    /// One id was reported for two records.
     Ambiguous { id: Id, one: u64, other: u64 },
-    /// The final look itself stepped back or repeated.
+    /// The final read returned ids out of order or twice.
     Unsorted { id: Id },
-    /// An append was answered twice.
+    /// An append resolved twice.
     ResolvedTwice { record: u64 },
-    /// An append was never answered.
+    /// An append never resolved.
     Unresolved { record: u64 },
-    /// A producer holds room for records that are all resolved.
+    /// A producer still holds buffer capacity although all its records have resolved.
     RoomHeld { producer: u32, records: usize, bytes: usize },
-    /// A record was shown that is not stored: it was shown before it was safe, or made up.
+    /// A delivered record is not stored: it was delivered before it was durable, or never existed.
     Phantom { record: u64, id: Id },
-    /// A consumer was shown a batch again that it had acknowledged whole.
+    /// A batch was redelivered to a consumer that had acknowledged all of it.
     ShownAfterAck { consumer: u32, id: Id },
-    /// A record came to a consumer that began after its acknowledgement was safe.
+    /// A record was delivered to a consumer that attached after the record's acknowledgement was confirmed.
     ShownAfterConfirmation { consumer: u32, id: Id },
-    /// A consumer was shown an earlier record after a later one, without a reason.
+    /// A consumer received records out of order without a cause.
     DeliveredBackwards { consumer: u32, id: Id, after: Id },
-    /// A subscription that is said to be drained has not delivered a record.
+    /// A subscription that was reported as drained did not deliver a record.
     Undelivered { subscription: u32, id: Id },
-    /// A reader gave a record again, or an earlier one after a later one.
+    /// A reader returned a record twice or out of order.
     ReadBackwards { reader: u32, id: Id, after: Id },
-    /// A reader has left out a record.
+    /// A reader skipped a record.
     ReadHole { reader: u32, id: Id },
-    /// A reader has ended before a record that was acknowledged when it was opened.
+    /// A reader ended before a record that was already acknowledged when it was opened.
     ReadShort { reader: u32, id: Id },
 }
 
@@ -51,7 +51,7 @@ impl fmt::Display for Violation {
         match self {
             Violation::Lost { record, id } => write!(f, "record {record}, acknowledged as {id}, is lost"),
             Violation::Invented { record, id } => {
-                write!(f, "{id} holds record {record}, which nobody appended")
+                write!(f, "{id} holds record {record}, which was never appended")
             }
             Violation::FailedAndStored { record, id } => {
                 write!(f, "record {record} certainly failed, and is stored as {id}")
@@ -65,7 +65,7 @@ impl fmt::Display for Violation {
                 earlier.0, earlier.1, later.0, later.1
             ),
             Violation::Ambiguous { id, one, other } => write!(f, "{id} stands for records {one} and {other}"),
-            Violation::Unsorted { id } => write!(f, "the final look came to {id} out of order"),
+            Violation::Unsorted { id } => write!(f, "the final read returned {id} out of order"),
             Violation::ResolvedTwice { record } => write!(f, "record {record} was answered twice"),
             Violation::Unresolved { record } => write!(f, "record {record} was never answered"),
             Violation::RoomHeld { producer, records, bytes } => write!(
@@ -110,7 +110,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// All that must not have happened in a history. Shows the first twenty.
+/// All violations in a history. Displays the first twenty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violations(pub Vec<Violation>);
 
@@ -118,7 +118,7 @@ impl std::error::Error for Violations {}
 
 impl fmt::Display for Violations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} things must not have happened:", self.0.len())?;
+        write!(f, "{} violations of the delivery contract:", self.0.len())?;
         for violation in self.0.iter().take(20) {
             write!(f, "\n  {violation}")?;
         }

@@ -3,51 +3,50 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A direction.
+/// A direction of traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Way {
-    /// What the client sends.
+    /// From the client to the server.
     ToServer,
-    /// What the server sends.
+    /// From the server to the client.
     ToClient,
 }
 
-/// How a connection ends.
+/// The way in which a connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Ending {
     /// FIN, as from a process that closed its socket.
     Close,
-    /// RST, as from a machine that knows nothing of the connection.
+    /// RST, as from a host that has no state for the connection.
     Reset,
-    /// Without a word: the server is told by RST, the client never, as when a machine or an address translation on the
-    /// way is gone.
+    /// The server gets an RST and the client gets nothing, as when a host or a NAT entry on the path disappears.
     Silence,
 }
 
-/// What one direction is like. The default is a good network.
+/// The conditions in one direction. The default is a healthy network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Flow {
-    /// How long every byte is under way.
+    /// The delay of every byte.
     pub latency: Duration,
-    /// Up to so much more, drawn anew for every piece; order is kept.
+    /// Maximum additional delay, chosen at random for each chunk. Order is preserved.
     pub jitter: Duration,
-    /// Bytes a second of each connection; `None` is without limit.
+    /// Bandwidth of each connection. `None` means unlimited.
     pub bytes_per_second: Option<u64>,
-    /// Half-open: what is sent, the end included, is taken and never arrives. A connection that lost something this way
-    /// is reset as soon as this is over.
+    /// Half-open: data and FIN are accepted but never arrive. A connection that lost data this way is reset when the setting is
+    /// turned off.
     pub swallow: bool,
-    /// Each connection ends so once it has carried this many more bytes.
+    /// Ends each connection in the given way after it has carried this many more bytes.
     pub ends_after: Option<(u64, Ending)>,
 }
 
-/// What happens to all connections.
+/// The conditions shared by all connections.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Conditions {
     pub(super) to_server: Flow,
     pub(super) to_client: Flow,
     pub(super) frozen: bool,
     pub(super) refusing: bool,
-    /// Grows with every cut.
+    /// Incremented by every cut.
     pub(super) cuts: u64,
     pub(super) cut: Ending,
     pub(super) target: SocketAddr,

@@ -1,4 +1,4 @@
-//! One connection through a link.
+//! Forwards one connection through a link.
 
 use super::conditions::{Conditions, Ending, Flow, Way};
 use super::stats::Counters;
@@ -21,17 +21,17 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Most bytes taken from a socket at once.
+/// Maximum number of bytes per socket read.
 const MAX_CHUNK_BYTES: usize = 16 * 1024;
-/// Pieces of one direction under way.
+/// Maximum number of chunks in flight per direction.
 const MAX_CHUNKS_IN_FLIGHT: usize = 32;
-/// A throttled direction writes this often.
+/// Interval between writes in a throttled direction.
 const TICK: Duration = Duration::from_millis(20);
 
-/// A piece and when it arrives.
+/// A chunk and its arrival time.
 type DelayedChunk = (Instant, Bytes);
 
-/// Carries a connection to its end.
+/// Forwards a connection until it ends.
 pub(super) async fn carry(
     mut client: TcpStream,
     mut conditions: watch::Receiver<Conditions>,
@@ -43,7 +43,7 @@ pub(super) async fn carry(
     tokio::pin!(cut);
     let thaw = async { conditions.wait_for(|now| !now.frozen).await.map(|now| now.target) };
     let target = tokio::select! {
-        // Accepted, and nothing comes of it until the link resumes.
+        // The connection is accepted but not forwarded until the link resumes.
         Ok(target) = thaw => target,
         ending = &mut cut => {
             count(&counters.broken);
@@ -58,7 +58,7 @@ pub(super) async fn carry(
         finish(&client, Ending::Reset);
         return;
     };
-    // Latency is what the link says, not what the kernel adds.
+    // Disable Nagle's algorithm so that only the link adds latency.
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
     let ending = {
         let (from_client, to_client) = client.split();
@@ -91,7 +91,7 @@ pub(super) async fn carry(
     finish(&client, ending);
 }
 
-/// Takes whatever comes until the peer gives up by itself.
+/// Discards input until the peer closes the connection.
 async fn swallow(client: &mut TcpStream) {
     let mut buffer = vec![0; MAX_CHUNK_BYTES];
     while let Ok(1..) = client.read(&mut buffer).await {}
@@ -108,12 +108,12 @@ fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Resolves with the next cut after the first `seen`, or when the link is gone.
+/// Resolves at the first cut after `seen`, or when the link is dropped.
 async fn cut(mut conditions: watch::Receiver<Conditions>, seen: u64) -> Ending {
     conditions.wait_for(|now| now.cuts > seen).await.map_or(Ending::Reset, |now| now.cut)
 }
 
-/// One direction.
+/// Forwards one direction of a connection.
 #[derive(Debug, Clone)]
 struct Pump<'a> {
     way: Way,
@@ -123,7 +123,7 @@ struct Pump<'a> {
 }
 
 impl Pump<'_> {
-    /// Ok after an end that was passed on; an error is how the whole connection ends.
+    /// Returns `Ok` after forwarding the end of the stream. An error says how to end the whole connection.
     async fn run(self, from: ReadHalf<'_>, to: WriteHalf<'_>, random: StdRng) -> Result<(), Ending> {
         let (sender, receiver) = mpsc::channel(MAX_CHUNKS_IN_FLIGHT);
         let writer = self.clone();
@@ -136,7 +136,7 @@ impl Pump<'_> {
         now.map(|now| now.flow(way)).map_err(|_| Ending::Reset)
     }
 
-    /// Reads pieces and says when each arrives.
+    /// Reads chunks and assigns each an arrival time.
     async fn take(
         mut self,
         mut from: ReadHalf<'_>,
@@ -152,13 +152,13 @@ impl Pump<'_> {
             let Some(piece) = buffer.get(..length).filter(|piece| !piece.is_empty()) else { return Ok(()) };
             let flow = self.conditions.borrow().flow(self.way);
             let delay = flow.latency + flow.jitter.mul_f64(random.random::<f64>());
-            // Bytes never overtake each other.
+            // Jitter must not reorder bytes.
             latest = latest.max(Instant::now() + delay);
             permit.send((latest, Bytes::copy_from_slice(piece)));
         }
     }
 
-    /// Writes pieces when they are due, as the direction's flow allows.
+    /// Writes each chunk when it is due, subject to the direction's conditions.
     async fn give(
         mut self,
         mut to: WriteHalf<'_>,
@@ -223,7 +223,7 @@ impl Pump<'_> {
     }
 }
 
-/// Bytes carried since the present limit was set.
+/// Bytes carried since the current limit was set.
 #[derive(Debug, Default)]
 struct Budget {
     limit: Option<(u64, Ending)>,

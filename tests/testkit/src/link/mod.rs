@@ -1,7 +1,7 @@
-//! A TCP proxy that is a bad network on purpose, byte by byte.
+//! A TCP proxy that injects network faults.
 //!
-//! It knows nothing of the protocol. Put an [`RpcProxy`](crate::RpcProxy) behind it and calls can go wrong as well as
-//! connections:
+//! It works on bytes and does not parse the protocol. Put an [`RpcProxy`](crate::RpcProxy) behind it to inject faults into calls
+//! as well:
 //!
 //! ```no_run
 //! # async fn example() -> anyhow::Result<()> {
@@ -38,22 +38,22 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-/// Connections that wait to be accepted.
+/// The listen backlog.
 const BACKLOG: u32 = 128;
 
-/// A running link, stopped on drop together with its connections. Buffers at most about 1 MiB a connection.
+/// A running link. Dropping it closes its connections. It buffers at most about 1 MiB per connection.
 #[derive(Debug)]
 pub struct Link {
     address: SocketAddr,
     conditions: watch::Sender<Conditions>,
     counters: Arc<Counters>,
     task: JoinHandle<()>,
-    /// Bound and never listening: keeps the port while the link refuses connections.
+    /// Bound but never listening. Reserves the port while the link refuses connections.
     _keeper: TcpSocket,
 }
 
 impl Link {
-    /// A link on a free port of the loopback interface to `target_port` of it. `seed` is that of its jitter.
+    /// Starts a link from a free loopback port to the loopback port `target_port`. `seed` seeds the jitter.
     ///
     /// # Errors
     /// When no port can be opened.
@@ -90,7 +90,7 @@ impl Link {
         format!("hstream://{}", self.address)
     }
 
-    /// What `way` is like from now on.
+    /// Sets the conditions in one direction.
     pub fn set(&self, way: Way, flow: Flow) {
         self.conditions.send_modify(|now| match way {
             Way::ToServer => now.to_server = flow,
@@ -98,17 +98,17 @@ impl Link {
         });
     }
 
-    /// Black hole: open connections stand still without an end, new ones are accepted and nothing comes of them.
+    /// Stalls all traffic. Open connections stay open, and new ones are accepted but not forwarded.
     pub fn freeze(&self) {
         self.conditions.send_modify(|now| now.frozen = true);
     }
 
-    /// Refuses new connections; open ones stay.
+    /// Refuses new connections. Open ones are not affected.
     pub fn refuse(&self) {
         self.conditions.send_modify(|now| now.refusing = true);
     }
 
-    /// Ends every connection that is open now; new ones work.
+    /// Ends all open connections. New ones are not affected.
     pub fn cut(&self, ending: Ending) {
         self.conditions.send_modify(|now| {
             now.cuts += 1;
@@ -116,7 +116,7 @@ impl Link {
         });
     }
 
-    /// A good network again. What stood still goes on; what has lost bytes is reset.
+    /// Restores a healthy network. Stalled connections continue, and those that lost bytes are reset.
     pub fn resume(&self) {
         self.conditions.send_modify(|now| {
             (now.to_server, now.to_client) = (Flow::default(), Flow::default());
@@ -124,12 +124,12 @@ impl Link {
         });
     }
 
-    /// Leads new connections to another port from now on, as after a restart of the server.
+    /// Forwards new connections to another port, for example after a server restart.
     pub fn point_at(&self, target_port: u16) {
         self.conditions.send_modify(|now| now.target = local(target_port));
     }
 
-    /// What it has done so far.
+    /// Returns the link's counters.
     pub fn stats(&self) -> LinkStats {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         LinkStats {
@@ -151,7 +151,7 @@ fn local(port: u16) -> SocketAddr {
     ([127, 0, 0, 1], port).into()
 }
 
-/// Sockets of one link share its port, so that one can listen while another keeps it.
+/// The sockets of a link share its port, so that one can listen while another reserves it.
 fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -160,7 +160,7 @@ fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// Serves until the link is dropped; its connections go with it.
+/// Accepts connections until the link is dropped, which also closes them.
 async fn accept(
     address: SocketAddr,
     listener: TcpListener,

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-/// What a link has done so far.
+/// The counters of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LinkStats {
     /// Connections accepted.

@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Long enough for anything that is going to happen on loopback.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
-/// A server that sends back what it gets, and a link to it.
+/// Starts an echo server and a link to it.
 async fn echo() -> Link {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -38,7 +38,7 @@ async fn say(socket: &mut TcpStream, words: &[u8]) -> io::Result<Vec<u8>> {
     Ok(back)
 }
 
-/// What the socket ends with, after everything that still comes.
+/// Reads the socket to its end and returns the data or the error.
 async fn end(socket: &mut TcpStream) -> Result<Vec<u8>, ErrorKind> {
     let mut rest = Vec::new();
     let read = timeout(TIMEOUT, socket.read_to_end(&mut rest)).await.expect("an end within 20 seconds");

@@ -1,4 +1,4 @@
-//! Where the NATS server is.
+//! Locates the `nats-server` executable.
 
 use anyhow::{Result, bail};
 use std::{
@@ -6,14 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Names the executable; without it the one of `make setup` is taken, or one on the PATH.
+/// The environment variable that overrides the path of the executable.
 const VARIABLE: &str = "HSTREAM_NATS_SERVER";
 
-/// Path of the `nats-server` executable: `HSTREAM_NATS_SERVER`, or what `make setup` has installed in this workspace,
-/// or one on the `PATH`.
+/// Returns the path of `nats-server`: from `HSTREAM_NATS_SERVER`, from `make setup` in this workspace, or from the `PATH`.
 ///
 /// # Errors
-/// When there is none; says how to get one.
+/// If none is found. The message says how to install it.
 pub fn nats_binary() -> Result<PathBuf> {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap_or(Path::new("."));
     find(env::var_os(VARIABLE).map(PathBuf::from), workspace, env::var_os("PATH").as_deref())
@@ -22,7 +21,7 @@ pub fn nats_binary() -> Result<PathBuf> {
 fn find(named: Option<PathBuf>, workspace: &Path, path: Option<&std::ffi::OsStr>) -> Result<PathBuf> {
     if let Some(named) = named {
         if !named.is_file() {
-            bail!("{VARIABLE} names {}, where no file is", named.display());
+            bail!("{VARIABLE} names {}, which is not a file", named.display());
         }
         return Ok(named);
     }
@@ -58,7 +57,7 @@ mod tests {
         assert_eq!(find(None, &workspace, Some(path.as_os_str())).unwrap(), bin.join("nats-server"));
         let named = dir.path().join("named");
         let error = find(Some(named.clone()), &workspace, None).unwrap_err().to_string();
-        assert!(error.contains("where no file is"), "a wrong name is not passed over: {error}");
+        assert!(error.contains("which is not a file"), "a wrong name is not passed over: {error}");
         std::fs::write(&named, "").unwrap();
         assert_eq!(find(Some(named.clone()), &workspace, None).unwrap(), named);
     }

@@ -1,5 +1,7 @@
-//! Real NATS servers with JetStream: one, or a cluster of peers, on free ports of the loopback interface and in a
-//! temporary folder. They end with the value, and with the test process however that ends.
+//! Runs real NATS servers with JetStream for tests.
+//!
+//! A single server or a cluster runs on free loopback ports and in a temporary folder. The servers are killed on drop, and when
+//! the test process exits for any reason.
 //!
 //! ```no_run
 //! # fn main() -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! What a NATS server says about itself, over its monitoring port: it answers whatever clients need to show.
+//! Queries a NATS server's monitoring port, which needs no client credentials.
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
@@ -8,19 +8,19 @@ use std::{
     time::Duration,
 };
 
-/// Of one exchange. A server that stands still does not answer at all.
+/// Timeout of one request. A frozen server never responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The monitoring port of one server.
 #[derive(Debug, Clone)]
 pub(super) struct Monitor(SocketAddr);
 
-/// Who leads, as one server sees it.
+/// The leaders as one server sees them.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
-    /// Of the cluster's own matters. A lone server has none.
+    /// The JetStream meta leader. A standalone server has none.
     pub meta: Option<String>,
-    /// Of each stream it holds.
+    /// The leader of each stream that the server holds.
     pub streams: Vec<(String, Option<String>)>,
 }
 
@@ -29,7 +29,7 @@ impl Monitor {
         Monitor(([127, 0, 0, 1], port).into())
     }
 
-    /// An error with its reason unless the server is well: what it holds is up to date.
+    /// Returns an error with the reason unless the server is healthy and its replicas are up to date.
     pub(super) fn healthy(&self) -> Result<()> {
         let health = self.get("/healthz")?;
         match health.get("status").and_then(Value::as_str) {
@@ -52,7 +52,7 @@ impl Monitor {
         Ok(leaders)
     }
 
-    /// Any status: the body says what is wrong.
+    /// Returns the body for any HTTP status, because it describes the problem.
     fn get(&self, path: &str) -> Result<Value> {
         let mut stream = TcpStream::connect_timeout(&self.0, REQUEST_TIMEOUT)?;
         stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;

@@ -1,4 +1,4 @@
-//! How NATS servers are started.
+//! Options and configuration files of NATS test servers.
 
 use super::ports::Ports;
 use std::{
@@ -6,26 +6,26 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What NATS servers are started with.
+/// Options for starting NATS servers.
 #[derive(Clone)]
 pub struct NatsOptions {
-    /// One lone server, or a cluster of so many.
+    /// Number of servers. More than one form a cluster.
     pub peers: usize,
-    /// Without it nothing but plain messages.
+    /// Whether JetStream is enabled.
     pub jetstream: bool,
-    /// When written data is flushed to disk: `always`, or a time such as `10s`. NATS itself says `2m`.
+    /// How often data is synced to disk: `always`, or a duration such as `10s`. The NATS default is `2m`.
     pub sync_interval: Option<String>,
-    /// The largest message in bytes. NATS itself says 1 MiB.
+    /// Maximum message size in bytes. The NATS default is 1 MiB.
     pub max_payload: Option<usize>,
     /// Bytes that each peer may store. Default: about 16 GiB.
     pub max_file_store: Option<u64>,
-    /// User and password that clients need.
+    /// User and password that clients must present.
     pub user: Option<(String, String)>,
-    /// Clients need TLS.
+    /// Requires TLS from clients.
     pub tls: Option<NatsTls>,
-    /// Another executable than [`nats_binary`](super::nats_binary).
+    /// An executable to use instead of [`nats_binary`](super::nats_binary).
     pub binary: Option<PathBuf>,
-    /// Further lines of each configuration file.
+    /// Additional lines for each configuration file.
     pub further: String,
 }
 
@@ -46,7 +46,7 @@ impl Default for NatsOptions {
 }
 
 impl NatsOptions {
-    /// What a store of HStream nodes needs: messages may be larger than a batch of the default size.
+    /// Options for a store of HStream nodes: the message size limit exceeds the default batch size.
     pub fn for_nodes() -> NatsOptions {
         NatsOptions { max_payload: Some(8 << 20), ..NatsOptions::default() }
     }
@@ -57,9 +57,9 @@ impl NatsOptions {
 pub struct NatsTls {
     /// Certificate of the servers.
     pub cert: PathBuf,
-    /// Its key.
+    /// Private key of the certificate.
     pub key: PathBuf,
-    /// Clients have to show a certificate that this authority has signed.
+    /// Requires client certificates signed by this authority.
     pub client_ca: Option<PathBuf>,
 }
 
@@ -77,7 +77,7 @@ impl fmt::Debug for NatsOptions {
 }
 
 impl NatsOptions {
-    /// The configuration file of one peer.
+    /// Renders the configuration file of one peer.
     pub(super) fn file(&self, name: &str, cluster: &str, own: &Ports, all: &[Ports], data: &Path) -> String {
         let mut file = format!(
             "server_name: {name}\nlisten: 127.0.0.1:{}\nhttp: 127.0.0.1:{}\n",
@@ -91,13 +91,13 @@ impl NatsOptions {
             line(format!(
                 "jetstream {{ store_dir: {}, max_mem: 256M, max_file: {}{} }}",
                 quoted(&data.to_string_lossy()),
-                // Peers that take what is free on their disks have never the same room.
+                // The limits differ, as they do when each peer derives its limit from free disk space.
                 self.max_file_store.unwrap_or(16 << 30) + u64::from(own.client),
                 sync.unwrap_or_default()
             ));
         }
         if let Some(bytes) = self.max_payload {
-            // NATS wants to hold at least one of them for a client that is slow.
+            // NATS requires max_pending to hold at least one message.
             line(format!("max_payload: {bytes}\nmax_pending: {}", bytes.max(64 << 20)));
         }
         if let Some((user, password)) = &self.user {
@@ -126,7 +126,7 @@ impl NatsOptions {
     }
 }
 
-/// As a string of the configuration language.
+/// Quotes text as a string in the NATS configuration format.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }

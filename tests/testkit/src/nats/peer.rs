@@ -10,12 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long one may take to end in order.
+/// Timeout of a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Last lines of the log in an error.
+/// Number of log lines to include in an error.
 const LOG_TAIL_LINES: usize = 20;
 
-/// A server that can be ended and started again on the same ports and data.
+/// A server that can be stopped and restarted with the same ports and data.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub name: String,
@@ -35,7 +35,7 @@ impl Peer {
         Peer { name, ports, monitor, binary, config, log, process: None, paused: false }
     }
 
-    /// Starts the process; whether it is ready is another matter.
+    /// Starts the process without waiting until it is ready.
     pub(super) fn launch(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "{} runs already", self.name);
         let log = File::options().create(true).append(true).open(&self.log)?;
@@ -52,23 +52,23 @@ impl Peer {
         Ok(())
     }
 
-    /// Whether it has a process that can answer.
+    /// Whether the process is running and not paused.
     pub(super) fn runs(&self) -> bool {
         self.process.is_some() && !self.paused
     }
 
-    /// An error if the process has ended by itself.
+    /// Returns an error if the process has exited unexpectedly.
     pub(super) fn check(&mut self) -> Result<()> {
         let Some(process) = &mut self.process else { return Ok(()) };
         if let Some(status) = process.try_wait()? {
             reaper::release(process.id());
             self.process = None;
-            bail!("{} has ended by itself ({status}); it said:\n{}", self.name, self.last_words());
+            bail!("{} exited unexpectedly ({status}); its log:\n{}", self.name, self.last_words());
         }
         Ok(())
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     pub(super) fn kill(&mut self) -> Result<()> {
         let mut process = self.process.take().with_context(|| format!("{} does not run", self.name))?;
         self.paused = false;
@@ -78,7 +78,7 @@ impl Peer {
         Ok(())
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     pub(super) fn stop(&mut self) -> Result<()> {
         ensure!(!self.paused, "{} is paused", self.name);
         self.signal("TERM")?;
@@ -95,7 +95,7 @@ impl Peer {
         Ok(())
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP.
     pub(super) fn pause(&mut self) -> Result<()> {
         let process = self.process.as_ref().with_context(|| format!("{} does not run", self.name))?;
         crate::signal::pause(process.id())?;
@@ -103,7 +103,7 @@ impl Peer {
         Ok(())
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub(super) fn resume(&mut self) -> Result<()> {
         self.signal("CONT")?;
         self.paused = false;
@@ -115,7 +115,7 @@ impl Peer {
         crate::signal::signal(process.id(), signal)
     }
 
-    /// The end of its log.
+    /// Returns the last lines of the log.
     pub(super) fn last_words(&self) -> String {
         let log = std::fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);

@@ -1,4 +1,4 @@
-//! Where one server is reached.
+//! The ports of a NATS server.
 
 use crate::port::free_port;
 

@@ -1,4 +1,4 @@
-//! One NATS server, or a cluster of them.
+//! Starts and controls a NATS server or cluster.
 
 use super::binary::nats_binary;
 use super::options::NatsOptions;
@@ -19,23 +19,23 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// How long peers may take until all of them lead or follow.
+/// Timeout for all peers to become leaders or followers.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Starts on other ports when somebody was quicker.
+/// Maximum number of start attempts when another process takes one of the ports.
 const MAX_ATTEMPTS: usize = 5;
-/// Between two looks.
+/// Interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Running NATS servers. Peers are counted from 0.
+/// Running NATS servers. Peers are numbered from 0.
 ///
-/// All of it can be called from many tasks. Calls return soon, but those that wait (`start`, `stop`,
-/// `wait_until_ready`) block the thread; [`Nats::ready`] waits in async code.
+/// The methods can be called from many tasks. `start`, `stop` and `wait_until_ready` block the thread while they wait; use
+/// [`Nats::ready`] in async code.
 pub struct Nats {
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    // Peers end before their folder does.
+    // Declared first, so that the peers are dropped before their folder.
     peers: Vec<Mutex<Peer>>,
     options: NatsOptions,
     ports: Vec<Ports>,
@@ -52,7 +52,7 @@ impl Nats {
     /// Starts servers and waits until they are ready.
     ///
     /// # Errors
-    /// When there is no executable, when a server ends early or when they are not ready in time; with their last log lines.
+    /// If there is no executable, or a server exits or is not ready in time. The error includes the last log lines.
     pub fn start(options: NatsOptions) -> Result<Nats> {
         ensure!(options.peers > 0, "a cluster of no peers");
         let mut tries = 0;
@@ -61,7 +61,7 @@ impl Nats {
             let nats = Nats::launch(options.clone())?;
             match nats.wait_until_ready() {
                 Ok(()) => return Ok(nats),
-                // Between our look at a port and the server's, somebody else has taken it.
+                // Another process took the port before the server bound it.
                 Err(error)
                     if tries < MAX_ATTEMPTS && error.to_string().contains("address already in use") => {}
                 Err(error) => return Err(error),
@@ -69,10 +69,10 @@ impl Nats {
         }
     }
 
-    /// One lone server that everything in this process may share: each user takes a namespace of its own.
+    /// Returns a standalone server shared by the whole process. Each caller must use its own namespace.
     ///
     /// # Errors
-    /// As [`Nats::start`]; the same one every time.
+    /// As [`Nats::start`]. Every call returns the same error.
     pub fn shared() -> Result<&'static Nats> {
         static NATS: LazyLock<Result<Nats>> = LazyLock::new(|| Nats::start(NatsOptions::for_nodes()));
         NATS.as_ref().map_err(|error| anyhow::anyhow!("{error:#}"))
@@ -86,7 +86,7 @@ impl Nats {
         };
         let folder = tempfile::Builder::new().prefix("nats-").tempdir()?;
         reaper::remove_at_end(folder.path());
-        // A peer that meets somebody else's cluster on one of its ports does not join it.
+        // A unique name keeps a peer from joining another test's cluster through a reused port.
         let cluster = format!("testkit-{}-{}", std::process::id(), CLUSTERS.fetch_add(1, Ordering::Relaxed));
         let ports: Vec<Ports> = (0..options.peers).map(|_| Ports::pick()).collect();
         let mut peers = Vec::new();
@@ -101,7 +101,7 @@ impl Nats {
         Ok(Nats { shared: Arc::new(Shared { peers, options, ports, folder }) })
     }
 
-    /// How many peers there are, running or not.
+    /// Returns the number of peers, including stopped ones.
     pub fn peers(&self) -> usize {
         self.shared.peers.len()
     }
@@ -112,7 +112,7 @@ impl Nats {
         self.shared.ports.iter().map(|ports| format!("{scheme}://127.0.0.1:{}", ports.client)).collect()
     }
 
-    /// What `hstream-server --store` takes: all peers, the user and the password if there are some, and a namespace.
+    /// Returns the URL for `hstream-server --store`: all peers, the credentials if any, and a namespace.
     pub fn store_url(&self, namespace: &str) -> String {
         let user = self.shared.options.user.as_ref();
         let user = user.map(|(user, password)| format!("{}:{}@", escaped(user), escaped(password)));
@@ -134,44 +134,44 @@ impl Nats {
         self.shared.ports[peer].client
     }
 
-    /// Where a peer keeps what it stores.
+    /// Returns the data folder of a peer.
     pub fn data(&self, peer: usize) -> std::path::PathBuf {
         self.folder().join(format!("peer-{peer}"))
     }
 
-    /// Configurations, logs and data of all peers.
+    /// Returns the folder with the configuration files, logs and data of all peers.
     pub fn folder(&self) -> &Path {
         self.shared.folder.path()
     }
 
-    /// SIGKILL, running or paused.
+    /// Sends SIGKILL to a running or paused peer.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the peer is not running.
     pub fn kill(&self, peer: usize) -> Result<()> {
         self.shared.peer(peer)?.kill()
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM to a peer and waits for it to exit.
     ///
     /// # Errors
-    /// When it does not run, or does not stop in time.
+    /// If the peer is not running or does not exit in time.
     pub fn stop(&self, peer: usize) -> Result<()> {
         self.shared.peer(peer)?.stop()
     }
 
-    /// Starts a peer again that was killed or stopped, on the same ports and data, and does not wait for it.
+    /// Restarts a killed or stopped peer with the same ports and data. Does not wait until it is ready.
     ///
     /// # Errors
-    /// When it runs, or cannot be started.
+    /// If the peer is already running or cannot be started.
     pub fn restart(&self, peer: usize) -> Result<()> {
         self.shared.peer(peer)?.launch()
     }
 
-    /// A copy of what a peer stores, which is stopped for it and started again.
+    /// Stops a peer, copies its data, restarts it and returns the copy.
     ///
     /// # Errors
-    /// Those of [`Nats::stop`] and [`Nats::restart`], and when there is no room for the copy.
+    /// Those of [`Nats::stop`] and [`Nats::restart`], or if there is no space for the copy.
     pub fn back_up(&self, peer: usize) -> Result<TempDir> {
         self.stop(peer)?;
         let backup = tempfile::tempdir()?;
@@ -180,8 +180,7 @@ impl Nats {
         Ok(backup)
     }
 
-    /// Puts a copy in the place of what a peer stores: as after a power cut between two syncs, or when an operator restores a
-    /// backup.
+    /// Replaces a peer's data with a copy. This simulates a power failure between two syncs, or a restore from a backup.
     ///
     /// # Errors
     /// As [`Nats::back_up`].
@@ -194,27 +193,27 @@ impl Nats {
         self.restart(peer)
     }
 
-    /// SIGSTOP: its connections stay open, and nothing answers.
+    /// Sends SIGSTOP to a peer. Its connections stay open, but it does not respond.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the peer is not running.
     pub fn pause(&self, peer: usize) -> Result<()> {
         self.shared.peer(peer)?.pause()
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT to a peer.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the peer is not running.
     pub fn resume(&self, peer: usize) -> Result<()> {
         self.shared.peer(peer)?.resume()
     }
 
-    /// Waits until all peers that run (and are not paused) agree about who leads the cluster, until every stream has a
-    /// leader among them, and until what each of them holds is up to date.
+    /// Waits until all running, unpaused peers agree on the meta leader, every stream has a leader among them, and their replicas
+    /// are up to date.
     ///
     /// # Errors
-    /// When a peer ends by itself, or when it takes too long; says what is missing.
+    /// If a peer exits or the wait times out. The message names the unmet condition.
     pub fn wait_until_ready(&self) -> Result<()> {
         self.shared.wait_until_ready()
     }
@@ -222,24 +221,24 @@ impl Nats {
     /// As [`Nats::wait_until_ready`], for async code.
     ///
     /// # Errors
-    /// The same.
+    /// As [`Nats::wait_until_ready`].
     pub async fn ready(&self) -> Result<()> {
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || shared.wait_until_ready()).await?
     }
 
-    /// The peer that leads the cluster as those that run see it; nobody leads a lone server.
+    /// Returns the meta leader as the running peers see it. A standalone server has none.
     ///
     /// # Errors
-    /// When they see nobody, or not the same one.
+    /// If the peers see no leader or disagree.
     pub fn leader(&self) -> Result<usize> {
         self.shared.leader()
     }
 
-    /// The peer that leads a stream.
+    /// Returns the peer that leads a stream.
     ///
     /// # Errors
-    /// When nobody leads it, or nobody knows of it.
+    /// If the stream is unknown or has no leader.
     pub fn leader_of(&self, stream: &str) -> Result<usize> {
         for peer in self.shared.running() {
             let leaders = peer.leaders()?;
@@ -251,11 +250,11 @@ impl Nats {
         bail!("no peer that runs holds {stream}")
     }
 
-    /// Waits until one peer alone has a stream, and returns it. A new lane with one copy begins with more, and on a busy machine it
-    /// gives them up after its first records.
+    /// Waits until only one peer holds a stream, and returns that peer. A new single-replica lane starts with more replicas, and
+    /// on a busy machine drops them only after its first records.
     ///
     /// # Errors
-    /// When that takes too long.
+    /// If the wait times out.
     pub async fn only_peer_of(&self, stream: &str) -> Result<usize> {
         let (shared, stream) = (self.shared.clone(), stream.to_owned());
         tokio::task::spawn_blocking(move || {
@@ -285,7 +284,7 @@ impl Shared {
         Ok(peer.lock())
     }
 
-    /// What those that run say.
+    /// Returns the monitors of the running peers.
     fn running(&self) -> Vec<super::monitor::Monitor> {
         let peers = self.peers.iter().map(|peer| peer.lock());
         peers.filter(|peer| peer.runs()).map(|peer| peer.monitor.clone()).collect()
@@ -326,7 +325,7 @@ impl Shared {
         }
     }
 
-    /// An error with what is missing.
+    /// Returns an error that names the unmet readiness condition, if any.
     fn look(&self) -> Result<()> {
         for number in 0..self.peers.len() {
             let (runs, monitor, name, client) = {
@@ -365,14 +364,14 @@ impl Shared {
     }
 }
 
-/// Copies what is in a directory into another one.
+/// Copies the contents of a directory into another directory.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let status = Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status()?;
     ensure!(status.success(), "cp {} {}: {status}", from.display(), to.display());
     Ok(())
 }
 
-/// As a part of a URL.
+/// Percent-encodes text for a URL.
 fn escaped(text: &str) -> String {
     let escape = |byte: u8| match byte {
         b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' => char::from(byte).to_string(),

@@ -1,4 +1,4 @@
-//! Against the real thing.
+//! Tests against real NATS servers.
 
 use super::*;
 use async_nats::{
@@ -12,7 +12,7 @@ async fn publish(context: &jetstream::Context, text: &str) -> anyhow::Result<u64
     Ok(tokio::time::timeout(Duration::from_secs(5), answer).await??.sequence)
 }
 
-/// A stream on all peers.
+/// Creates a stream with a replica on every peer.
 async fn stream_on(nats: &Nats, options: ConnectOptions) -> (async_nats::Client, jetstream::Context) {
     let client = options.connect(nats.urls()).await.unwrap();
     let context = jetstream::new(client.clone());
@@ -45,7 +45,7 @@ async fn a_lone_server_keeps_what_it_had_when_it_is_killed() {
 async fn a_cluster_goes_on_without_the_peer_that_leads() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::default() }).unwrap();
     let (_client, context) = stream_on(&nats, ConnectOptions::new()).await;
-    // The others may learn of the stream a moment later than the one that was asked for it.
+    // The other peers may learn of the stream slightly later than the one that created it.
     crate::eventually("the first publish", Duration::from_secs(30), || async {
         publish(&context, "one").await.ok()
     })
@@ -124,7 +124,7 @@ async fn without_jetstream_there_are_plain_messages_only() {
 fn a_server_that_ends_early_is_an_error_with_its_words() {
     let options = NatsOptions { further: "max_payload: nonsense".into(), ..NatsOptions::default() };
     let error = Nats::start(options).unwrap_err().to_string();
-    assert!(error.contains("has ended by itself") && error.contains("peer-0.conf:"), "{error}");
+    assert!(error.contains("exited unexpectedly") && error.contains("peer-0.conf:"), "{error}");
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub fn missing(what: &str) -> Status {
     Status::invalid_argument(format!("no {what}"))
 }
 
-/// A number, or text where a double cannot hold it.
+/// Reads the shard id: a number, or a string if it does not fit a double.
 pub fn shard(command: &Value) -> Result<u64, Status> {
     let id = &command["shard_id"];
     id.as_u64().or_else(|| id.as_str()?.parse().ok()).ok_or_else(|| missing("shard"))

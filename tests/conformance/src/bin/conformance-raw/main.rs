@@ -1,7 +1,7 @@
-//! The raw adapter: the wire itself behind JSON lines, so that the server shows without a client of ours.
+//! The raw adapter: exposes the gRPC protocol as JSON lines, to test the server without our client.
 //!
-//! It does what the protocol leaves to clients (hashing keys, packing batches) in the plainest way and nothing
-//! more: no retry, no reconnect, no stamp.
+//! It does only what the protocol requires of clients, such as hashing keys and packing batches. It has no retries, reconnects or
+//! producer stamps.
 
 mod command;
 mod managing;
@@ -31,13 +31,13 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
-/// Bound on a call that has no other.
+/// Default timeout of a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Most bytes a batch may take decompressed.
+/// Maximum decompressed size of a batch, in bytes.
 const MAX_CONTENT: usize = 64 << 20;
-/// Records of a key asked for at a time.
+/// Number of records that a key reader requests at a time.
 const CREDIT: u64 = 1000;
-/// Longest wait of one poll, milliseconds.
+/// Maximum wait of one poll, in milliseconds.
 const POLL_MS: u32 = 100;
 
 #[derive(Default)]
@@ -47,9 +47,9 @@ struct Adapter {
     producer: Option<Producer>,
     consumers: HashMap<String, Consumer>,
     reader: Option<Reader>,
-    /// The records that the reader begins and ends with, where they were named.
+    /// The reader's first and last record ids, if specified.
     ends: (Option<api::RecordId>, Option<api::RecordId>),
-    /// Batches of a response that were not asked for yet.
+    /// Received batches that the runner has not requested yet.
     read: VecDeque<api::ReceivedRecord>,
 }
 
@@ -69,9 +69,9 @@ struct Consumer {
 }
 
 enum Reader {
-    /// Batches until the server ends the call.
+    /// A streaming call that delivers batches until the server ends it.
     Stream(BoxStream<'static, Result<Vec<api::ReceivedRecord>, Status>>),
-    /// Asked for again and again; never ends.
+    /// A polled reader, by id. It never ends.
     Polled(String),
 }
 
@@ -96,7 +96,7 @@ fn answer(result: Answer) -> Value {
     }
 }
 
-/// What the status alone says.
+/// Builds a failure from the gRPC status alone.
 fn failure(status: &Status) -> Value {
     let kind = match status.code() {
         Code::InvalidArgument | Code::OutOfRange => "invalid_argument",
@@ -122,7 +122,7 @@ fn failure(status: &Status) -> Value {
     })
 }
 
-/// The records of a batch, or why it cannot be read.
+/// Decodes the records of a batch, or returns the reason why it cannot.
 fn decode(received: &api::ReceivedRecord) -> Result<Value, String> {
     let batch = received.record.as_ref().ok_or("no batch")?;
     let kind = api::CompressionType::try_from(batch.compression_type).map_err(|error| error.to_string())?;
@@ -213,7 +213,7 @@ impl Adapter {
             }
         }
         let stream = text(command, "stream").to_owned();
-        // ListShards calls a stream that is not there a matter of time.
+        // ListShards reports a missing stream as a transient error.
         self.client()?.get_stream(api::GetStreamRequest { name: stream.clone() }).await?;
         let request = api::ListShardsRequest { stream_name: stream.clone() };
         let compression = match option(command, "compression").as_str() {
@@ -355,7 +355,7 @@ impl Adapter {
                 let _ = requests.try_send(first);
                 let responses = client.read_stream_by_key(ReceiverStream::new(outgoing)).await?.into_inner();
                 let batches = responses.map_ok(move |response| {
-                    // What was used up is asked for again; the sender lives as long as the read.
+                    // Replenish the credit. The sender lives as long as the read.
                     let used = response.received_records.len() as u64;
                     let more = api::ReadStreamByKeyRequest { read_record_count: used, ..Default::default() };
                     let _ = requests.try_send(more);
@@ -410,7 +410,7 @@ impl Adapter {
 }
 
 impl Adapter {
-    /// The server gives the batches of both ends whole. Whether it gives the right batches is left to the scenario.
+    /// The server returns the first and last batch in full, so filter their records. The scenario checks the batches themselves.
     fn is_wanted(&self, id: &str) -> bool {
         let Ok(id) = id.parse::<api::RecordId>() else { return true };
         let in_batch = |end: &Option<api::RecordId>| end.filter(|end| end.batch_id == id.batch_id);
@@ -419,7 +419,7 @@ impl Adapter {
     }
 }
 
-/// Records of a key in the form of a batch.
+/// Converts the response of a key read to a batch.
 fn of_key(response: api::ReadStreamByKeyResponse) -> api::ReceivedRecord {
     let content = api::BatchHStreamRecords { records: response.received_records }.encode_to_vec();
     let record = api::BatchedRecord { payload: content.into(), ..Default::default() };
@@ -450,7 +450,7 @@ impl Producer {
         self.shards.iter().find(holds).map(|shard| shard.shard_id).ok_or_else(|| missing("shard for a key"))
     }
 
-    /// Appends the records of one shard, batch after batch.
+    /// Appends the records of one shard, one batch at a time.
     async fn append(
         &self,
         client: Result<Client, Status>,

@@ -1,4 +1,4 @@
-//! Calls that manage: those that scenarios for every client need, with the parts of the answers that they ask for.
+//! The raw adapter's management calls. Only the calls and result fields that the scenarios use are implemented.
 
 use crate::command::{Answer, Client, ids, number, option, shard, shard_offset, stream_offset, text};
 use hstreamdb_proto::{api, metadata};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tonic::{Request, Status, metadata::BinaryMetadataValue};
 
-/// A call by its name in the core's table.
+/// Makes a call by its name in the core's table.
 pub async fn manage(client: &mut Client, command: &Value) -> Answer {
     let arguments = &command["arguments"];
     let (stream_name, subscription_id) =
@@ -49,7 +49,7 @@ pub async fn manage(client: &mut Client, command: &Value) -> Answer {
         "list_shards" => {
             let mut shards =
                 client.list_shards(api::ListShardsRequest { stream_name }).await?.into_inner().shards;
-            // Listed in text order.
+            // The server lists shards in lexical order.
             shards.sort_by_key(|shard| shard.start_hash_range_key.parse::<u128>().unwrap_or(u128::MAX));
             let shards = shards.into_iter().map(|shard| {
                 json!({
@@ -120,7 +120,7 @@ pub async fn manage(client: &mut Client, command: &Value) -> Answer {
     Ok(json!({ "answer": answer }))
 }
 
-/// The last record of the newest batch, which is all that the server names.
+/// Returns the id of the last record in the newest batch. The server reports only the batch.
 async fn newest(client: &mut Client, tail: api::RecordId) -> Result<api::RecordId, Status> {
     let at = shard_offset(&tail.to_string().into())?;
     let (shard_id, max_read_batches) = (tail.shard_id, 1);
@@ -130,12 +130,12 @@ async fn newest(client: &mut Client, tail: api::RecordId) -> Result<api::RecordI
     Ok(read.received_records.first().and_then(|batch| batch.record_ids.last()).copied().unwrap_or(tail))
 }
 
-/// Whether an offset is a time or the id of a record: those stay.
+/// Whether an offset is a time or a record id. A trim keeps the records that such an offset names.
 fn names_records(offset: &str) -> bool {
     !matches!(offset, "earliest" | "latest")
 }
 
-/// Trims before a record, or before a time all shards or the one that is named.
+/// Trims before a record, or before a time. A trim by time applies to the named shard, or to all shards.
 async fn trim_before(client: &mut Client, stream_name: String, arguments: &Value) -> Result<(), Status> {
     let before = text(arguments, "before");
     let record_ids = match shard(arguments) {

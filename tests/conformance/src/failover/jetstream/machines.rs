@@ -1,4 +1,4 @@
-//! Three NATS peers and three nodes, each a process.
+//! Runs three NATS peers and three nodes as separate processes.
 
 use crate::failover::{stream::subscription, witness};
 use anyhow::{Context as _, Result, bail};
@@ -17,18 +17,18 @@ use std::{
 use tokio::time::{sleep, timeout};
 
 const NODES: u32 = 3;
-/// Copies of everything, one on each peer.
+/// The replica count: one replica on each peer.
 pub(super) const REPLICAS: u32 = 3;
-/// A folder for the logs of the nodes, if somebody wants to read them.
+/// The environment variable that names an optional folder for the nodes' logs.
 const LOGS: &str = "HSTREAM_FAILOVER_LOGS";
-/// Everything that runs is well again within this time.
+/// Timeout for all running processes to become healthy.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
-/// Between two looks.
+/// Interval between health checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Of one call to one node.
+/// Timeout of one call to one node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The NATS peers and node processes of a failover run.
 pub(super) struct Machines {
     pub(super) nats: Nats,
     nodes: Vec<Node>,
@@ -65,7 +65,7 @@ impl Machines {
             })
             .collect();
         let machines = Machines { nats, nodes, _folder: folder };
-        // Each waits for the others.
+        // Start the nodes concurrently, because each waits for the others.
         let starts = machines.nodes.iter().map(Node::start);
         join_all(starts).await.into_iter().collect::<Result<Vec<()>>>()?;
         machines.well().await?;
@@ -76,29 +76,29 @@ impl Machines {
         self.nodes.iter().map(Node::address).collect()
     }
 
-    /// For clients.
+    /// Returns the URL for clients.
     pub(super) fn url(&self) -> String {
         let addresses: Vec<String> = self.addresses().iter().map(ToString::to_string).collect();
         format!("hstream://{}", addresses.join(","))
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL to a node.
     pub(super) fn kill(&self, node: usize) -> Result<()> {
         let process = self.node(node)?.lock().take();
         process.context("the node does not run")?.kill()
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP to a node.
     pub(super) fn pause(&self, node: usize) -> Result<()> {
         self.node(node)?.lock().as_ref().context("the node does not run")?.pause()
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT to a node.
     pub(super) fn resume(&self, node: usize) -> Result<()> {
         self.node(node)?.lock().as_ref().context("the node does not run")?.resume()
     }
 
-    /// Starts a killed node again and waits until it serves.
+    /// Restarts a killed node and waits until it is ready.
     pub(super) async fn start_again(&self, node: usize) -> Result<()> {
         self.node(node)?.start().await
     }
@@ -107,7 +107,7 @@ impl Machines {
         self.nodes.get(number).with_context(|| format!("there is no node {number}"))
     }
 
-    /// Waits until every peer and every node is there, and everybody knows it.
+    /// Waits until all peers are ready and every node sees all nodes running.
     pub(super) async fn well(&self) -> Result<()> {
         self.nats.ready().await?;
         let end = Instant::now() + RECOVERY_TIMEOUT;
@@ -116,13 +116,13 @@ impl Machines {
             let missing = looks.into_iter().find_map(Result::err);
             let Some(missing) = missing else { return Ok(()) };
             if Instant::now() > end {
-                bail!("the nodes are not well after {RECOVERY_TIMEOUT:?}: {missing:#}");
+                bail!("the nodes are not healthy after {RECOVERY_TIMEOUT:?}: {missing:#}");
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Who owns the subscription of each language: a place among the nodes, or nobody knows just now.
+    /// Returns the index of the node that owns each language's subscription, where it is currently known.
     pub(super) async fn owners(&self, names: &[String]) -> Result<Vec<(String, usize)>> {
         let mut owners = Vec::new();
         for name in names {
@@ -155,7 +155,7 @@ impl Node {
     }
 }
 
-/// An error unless this node sees all of them running.
+/// Returns an error unless this node sees all nodes running.
 async fn seen_by(address: SocketAddr) -> Result<()> {
     let ask = async {
         let mut node = HStreamApiClient::connect(format!("http://{address}")).await?;

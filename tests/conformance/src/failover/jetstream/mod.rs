@@ -1,5 +1,6 @@
-//! The same load on three server processes over three NATS peers, of which one, or one of each, is killed or stands still in
-//! every round.
+//! The failover test on JetStream: three server processes over three NATS peers.
+//!
+//! Each round kills or freezes a peer, a node, or one of each.
 
 mod machines;
 mod rounds;
@@ -28,50 +29,50 @@ use tails::Tails;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Between two readers that read a shard from its first record to its newest.
+/// Interval between two full reads of a shard.
 const READ_AGAIN: Duration = Duration::from_secs(1);
 
-/// What to do.
+/// Settings of a failover run on JetStream.
 #[derive(Debug, Clone)]
 pub struct JetStreamSettings {
-    /// So many rounds.
+    /// Number of rounds.
     pub rounds: usize,
-    /// Decides about all of them.
+    /// Seed for the choice and timing of faults.
     pub seed: u64,
-    /// Who fails.
+    /// The processes to fail.
     pub victims: Vec<Victim>,
-    /// How.
+    /// The failure modes to use.
     pub ways: Vec<FailureMode>,
     /// `sync_interval` of the peers.
     pub sync_interval: Option<String>,
-    /// Who makes the load; each of them appends, and consumes from a subscription of its own.
+    /// The adapters that generate the load. Each appends, and consumes from its own subscription.
     pub languages: Vec<AdapterCommand>,
-    /// The executable, if it is not the one of this build.
+    /// The server executable. `None` selects the one from this build.
     pub server: Option<PathBuf>,
 }
 
-/// How it went.
+/// Results of a failover run on JetStream.
 #[derive(Debug)]
 pub struct JetStreamReport {
-    /// What the history holds.
+    /// Counts from the history.
     pub summary: Summary,
-    /// How long everybody waited.
+    /// Recovery times.
     pub figures: RecoveryTimes,
     /// Longest time in which two nodes delivered the records of one subscription.
     pub longest_overlap: Duration,
-    /// Moves of the subscription that was watched for it.
+    /// Number of times that the witness subscription changed owner.
     pub moves: usize,
-    /// Looks at checkpoints, and at tails.
+    /// Number of checkpoint samples and of tail samples.
     pub looks: (usize, usize),
-    /// Shards that were read from their first to their newest record meanwhile.
+    /// Number of full shard reads during the run.
     pub readings: usize,
 }
 
-/// Runs it.
+/// Runs the failover test on JetStream.
 ///
 /// # Errors
-/// Everything that must not happen: what the history checker found, a checkpoint or a shard that went back, owners that
-/// overlapped for longer than a lease, a call that failed, anything that did not go on.
+/// If the history has violations, a checkpoint or shard tail moved backwards, two owners overlapped for longer than a lease, a
+/// call failed, or progress stopped.
 pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamReport> {
     let machines = Machines::start(settings.sync_interval.clone(), settings.server.clone()).await?;
     let history = Arc::new(History::default());
@@ -127,21 +128,21 @@ pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamR
     let (moves, longest_overlap) = witness.end().await?;
     ensure!(
         moves > 0 || !rounds.iter().any(|round| round.moves(witness::NAME)),
-        "a node that served the watched subscription was away for long, and nobody else took it"
+        "a node that served the watched subscription was down for a long time, but no other node took over"
     );
     let figures = RecoveryTimes::of(&rounds, &appending, &consuming);
     match &figures {
         Ok(figures) => println!("\n{figures}\n"),
         Err(error) => println!("\n{error:#}\n"),
     }
-    // What was lost matters more than who waited too long.
+    // Report data loss before slow recovery.
     let summary = history.check().map_err(|violations| anyhow::anyhow!("{violations}"))?;
     let figures = figures?;
     direct.close(SETTLE_TIMEOUT).await?;
     Ok(JetStreamReport { summary, figures, longest_overlap, moves, looks, readings })
 }
 
-/// One fault after another.
+/// Injects the faults one after another.
 async fn disturb(
     machines: &Machines,
     settings: &JetStreamSettings,
@@ -153,7 +154,7 @@ async fn disturb(
     for number in 1..=settings.rounds {
         let owners = machines.owners(names).await?;
         let round = plan.round(owners);
-        // What the server did not make durable may come again from here on …
+        // Records whose acks were not durable may be redelivered from here …
         history.note(Event::Restarted);
         let round = round.happen(machines).await?;
         // … until here.
@@ -165,7 +166,7 @@ async fn disturb(
     Ok(rounds)
 }
 
-/// Reads one shard after the other from its first record to its newest; how many of them.
+/// Reads each shard in turn from its first record to its newest. Returns the number of reads.
 async fn read_again(url: String, history: Arc<History>, ended: CancellationToken) -> Result<usize> {
     let client = Client::connect(&url).await?;
     let shards: Vec<u64> = client.list_shards(STREAM).await?.iter().map(|shard| shard.id).collect();
@@ -175,7 +176,7 @@ async fn read_again(url: String, history: Arc<History>, ended: CancellationToken
             break;
         }
         let number = history.open(Some(shard));
-        // One that could not be opened, or not go on, has read what it has read.
+        // A reader may fail during a fault. The records that it has read are still checked.
         if let Ok(reader) = client.shard_reader(STREAM, shard).until(Offset::Latest).open().await {
             let begun = Instant::now();
             loop {

@@ -1,4 +1,4 @@
-//! What happens to the processes, and how long everybody waited then.
+//! Injects faults into peers and nodes, and measures recovery times.
 
 use super::{
     super::{
@@ -18,17 +18,17 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// How long a process is away, in milliseconds: mostly it is back before others may take what it serves …
+/// Duration of a normal outage in milliseconds. The process usually returns before a takeover.
 const AWAY: std::ops::Range<u64> = 500..12_000;
-/// … and in one round of three they serve it when it comes back or wakes up, by then for some seconds.
+/// Duration of the outage in one round of three. The process returns some seconds after the takeover.
 const LONG_AWAY: std::ops::Range<u64> = 20_000..25_000;
 const LONG: f64 = 0.34;
-/// Between two rounds.
+/// Delay between two rounds, in milliseconds.
 const REST: std::ops::Range<u64> = 500..2_000;
-/// What is asserted of every wait: generous, as the machine may be busy.
+/// The limit for every recovery time. It is generous, because the machine may be busy.
 const MAX_RECOVERY_TIME: Duration = Duration::from_secs(60);
 
-/// Who fails.
+/// The processes that fail in a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Victim {
     /// A NATS peer.
@@ -39,22 +39,22 @@ pub enum Victim {
     Both,
 }
 
-/// How.
+/// The way in which a process fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum FailureMode {
-    /// SIGKILL, and started again later.
+    /// SIGKILL, and a restart later.
     Kill,
     /// SIGSTOP, and SIGCONT later.
     Pause,
 }
 
 impl Victim {
-    /// All of them.
+    /// All victims.
     pub const ALL: [Victim; 3] = [Victim::Peer, Victim::Node, Victim::Both];
 }
 
 impl FailureMode {
-    /// All of them; twice as many kills as pauses.
+    /// All modes, with twice as many kills as pauses.
     pub const DEFAULT_MIX: [FailureMode; 3] = [FailureMode::Kill, FailureMode::Kill, FailureMode::Pause];
 
     #[doc(hidden)]
@@ -62,22 +62,22 @@ impl FailureMode {
     pub const USUAL: [FailureMode; 3] = Self::DEFAULT_MIX;
 }
 
-/// One fault.
+/// One injected fault.
 #[derive(Debug)]
 pub struct Round {
-    /// Who.
+    /// The processes that fail.
     pub victim: Victim,
-    /// How.
+    /// The failure mode.
     pub way: FailureMode,
     peer: usize,
     node: usize,
-    /// Whether the peer led the cluster.
+    /// Whether the peer was the meta leader.
     led: bool,
     /// Languages whose subscriptions the node owned.
     owned: Vec<String>,
     at: Instant,
     lasting: Duration,
-    /// From its end until everything was well again.
+    /// Time from the end of the fault until the cluster had recovered.
     well_after: Duration,
 }
 
@@ -99,13 +99,13 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// Whether somebody else must have served this subscription in the end.
+    /// Whether this subscription must move to another node in this round.
     pub(super) fn moves(&self, name: &str) -> bool {
         self.lasting.as_millis() >= u128::from(LONG_AWAY.start)
             && self.owned.iter().any(|owned| owned == name)
     }
 
-    /// Lets it happen, and waits until everything is well again.
+    /// Injects the fault and waits until the cluster has recovered.
     pub(super) async fn happen(mut self, machines: &Machines) -> Result<Round> {
         let (peer, node) = (self.victim != Victim::Node, self.victim != Victim::Peer);
         self.led = peer && machines.nats.leader().is_ok_and(|leader| leader == self.peer);
@@ -154,7 +154,7 @@ impl Round {
     }
 }
 
-/// What happens next, by a seed.
+/// A seeded generator of faults.
 pub(super) struct Plan {
     random: StdRng,
     victims: Vec<Victim>,
@@ -167,7 +167,7 @@ impl Plan {
         Plan { random, victims, ways }
     }
 
-    /// The next fault. Mostly to a node that owns something, so that many subscriptions have to move.
+    /// Chooses the next fault. It prefers nodes that own subscriptions, so that many of them have to move.
     pub(super) fn round(&mut self, owners: Vec<(String, usize)>) -> Round {
         let victim = self.victims.choose(&mut self.random).copied().unwrap_or(Victim::Both);
         let way = self.ways.choose(&mut self.random).copied().unwrap_or(FailureMode::Kill);
@@ -199,7 +199,7 @@ impl Plan {
     }
 }
 
-/// How long everybody waited, by what failed.
+/// Recovery times, by kind of fault.
 #[derive(Debug, Default)]
 pub struct RecoveryTimes {
     rows: BTreeMap<(Victim, FailureMode, &'static str), Row>,

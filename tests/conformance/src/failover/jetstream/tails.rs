@@ -1,4 +1,4 @@
-//! What every node says is the newest record of a shard, all the time.
+//! Checks that shard tails never move backwards, on any node.
 
 use anyhow::{Result, ensure};
 use hstreamdb_proto::api::{GetTailRecordIdRequest, h_stream_api_client::HStreamApiClient};
@@ -9,12 +9,12 @@ use tonic::transport::Channel;
 
 use crate::failover::stream::STREAM;
 
-/// Between two looks.
+/// Interval between samples.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A node that is away is passed over.
+/// A node that does not respond in this time is skipped.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Looks at tails until it is told to end.
+/// Samples shard tails until it is stopped.
 pub(super) struct Tails {
     ended: CancellationToken,
     task: JoinHandle<Result<usize>>,
@@ -27,14 +27,14 @@ impl Tails {
         Tails { ended, task }
     }
 
-    /// How many answers there were.
+    /// Stops sampling and returns the number of samples.
     pub(super) async fn end(self) -> Result<usize> {
         self.ended.cancel();
         self.task.await?
     }
 }
 
-/// Asks one node after the other. What one has told, none may take back: whoever is asked later knows at least as much.
+/// Queries the nodes in turn. No node may report an older tail than one that any node reported before.
 async fn look(nodes: Vec<SocketAddr>, shards: Vec<u64>, ended: CancellationToken) -> Result<usize> {
     let mut wires: HashMap<SocketAddr, HStreamApiClient<Channel>> = HashMap::new();
     let mut known: HashMap<u64, (u64, u32)> = HashMap::new();
