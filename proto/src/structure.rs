@@ -67,7 +67,7 @@ pub fn parse(text: &str) -> Result<Struct, Refused> {
 /// [`Refused`] if the text cannot be converted.
 pub fn parse_rounding(text: &str) -> Result<Struct, Refused> {
     match serde_json::from_str(text) {
-        Ok(Json::Object(members)) => of_object(members),
+        Ok(Json::Object(members)) => to_struct(members),
         Ok(_) => Err(Refused::NotObject),
         // `serde_json` has its own, higher depth limit, and reports it only in the message.
         Err(error) if error.to_string().starts_with("recursion limit") => Err(Refused::TooDeep),
@@ -82,7 +82,7 @@ pub fn parse_rounding(text: &str) -> Result<Struct, Refused> {
 pub fn of_exact(members: Map<String, Json>) -> Result<Struct, Refused> {
     match members.iter().find_map(|(name, value)| changed(name, value)) {
         Some(rounded) => Err(Refused::Rounded(rounded)),
-        None => of_object(members),
+        None => to_struct(members),
     }
 }
 
@@ -100,7 +100,7 @@ fn changed(member: &str, value: &Json) -> Option<Rounded> {
 }
 
 /// Converts a JSON object to a `Struct`, rounding its numbers to doubles.
-fn of_object(members: Map<String, Json>) -> Result<Struct, Refused> {
+fn to_struct(members: Map<String, Json>) -> Result<Struct, Refused> {
     of_members(members, MAX_DEPTH)
 }
 
@@ -189,12 +189,18 @@ impl Serialize for Member<'_> {
     }
 }
 
+#[doc(hidden)]
+#[deprecated(note = "use `of_exact` or `parse_rounding`")]
+pub fn of_object(members: Map<String, Json>) -> Option<Struct> {
+    to_struct(members).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn of(text: &str) -> Option<Struct> {
-        of_object(serde_json::from_str(text).unwrap()).ok()
+        to_struct(serde_json::from_str(text).unwrap()).ok()
     }
 
     #[test]

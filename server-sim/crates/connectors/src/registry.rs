@@ -139,7 +139,7 @@ pub struct Registry {
     pub max_running: usize,
     programs: BTreeMap<(ConnectorKind, String), Arc<Program>>,
     /// Container images from the configuration of an upstream deployment.
-    images: BTreeMap<(ConnectorKind, String), String>,
+    pub(crate) images: BTreeMap<(ConnectorKind, String), String>,
 }
 
 impl Default for Registry {

@@ -33,3 +33,23 @@ pub mod saved {
 pub fn growing_pause(failures: u32, longest: Duration, chance: f64) -> Duration {
     crate::backoff::backoff_delay(failures, longest, chance)
 }
+
+impl crate::progress::Progress {
+    #[doc(hidden)]
+    #[deprecated(note = "use `status().last_message_ms`")]
+    pub fn last_message_ms(&self) -> Option<u64> {
+        self.status().last_message_ms
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `status().notes`")]
+    pub fn notes(&self) -> Vec<String> {
+        self.status().notes
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `status().positions`")]
+    pub fn positions(&self) -> crate::status::Positions {
+        self.status().positions
+    }
+}

@@ -20,7 +20,7 @@ pub trait TaskHandle: Sync {
     fn runner(&self) -> Option<Arc<Runner>>;
 
     /// Drops the runner. The task's status then comes from the store.
-    fn forget_runs(&self);
+    fn forget_runs(&self) {}
 
     /// Whether this node owns the task, and a run is in progress or scheduled.
     fn is_active(&self) -> bool {
