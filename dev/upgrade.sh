@@ -7,24 +7,9 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
-# The commits that were released, the last one at the end.
-releases=(7406fa8 c9aebe4 bcdba41e)
+# shellcheck source=dev/releases.sh
+source dev/releases.sh
 failed=0
-
-# source_of RELEASE: its files, in a folder that is printed.
-source_of() {
-    local source=.setup/released/$1/source
-    if [ ! -d "$source" ]; then
-        git cat-file -e "$1^{commit}" 2>/dev/null || {
-            echo "upgrade: the commit $1 is not in this clone; fetch it, or name a server in HSTREAM_OLD_SERVER" >&2
-            return 1
-        }
-        rm -rf "$source.new"
-        mkdir -p "$source.new"
-        git archive "$1" | tar -x -C "$source.new" && mv "$source.new" "$source" || return 1
-    fi
-    echo "$PWD/$source"
-}
 
 # server_of RELEASE: builds it, and prints where it is.
 server_of() {
@@ -38,11 +23,7 @@ server_of() {
         # Another name, because this workspace's own server is beside it.
         grep -q "$name" "$source/$crate/Cargo.toml" ||
             printf '\n[[bin]]\nname = "%s"\npath = "src/main.rs"\n' "$name" >>"$source/$crate/Cargo.toml"
-        # Cargo takes crates with the same manifests and relative paths for the same ones, and would link this tree's code into the
-        # release. The path of a workspace wrapper is part of their hash; dependencies are still shared.
-        ln -sf "$(command -v env)" "$folder/env"
-        (cd "$source" && CARGO_TARGET_DIR=$target RUSTC_WORKSPACE_WRAPPER=$folder/env \
-            cargo build --locked -p "$package" --bin "$name" >&2) || return 1
+        cargo_in "$1" build --locked -p "$package" --bin "$name" >&2 || return 1
         mv "$target/debug/$name" "$server"
     fi
     echo "$server"

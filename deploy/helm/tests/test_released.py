@@ -1,4 +1,4 @@
-"""`helm upgrade` from the chart of the last release: values are taken, and nothing changes that cannot be changed."""
+"""Tests `helm upgrade` from the last released chart: old values work, and immutable fields do not change."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ EXAMPLES = ["connectors", "external-nats", "monitored", "node-ports", "outside",
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The chart and its examples as they were released."""
-    script = (REPOSITORY / "dev" / "upgrade.sh").read_text(encoding="utf-8")
+    script = (REPOSITORY / "dev" / "releases.sh").read_text(encoding="utf-8")
     releases = re.search(r"^releases=\((.+)\)$", script, re.MULTILINE)
-    assert releases, "dev/upgrade.sh names the released commits"
+    assert releases, "dev/releases.sh names the released commits"
     git = ["git", "-C", str(REPOSITORY), "archive", releases[1].split()[-1], "deploy/helm"]
     archive = subprocess.run(git, capture_output=True)
     if archive.returncode != 0:
@@ -41,7 +41,7 @@ def values(of: Path) -> Object:
 
 
 def fixed(release: Release) -> Object:
-    """What Kubernetes cannot change, or what other programs rely on, of every object."""
+    """The fields of each object that are immutable or that other programs rely on."""
     found: Object = {}
     for each in release.objects:
         spec = each.get("spec", {})
@@ -82,7 +82,7 @@ def test_every_released_value_is_still_taken(released: Path) -> None:
 
 @pytest.mark.parametrize("example", ["", *EXAMPLES])
 def test_an_upgrade_with_reuse_values_works(released: Path, tmp_path: Path, example: str) -> None:
-    """Helm then gives the new chart the defaults of the old one in place of its own."""
+    """With --reuse-values, Helm gives the new chart the old chart's defaults."""
     chart = tmp_path / "hstream"
     shutil.copytree(CHART, chart)
     shutil.copy(released / "hstream" / "values.yaml", chart / "values.yaml")

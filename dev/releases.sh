@@ -1,0 +1,32 @@
+# The released commits and their sources. Scripts source this file from the root of the repository.
+# shellcheck shell=bash
+
+# Oldest first.
+# shellcheck disable=SC2034
+releases=(7406fa8 c9aebe4 bcdba41e)
+
+# source_of RELEASE: extracts the release below .setup/, once, and prints the folder.
+source_of() {
+    local source=.setup/released/$1/source
+    if [ ! -d "$source" ]; then
+        git cat-file -e "$1^{commit}" 2>/dev/null || {
+            echo "$0: the released commit $1 is not in this clone; fetch it" >&2
+            return 1
+        }
+        rm -rf "$source.new"
+        mkdir -p "$source.new"
+        git archive "$1" | tar -x -C "$source.new" && mv "$source.new" "$source" || return 1
+    fi
+    echo "$PWD/$source"
+}
+
+# cargo_in RELEASE ARGUMENT...: runs cargo in the source of the release, with the target directory of this tree.
+cargo_in() {
+    local source wrapper=$PWD/.setup/released/$1/env target=${CARGO_TARGET_DIR:-$PWD/target}
+    source=$(source_of "$1") || return 1
+    shift
+    # Cargo treats crates with the same manifests and relative paths as identical, and would link this tree's code into the
+    # release. The path of a workspace wrapper is part of their hash; dependencies are still shared.
+    ln -sf "$(command -v env)" "$wrapper"
+    (cd "$source" && CARGO_TARGET_DIR=$target RUSTC_WORKSPACE_WRAPPER=$wrapper cargo "$@")
+}
