@@ -1,4 +1,4 @@
-//! Steps of engines, where they hold nothing up.
+//! Runs query steps on the blocking thread pool.
 
 use crate::dead_letters::dead_letter;
 use crate::engine::{Operator, Output, RowError, Rows, SqlError, Step};
@@ -8,27 +8,27 @@ use hstream_store::{ShardId, StoredBatch};
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
-/// Steps that are computed at a time, over all queries: half of the processors stay free for everything else.
+/// Limits concurrent steps across all queries to half of the CPUs.
 static COMPUTE_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
     Semaphore::new(std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2)))
 });
 
-/// What came of some rows.
+/// The outcome of one step.
 pub(crate) struct Computed {
-    /// The engine, ready for the next step.
+    /// The operator, ready for the next step.
     pub operator: Box<dyn Operator>,
-    /// How many rows there were.
+    /// Number of input rows.
     pub read: u64,
     pub step: Step,
-    /// The records with which something went wrong, if they are wanted.
+    /// The failed records, if the query has a dead-letter stream.
     pub dead_letters: Vec<Output>,
 }
 
-/// Gives an engine the records of these batches, each with the place of its stream in the query, and the time. A query that puts records
-/// aside says its name.
+/// Runs one step of an operator. Each batch comes with the index of its source stream. A query with a dead-letter stream also
+/// passes its name.
 ///
 /// # Errors
-/// [`Failure::Engine`]; the engine is gone then.
+/// [`Failure::Engine`]. The operator is lost in that case.
 pub(crate) async fn compute(
     mut operator: Box<dyn Operator>,
     batches: Vec<(usize, ShardId, StoredBatch)>,
@@ -69,11 +69,11 @@ pub(crate) async fn compute(
     .await
 }
 
-/// Lets an engine work where that holds nothing up.
+/// Runs engine code on the blocking thread pool, once a permit is available.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     operator: impl FnOnce() -> Result<T, SqlError> + Send + 'static,
 ) -> Result<T, Failure> {
-    // It is never closed.
+    // The semaphore is never closed.
     let turn = COMPUTE_PERMITS.acquire().await.ok();
     let done = tokio::task::spawn_blocking(operator).await;
     drop(turn);

@@ -1,4 +1,4 @@
-//! Records with which something went wrong, on their way into a stream for them.
+//! Turns failed rows into records for the dead-letter stream.
 
 use crate::engine::{Output, RowError, Rows};
 use hstream_records::dead_letter::mark;
@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, HashMap};
 
 /// Attribute with the name of the query.
 const QUERY: &str = "dead-letter-query";
-/// Attribute with what went wrong.
+/// Attribute with the error message.
 const REASON: &str = "dead-letter-reason";
 
-/// The records of rows that were left out, each once.
+/// Builds one dead-letter record for each failed row.
 pub(crate) fn dead_letter(query: &str, dropped: &[RowError], rows: &[Rows<'_>]) -> Vec<Output> {
     if dropped.is_empty() {
         return Vec::new();

@@ -1,106 +1,109 @@
-//! What an engine for queries has to do: read a text, and turn rows into results.
+//! The interface of a query engine, which parses statements and turns rows into results.
 
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
 use std::fmt;
 use std::time::Duration;
 
-/// A language for queries.
+/// A query language implementation.
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
-    /// Its name and version, such as `hstream-sql 0.6.0`, for `--version` and the log.
+    /// Returns the engine's name and version, such as `hstream-sql 0.6.0`, for `--version` and logging.
     fn version(&self) -> String;
 
-    /// Reads one statement. Costs little, whatever the text is.
+    /// Parses one statement. This must be cheap for any input.
     ///
     /// # Errors
-    /// What is wrong with it, and where.
+    /// The statement is invalid. The error includes the position.
     fn read(&self, text: &str) -> Result<Statement, SqlError>;
 
-    /// Makes a query ready to run, without any state.
+    /// Plans a query and returns an operator with empty state.
     ///
     /// # Errors
-    /// What of it cannot be run.
+    /// The query uses a feature that the engine cannot run.
     fn begin(&self, query: &Query) -> Result<Box<dyn Operator>, SqlError>;
 
-    /// Says in words what a query does.
+    /// Describes the query plan in plain text.
     ///
     /// # Errors
     /// As [`Engine::begin`].
     fn explain(&self, query: &Query) -> Result<String, SqlError>;
 }
 
-/// A query that is running. It has no store, and only the clock that it is told: the same rows and times give the same results.
+/// A running query.
+///
+/// An operator is deterministic: it has no access to storage or wall time, so the same rows and watermarks give the same results.
 pub trait Operator: Send {
-    /// Takes back a state that an earlier [`Step`] has given, of this query or of an earlier statement of it. False if this one has no
-    /// use for it: it is forgotten then. States come in the order of their keys.
+    /// Restores a state entry from an earlier [`Step`] of this query, or of a statement that it replaced.
+    ///
+    /// Entries arrive in key order. Returns `false` if the entry is obsolete, in which case the caller deletes it.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The entry cannot be decoded.
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError>;
 
-    /// Takes rows in, and says what comes of them. A row that fails is counted, and fails alone.
+    /// Processes rows and returns the results and state changes. A failing row is reported and does not affect other rows.
     ///
-    /// `watermark_ms` is a time in milliseconds since 1970 that never goes back, also from run to run. All rows that were appended before
-    /// have been given, those of this call included; only a few may come late.
+    /// `watermark_ms` is in milliseconds since the Unix epoch and never decreases, even across runs. The operator has received
+    /// all rows appended before it, counting those in this call, apart from occasional late rows.
     ///
     /// # Errors
-    /// The query cannot go on.
+    /// The query cannot continue.
     fn step(&mut self, rows: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError>;
 
-    /// The time of the clock at which something follows without any rows, such as the end of a window: then there is a step without rows.
+    /// Returns the watermark at which the operator needs a step even without rows, for example to close a window.
     fn due_ms(&self) -> Option<u64> {
         None
     }
 
-    /// Least time between two steps: with more rows in one, fewer results follow one another.
+    /// Returns the minimum interval between steps. Larger steps produce fewer intermediate results.
     fn pace(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// What `SELECT … FROM view` gives at this moment, each an encoded `google.protobuf.Struct`.
+    /// Evaluates `SELECT … FROM view` on the current state. Each row is an encoded `google.protobuf.Struct`.
     ///
     /// # Errors
-    /// What of it cannot be answered.
+    /// The operator is not a view, or cannot answer this query.
     fn select(&self, _select: &Query) -> Result<Vec<Bytes>, SqlError> {
         Err(SqlError { class: "Codegen", at: None, text: "only a view can be read at once".to_owned() })
     }
 
-    /// All states whose key [belongs](crate::part_of) to one of [`PARTS`](crate::PARTS) parts.
+    /// Visits every state entry whose key [belongs](crate::part_of) to the given one of the [`PARTS`](crate::PARTS) parts.
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
 
-    /// Bytes of its states in memory, about.
+    /// Returns the approximate memory used by the state, in bytes.
     fn held_bytes(&self) -> usize;
 }
 
 /// The records of one stored batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Rows<'a> {
-    /// Place of the stream in [`Query::sources`].
+    /// Index of the stream in [`Query::sources`].
     pub source: usize,
-    /// The shard they come from.
+    /// The source shard.
     pub shard: ShardId,
-    /// Their batch.
+    /// LSN of the batch.
     pub lsn: Lsn,
-    /// When it was appended, in milliseconds since 1970.
+    /// Append time of the batch, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Index of the first one in its batch.
+    /// Index of the first record within the batch.
     pub first: u32,
-    /// Each an encoded `HStreamRecord`.
+    /// The records, each an encoded `HStreamRecord`.
     pub records: &'a [Bytes],
 }
 
-/// What came of some rows.
+/// The outcome of one [`Operator::step`].
 #[derive(Debug, Default)]
 pub struct Step {
-    /// Records for the result stream, in their order.
+    /// Records for the result stream, in order.
     pub results: Vec<Output>,
-    /// States that have changed, by key; `None` for those that are gone.
+    /// Changed state entries by key. `None` deletes the entry.
     pub changes: Vec<(Bytes, Option<Bytes>)>,
-    /// Each row that gave no result although it might have, or one with NULL for what failed.
+    /// Rows that were dropped because of an error, or whose result has NULL in place of a failed expression.
     pub dropped: Vec<RowError>,
 }
 
-/// One result.
+/// One result record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Output {
     /// Partition key.
@@ -109,109 +112,109 @@ pub struct Output {
     pub record: Bytes,
 }
 
-/// A row in which something went wrong.
+/// An error in processing one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowError {
-    /// Few words that stay the same, such as `no JSON object`.
+    /// A short, stable category, such as `no JSON object`.
     pub reason: &'static str,
-    /// The row: shard, batch and index. Nothing for what belongs to no single one.
+    /// Shard, LSN and batch index of the row. `None` if the error does not belong to a single row.
     pub place: Option<(ShardId, Lsn, u32)>,
-    /// What was wrong with it.
+    /// The detailed error message.
     pub why: String,
 }
 
 /// A `SELECT` over streams.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Query {
-    /// The text from `SELECT` to the end of the statement, as it was written.
+    /// The original text, from `SELECT` to the end of the statement.
     pub text: String,
-    /// The streams it reads, in the order in which they are named. None comes twice.
+    /// The source streams in order of appearance, without duplicates.
     pub sources: Vec<String>,
-    /// Whether it groups, which views have to.
+    /// Whether the query groups its rows. Views require this.
     pub is_grouped: bool,
-    /// Whether it fills a view: it gives no results then, and its groups stay for [`Operator::select`].
+    /// Whether the query maintains a view. It then emits no results and keeps its groups for [`Operator::select`].
     pub is_view: bool,
 }
 
-/// One statement.
+/// A parsed statement.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Statement {
     /// `CREATE STREAM name WITH (…)`.
     CreateStream {
-        /// Its name.
+        /// Name of the stream.
         name: String,
-        /// What `WITH` says.
+        /// The `WITH` options.
         options: Options,
     },
     /// `CREATE [OR REPLACE] STREAM name AS SELECT … WITH (…)`.
     CreateStreamAs {
         /// Name of the result stream.
         name: String,
-        /// What fills it.
+        /// The query that writes to the stream.
         query: Query,
-        /// What `WITH` says.
+        /// The `WITH` options.
         options: Options,
-        /// Whether a query of this name goes on with the new text.
+        /// Whether to replace the statement of an existing query with this name.
         or_replace: bool,
     },
     /// `CREATE [OR REPLACE] VIEW name AS SELECT … GROUP BY …`.
     CreateView {
         /// Name of the view.
         name: String,
-        /// What fills it.
+        /// The query that maintains the view.
         query: Query,
-        /// What `WITH` says.
+        /// The `WITH` options.
         options: Options,
-        /// Whether a view of this name goes on with the new text.
+        /// Whether to replace the statement of an existing view with this name.
         or_replace: bool,
     },
     /// `CREATE SOURCE CONNECTOR name FROM target WITH (…)` or `CREATE SINK CONNECTOR name TO target WITH (…)`.
     CreateConnector {
-        /// Its name.
+        /// Name of the connector.
         name: String,
-        /// Whether it reads from elsewhere, and not into it.
+        /// `true` for a source connector, `false` for a sink.
         is_source: bool,
-        /// The kind of system at the other end.
+        /// The type of the external system.
         target: String,
-        /// Whether one that exists is left as it is.
+        /// Whether to leave an existing connector unchanged instead of failing.
         if_not_exists: bool,
-        /// Its configuration as a JSON object.
+        /// The connector's configuration as a JSON object.
         config: String,
     },
     /// `INSERT INTO stream (…) VALUES (…)`.
     Insert {
-        /// The stream.
+        /// The target stream.
         stream: String,
         /// The record, encoded.
         record: Output,
     },
-    /// `INSERT INTO stream SELECT …`, which goes on for ever.
+    /// `INSERT INTO stream SELECT …`, a continuous query.
     InsertSelect {
-        /// The stream.
+        /// The target stream.
         stream: String,
-        /// What is written into it.
+        /// The query that writes to the stream.
         query: Query,
-        /// What `WITH` says.
+        /// The `WITH` options.
         options: Options,
     },
     /// `SELECT … EMIT CHANGES`, or `SELECT …` from a view.
     Select {
         /// The query.
         query: Query,
-        /// Whether changes are wanted as they come.
+        /// Whether this is a push query, which emits results continuously.
         emits: bool,
-        /// What `WITH` says.
+        /// The `WITH` options.
         options: Options,
     },
     /// `SHOW STREAMS` and the like.
     Show(Kind),
     /// `DROP VIEW name [IF EXISTS]` and the like.
     Drop {
-        /// What it is.
+        /// The kind of resource.
         kind: Kind,
-        /// Its name.
+        /// Name of the resource.
         name: String,
-        /// Whether a missing one is fine.
+        /// Whether to succeed if the resource does not exist.
         if_exists: bool,
     },
     /// `TERMINATE QUERY name`.
@@ -224,7 +227,7 @@ pub enum Statement {
     Explain(Query),
 }
 
-/// What statements are about.
+/// The kind of resource that a statement refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A stream.
@@ -237,30 +240,30 @@ pub enum Kind {
     Connector,
 }
 
-/// What `WITH` says of a stream or a query; nothing for what it does not say.
+/// The `WITH` options of a stream or a query. Omitted options are `None` or `false`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Options {
-    /// `REPLICATE`: copies of the stream.
+    /// `REPLICATE`: the stream's replication factor.
     pub replicate: Option<u32>,
-    /// `DURATION`: how long it keeps records.
+    /// `DURATION`: the stream's retention period.
     pub duration: Option<Duration>,
-    /// `SHARDS` of the stream.
+    /// `SHARDS`: the stream's shard count.
     pub shards: Option<u32>,
-    /// `START = EARLIEST`: from the first record on that the sources still have.
+    /// `START = EARLIEST`: start at the oldest retained record of each source.
     pub from_earliest: bool,
-    /// `DEAD_LETTER_STREAM`: where records go with which something went wrong.
+    /// `DEAD_LETTER_STREAM`: the stream that receives failed records.
     pub dead_letters: Option<String>,
 }
 
-/// What is wrong with a text. Shown as `Parse exception at <line 1, column 8>: …`.
+/// An error in a statement, displayed as `Parse exception at <line 1, column 8>: …`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{class} exception{}: {text}", self.place())]
 pub struct SqlError {
-    /// `Parse`, `Bind` or `Codegen`, as published servers say.
+    /// `Parse`, `Bind` or `Codegen`, as in upstream servers.
     pub class: &'static str,
-    /// Line and column, from 1.
+    /// Line and column, starting at 1.
     pub at: Option<(usize, usize)>,
-    /// What was found, what was expected, and the nearest known name.
+    /// The message. It may include the expected tokens and the closest known name.
     pub text: String,
 }
 

@@ -1,29 +1,29 @@
-//! Why a run of a query ends.
+//! Errors that end a query run.
 
 use hstream_store::{ShardId, StoreError};
 
-/// See the module. None of it leaves a result out or writes one twice.
+/// The reason why a run ended. No failure loses or duplicates a result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// A later run has begun, on this node or another one.
+    /// A newer run, on this node or another, has fenced this one.
     #[error("a later run of the query has begun")]
     Lost,
     /// The query was deleted.
     #[error("the journal of the query is gone")]
     NoJournal,
-    /// What has happened is not known any more.
+    /// The journal is corrupt, so the query cannot be recovered.
     #[error("the journal of the query is damaged: {0}")]
     Damaged(String),
-    /// Nothing takes its results, or the records that it puts aside.
+    /// The result stream or the dead-letter stream was deleted.
     #[error("a stream that it writes into is gone (shard {0})")]
     NoResultStream(ShardId),
-    /// A stream that it reads is gone.
+    /// A source stream was deleted.
     #[error("a stream that it reads is gone (shard {0})")]
     NoSource(ShardId),
-    /// The engine cannot go on.
+    /// The engine cannot continue.
     #[error("{0}")]
     Engine(#[from] crate::engine::SqlError),
-    /// The store failed. A new run goes on.
+    /// The store failed. A new run can resume the query.
     #[error("{0}")]
     Store(#[from] StoreError),
 }

@@ -1,8 +1,7 @@
-//! What has happened in a query, in a shard of its own.
+//! A query's write-ahead journal, stored in a dedicated shard.
 //!
-//! An entry is durable before anything of it is done. It holds changes of the query's [table](super::state_table) and the results that follow
-//! from them. An entry that is longer than a batch comes in pieces, and one without its last piece never
-//! happened.
+//! An entry holds changes to the [state table](super::state_table) and the results that they produce. It is durable before it
+//! takes effect. An entry larger than a batch is split into pieces. Replay ignores an entry whose last piece is missing.
 
 use crate::failure::Failure;
 use crate::status::{QueryStats, Retry};
@@ -18,42 +17,42 @@ use std::sync::Arc;
 
 /// Entries above this size are compressed.
 const MAX_UNCOMPRESSED_BYTES: usize = 4096;
-/// Most bytes that the content of an entry may have.
+/// Maximum size of an entry's content.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
-/// What a piece needs besides its bytes.
+/// Encoding overhead of one piece.
 const PIECE_OVERHEAD_BYTES: usize = 64;
-/// How much is read at a time.
+/// Limits of one read during replay.
 const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
 
-/// Something that has happened. Fields that an earlier release does not know are passed over by it, so a new one must not be needed.
+/// One journal entry. Earlier releases ignore unknown fields, so a new field must not be required for correctness.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Entry {
-    /// A run has begun, and shuts earlier ones out.
+    /// Marks the start of a run, which fences earlier runs.
     #[prost(bool, tag = "1")]
     pub opening: bool,
-    /// Parts of the table that have nothing but what `changes` says.
+    /// Table parts whose content is replaced entirely by `changes`.
     #[prost(uint32, repeated, tag = "2")]
     pub parts: Vec<u32>,
     #[prost(message, repeated, tag = "3")]
     pub changes: Vec<Change>,
-    /// Shards whose open results are replaced by those in `results`.
+    /// Shards whose pending results are replaced by those in `results`.
     #[prost(uint64, repeated, tag = "4")]
     pub renumbered: Vec<u64>,
     #[prost(message, repeated, tag = "5")]
     pub results: Vec<ResultBatch>,
 }
 
-/// A value of the table.
+/// A change to one table entry.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Change {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// None if it is gone.
+    /// `None` deletes the entry.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: Option<Bytes>,
 }
 
-/// Results on their way into a shard.
+/// A batch of results for one shard.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ResultBatch {
     #[prost(uint64, tag = "1")]
@@ -64,7 +63,7 @@ pub(crate) struct ResultBatch {
     pub sequence: u64,
     #[prost(uint32, tag = "4")]
     pub records: u32,
-    /// As it is stored.
+    /// The batch in its stored form.
     #[prost(bytes = "bytes", tag = "5")]
     pub batch: Bytes,
 }
@@ -73,36 +72,36 @@ pub(crate) struct ResultBatch {
 struct Piece {
     #[prost(uint32, tag = "1")]
     index: u32,
-    /// How many there are.
+    /// Total number of pieces.
     #[prost(uint32, tag = "2")]
     of: u32,
-    /// Of the whole entry.
+    /// Whether the entry as a whole is compressed.
     #[prost(bool, tag = "3")]
     compressed: bool,
     #[prost(bytes = "bytes", tag = "4")]
     content: Bytes,
 }
 
-/// The journal as one run writes it.
+/// One run's handle to the journal.
 #[derive(Debug)]
 pub(crate) struct Journal {
     log: Arc<dyn LogStore>,
     shard: ShardId,
-    /// The query's id and the number of the run: the journal takes nothing from runs before.
+    /// The query id and run number. The store rejects appends from earlier runs.
     stamp: ProducerStamp,
-    /// Most bytes of a batch.
+    /// Maximum batch size in bytes.
     most: usize,
     stats: QueryStats,
-    /// What stands in it and was not trimmed: where, and how long it is.
+    /// LSN and size of each untrimmed batch.
     lengths: VecDeque<(Lsn, usize)>,
     len: usize,
-    /// The same for entries and their changes.
+    /// LSN and number of changes of each untrimmed entry.
     entries: VecDeque<(Lsn, usize)>,
     changes: usize,
 }
 
 impl Journal {
-    /// The journal in this shard, for a run of the query with this id.
+    /// Creates the handle for one run of a query.
     pub fn new(
         log: Arc<dyn LogStore>,
         shard: ShardId,
@@ -128,12 +127,12 @@ impl Journal {
         }
     }
 
-    /// Bytes that stand in it.
+    /// Size of the journal in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Changes that stand in it. The time that a later run takes to begin grows with them, however well they are compressed.
+    /// Number of changes in the journal. Recovery time grows with this number, regardless of compression.
     pub fn changes(&self) -> usize {
         self.changes
     }
@@ -143,15 +142,15 @@ impl Journal {
         self.changes += entry.changes.len();
     }
 
-    /// Where it ends.
+    /// LSN of the last batch.
     pub fn last(&self) -> Lsn {
         self.lengths.back().map_or(FIRST_LSN, |(lsn, _)| *lsn)
     }
 
-    /// Writes an entry and returns once it is durable, with the place where it begins.
+    /// Appends an entry and returns its first LSN once it is durable.
     ///
     /// # Errors
-    /// [`Failure::Lost`] if a later run has begun; what the store reports. Whether the entry stands there is not known then.
+    /// [`Failure::Lost`] if a newer run has started, or a store error. The entry may have been written in either case.
     pub async fn append(&mut self, entry: &Entry) -> Result<Lsn, Failure> {
         let (content, compressed) = pack(entry)?;
         let of = content.len().div_ceil(self.most).max(1) as u32;
@@ -181,7 +180,7 @@ impl Journal {
                 Ok(appended) => return Ok(appended.lsn),
                 Err(StoreError::Stamp(StampError::Fenced { .. })) => return Err(Failure::Lost),
                 Err(StoreError::ShardNotFound(_)) => return Err(Failure::NoJournal),
-                // The same stamp goes again, so it is written once.
+                // The retry uses the same stamp, so the store deduplicates it.
                 Err(StoreError::Unreachable(why) | StoreError::DiskFull(why)) => {
                     tries.again(format!("its journal cannot be written: {why}")).await;
                 }
@@ -190,10 +189,10 @@ impl Journal {
         }
     }
 
-    /// Everything that has happened up to this place, from the first entry that is left on.
+    /// Replays the entries from the trim point up to `up_to`.
     ///
     /// # Errors
-    /// [`Failure::Damaged`] if something of it is lost.
+    /// [`Failure::Damaged`] if part of the journal is lost.
     pub async fn replay(&mut self, up_to: Lsn, mut each: impl FnMut(Lsn, Entry)) -> Result<(), Failure> {
         let mut next = self.log.trim_point(self.shard)?;
         let mut pieces: Vec<Bytes> = Vec::new();
@@ -232,10 +231,10 @@ impl Journal {
         Ok(())
     }
 
-    /// Removes what stands before this place.
+    /// Removes everything before this LSN.
     ///
     /// # Errors
-    /// What the store reports.
+    /// The store failed.
     pub async fn trim(&mut self, before: Lsn) -> Result<(), Failure> {
         self.log.trim(self.shard, before.saturating_sub(1)).await?;
         self.len -= take_before(&mut self.lengths, before);
@@ -244,7 +243,7 @@ impl Journal {
     }
 }
 
-/// Removes the amounts before a place, and gives their sum.
+/// Removes the amounts before an LSN and returns their sum.
 fn take_before(amounts: &mut VecDeque<(Lsn, usize)>, before: Lsn) -> usize {
     let count = amounts.partition_point(|(lsn, _)| *lsn < before);
     amounts.drain(..count).map(|(_, amount)| amount).sum()

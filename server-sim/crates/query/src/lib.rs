@@ -1,24 +1,24 @@
-//! Queries that run for ever: they read streams, and write each result once, whatever is killed when.
+//! Runtime for continuous queries, which read streams and write each result exactly once, even after a crash.
 //!
-//! Nothing here knows SQL. An [`Engine`] reads texts and turns rows into results; this crate reads the log, keeps what has happened in a
-//! journal, and goes on from there.
+//! This crate is independent of SQL. An [`Engine`] parses statements and turns rows into results. The runtime reads the log,
+//! records progress and state in a journal, and recovers from that journal.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! | --- | --- |
-//! | `engine` | what an engine has to do |
-//! | `serve` | a query from its start to its end: batches are read, and become steps |
-//! | `run` | one run: steps, and where it goes on after the last one |
-//! | `compute` | steps of engines, beside everything else |
-//! | `dead_letters` | records with which something went wrong |
-//! | `transient` | results for a reader that is there now |
-//! | `view_reads` | questions to a running query |
-//! | `watermark` | its time |
-//! | `journal` | entries in a shard of their own, durable before anything follows from them |
-//! | `state_table` | what the journal adds up to |
-//! | `restore` | states of an engine on their way back from the journal |
-//! | `results` | results on their way into their stream, each once |
-//! | `quiesce` | runs that stand still for a moment, for a backup |
-//! | `status`, `failure` | what a query tells; why a run ends |
+//! | `engine` | The interface that an engine implements |
+//! | `serve` | The main loop, which groups source batches into steps |
+//! | `run` | One run: recovery, steps and journal compaction |
+//! | `compute` | Runs steps on the blocking thread pool |
+//! | `dead_letters` | Builds dead-letter records |
+//! | `transient` | Push queries without a journal |
+//! | `view_reads` | Reads from a running view |
+//! | `watermark` | The append-time watermark |
+//! | `journal` | The write-ahead journal |
+//! | `state_table` | The key-value state that the journal describes |
+//! | `restore` | Rebuilds operator state from the journal |
+//! | `results` | Writes results exactly once |
+//! | `quiesce` | Suspends runs during a backup |
+//! | `status`, `failure` | Statistics, and errors that end a run |
 #![warn(missing_docs)]
 
 mod compute;

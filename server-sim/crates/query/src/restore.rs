@@ -1,17 +1,17 @@
-//! The states of an engine on their way back from the journal.
+//! Rebuilds operator state from the journal.
 //!
-//! A journal may hold millions of changes. They are only written one after the other here, in one buffer for each part. A part is small
-//! enough for the processor's cache, and is sorted once, at the end.
+//! A journal may hold millions of changes. Replay only appends them to one buffer per part. Each part fits in the CPU cache and
+//! is sorted once, at the end.
 
 use crate::state_table::{PARTS, part_of};
 use hstream_store::varint;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
-/// A key, and its state unless that is gone.
+/// A key and its state, or `None` for a deletion.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// See the module.
+/// Collects state changes during replay.
 #[derive(Debug)]
 pub(crate) struct RestoreBuffer {
     parts: Vec<Vec<u8>>,
@@ -30,17 +30,17 @@ impl RestoreBuffer {
         }
     }
 
-    /// Forgets a part.
+    /// Discards the changes of one part.
     pub fn clear(&mut self, part: u32) {
         if let Some(part) = self.parts.get_mut(part as usize) {
             part.clear();
         }
     }
 
-    /// Gives `each` the last state of every key, in the order of the keys. Returns how many states each part has.
+    /// Calls `each` with the latest state of every key, in key order. Returns the number of entries in each part.
     ///
     /// # Errors
-    /// The first one of `each`.
+    /// The first error from `each`.
     pub fn hand_over<E>(self, mut each: impl FnMut(&[u8], &[u8]) -> Result<(), E>) -> Result<Vec<usize>, E> {
         let (sorted, counts): (Vec<Vec<u8>>, Vec<usize>) = self.parts.into_iter().map(sort).unzip();
         let mut parts: Vec<_> = sorted.iter().map(|part| changes(part)).collect();
@@ -57,7 +57,7 @@ impl RestoreBuffer {
     }
 }
 
-/// The states that the changes of a part leave, in the order of their keys, and how many they are.
+/// Reduces a part's changes to its live entries in key order, and counts them.
 fn sort(part: Vec<u8>) -> (Vec<u8>, usize) {
     let mut last = HashMap::new();
     for (key, state) in changes(&part) {
@@ -72,14 +72,14 @@ fn sort(part: Vec<u8>) -> (Vec<u8>, usize) {
     (sorted, states.len())
 }
 
-/// A key behind its first bytes as a number. That has the same order, and spares most calls of `memcmp`.
+/// Pairs a key with its prefix as an integer, which sorts the same way and avoids most `memcmp` calls.
 fn ordered(key: &[u8]) -> (u128, &[u8]) {
     let mut first = [0; 16];
     first.iter_mut().zip(key).for_each(|(to, byte)| *to = *byte);
     (u128::from_be_bytes(first), key)
 }
 
-/// The length of the key, the key, 0 or the length of the state plus 1, the state.
+/// Encodes a change: key length, key, state length plus 1 (0 for a deletion), state.
 fn write(out: &mut Vec<u8>, (key, state): Change<'_>) {
     varint::put(out, key.len() as u64);
     out.extend_from_slice(key);
@@ -109,7 +109,7 @@ mod tests {
             let mut random = StdRng::seed_from_u64(seed);
             let (mut states, mut expected) = (RestoreBuffer::default(), BTreeMap::<Vec<u8>, Vec<u8>>::new());
             for _ in 0..5000 {
-                // Some differ behind their first 16 bytes only.
+                // Some keys differ only after their first 16 bytes.
                 let mut key = vec![0; [0, 15][random.random_range(0..2)]];
                 key.extend((0..random.random_range(0..4)).map(|_| random.random_range(0..9_u8)));
                 let state = vec![random.random(); random.random_range(0..200)];

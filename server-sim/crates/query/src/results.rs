@@ -1,7 +1,7 @@
-//! Results on their way into their stream, each once.
+//! Writes query results to their stream exactly once.
 //!
-//! A result is in the journal before it leaves, under a stamp that it keeps: a run that sends it again, now or after a restart, is told
-//! that it is there. Shards of results are never fenced, as an earlier run can only send what the journal holds.
+//! Each result is journalled with a fixed producer stamp before it is sent, so the store deduplicates a resend, even after a
+//! restart. Result shards need no fencing, because an earlier run can only send results that are in the journal.
 
 use crate::engine::Output;
 use crate::failure::Failure;
@@ -20,32 +20,32 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// What a batch needs besides its records, the mark included.
+/// Encoding overhead of a batch, including the marker.
 const BATCH_OVERHEAD_BYTES: usize = 64;
-/// How much is looked at for results that may be stored.
+/// Limits of one read in the search for results that are already stored.
 const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
 
-/// What was sent to a shard, as the journal has it.
+/// The journalled producer state for one shard.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Sent {
-    /// Of the results from now on. It grows only if the store has forgotten the query.
+    /// The epoch for new results. It increases only when the store has lost the query's producer state.
     #[prost(uint32, tag = "1")]
     epoch: u32,
-    /// Sequence of the next result.
+    /// Sequence number of the next result.
     #[prost(uint64, tag = "2")]
     next: u64,
-    /// All results of the epoch below this one are stored.
+    /// All results of this epoch with a lower sequence number are stored.
     #[prost(uint64, tag = "3")]
     stored: u64,
-    /// Place of the last one that is stored, as far as that is known.
+    /// LSN of the last result that is known to be stored.
     #[prost(uint64, tag = "4")]
     last: Lsn,
 }
 
-/// Results that are not known to be stored.
+/// A batch of results that the store has not acknowledged.
 #[derive(Debug)]
 struct Open {
-    /// Where the journal has it.
+    /// LSN of its journal entry.
     entry: Lsn,
     batch: ResultBatch,
     /// Whether it may have been sent.
@@ -67,25 +67,25 @@ impl Default for ResultWriter {
     }
 }
 
-/// The shards of a stream with the last points of the key space that they take, in key order.
+/// The shards of a stream in key order, each with the inclusive end of its hash range.
 pub type Shards = Vec<(u128, ShardId)>;
 
-/// What is written.
+/// Distinguishes results from dead letters.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
     Results,
     DeadLetters,
 }
 
-/// Where the results of a query go.
+/// Routes a query's results to shards and tracks unacknowledged batches.
 #[derive(Debug)]
 pub(crate) struct Results {
     log: Arc<dyn LogStore>,
     query: u128,
     shards: Shards,
-    /// Those for records with which something went wrong.
+    /// The shards of the dead-letter stream.
     dead_letters: Shards,
-    /// Most bytes of a stored batch.
+    /// Maximum size of a stored batch in bytes.
     most: usize,
     lanes: BTreeMap<ShardId, ResultWriter>,
     stats: QueryStats,
@@ -102,8 +102,7 @@ impl Results {
         Results { log, query, shards, dead_letters, most, lanes: BTreeMap::new(), stats }
     }
 
-    /// Batches of these results under their stamps, and what the journal has to know besides. Results that no batch can take are given
-    /// back.
+    /// Builds stamped batches and the matching journal changes. Also returns the results that are too large for a batch.
     pub fn prepare(
         &mut self,
         kind: Kind,
@@ -118,7 +117,7 @@ impl Results {
         let most = self.most.saturating_sub(BATCH_OVERHEAD_BYTES);
         for output in outputs {
             let place = match &shards[..] {
-                // It takes every key.
+                // A single shard covers every key.
                 [_] => 0,
                 shards => {
                     let point = key_hash(&output.key);
@@ -158,7 +157,7 @@ impl Results {
         Some(Change { key: KeyKind::Results.shard(shard), value: Some(sent.encode_to_vec().into()) })
     }
 
-    /// These batches are in the journal, and may leave.
+    /// Queues batches for sending, after they have been journalled.
     pub fn add(&mut self, entry: Lsn, batches: Vec<ResultBatch>) {
         for batch in batches {
             let lane = self.lanes.entry(batch.shard).or_default();
@@ -166,7 +165,7 @@ impl Results {
         }
     }
 
-    /// Takes an entry in that an earlier run has written.
+    /// Applies a journal entry from an earlier run.
     pub fn replay(&mut self, entry: Lsn, renumbered: &[ShardId], batches: Vec<ResultBatch>) {
         for shard in renumbered {
             self.lanes.entry(*shard).or_default().open.clear();
@@ -174,7 +173,7 @@ impl Results {
         self.add(entry, batches);
     }
 
-    /// Goes on where the journal says that the last run was.
+    /// Restores the journalled producer state of each shard.
     ///
     /// # Errors
     /// [`Failure::Damaged`].
@@ -184,7 +183,7 @@ impl Results {
             let sent = Sent::decode(value.clone()).map_err(|error| Failure::Damaged(error.to_string()))?;
             self.lanes.entry(shard).or_default().sent = sent;
         }
-        // The result stream may be another one than in earlier runs.
+        // The result stream may have changed since an earlier run.
         let there: BTreeSet<ShardId> =
             self.shards.iter().chain(&self.dead_letters).map(|(_, shard)| *shard).collect();
         self.lanes.retain(|shard, _| there.contains(shard));
@@ -195,15 +194,15 @@ impl Results {
         Ok(())
     }
 
-    /// Where the journal has the oldest result that is not known to be stored.
+    /// LSN of the journal entry with the oldest unacknowledged result.
     pub fn oldest(&self) -> Option<Lsn> {
         self.lanes.values().filter_map(|lane| Some(lane.open.front()?.entry)).min()
     }
 
-    /// Sends all that is open, in the order of each shard. Gives the shards back where the store has forgotten this query.
+    /// Sends all pending batches, in order per shard. Returns the shards for which the store has lost the query's producer state.
     ///
     /// # Errors
-    /// [`Failure::NoResultStream`]; what the store reports.
+    /// [`Failure::NoResultStream`], or a store error.
     pub async fn send(&mut self) -> Result<Vec<ShardId>, Failure> {
         let (log, query, stats) = (&*self.log, self.query, &self.stats);
         let lanes = self.lanes.iter_mut().filter(|(_, lane)| !lane.open.is_empty());
@@ -213,11 +212,11 @@ impl Results {
         sent.await.into_iter().filter_map(Result::transpose).collect()
     }
 
-    /// Gives the open results of a shard new stamps, as the store has forgotten the old ones. What is stored already is looked for first.
-    /// The entry has to be in the journal before they leave.
+    /// Assigns new stamps to a shard's pending results after the store has lost the producer state. Results that are already
+    /// stored are removed first. The caller must journal the returned entry before sending.
     ///
     /// # Errors
-    /// What the store reports.
+    /// The store failed.
     pub async fn renumber(&mut self, shard: ShardId) -> Result<Entry, Failure> {
         let log = self.log.clone();
         let Some(lane) = self.lanes.get_mut(&shard) else { return Ok(Entry::default()) };
@@ -235,7 +234,7 @@ impl Results {
         Ok(Entry { renumbered: vec![shard], results, changes, ..Entry::default() })
     }
 
-    /// Renumbered results are in the journal at this place.
+    /// Records the LSN of the journal entry with the renumbered results.
     pub fn renumbered(&mut self, shard: ShardId, entry: Lsn) {
         let lane = self.lanes.entry(shard).or_default();
         lane.open.iter_mut().for_each(|open| open.entry = entry);
@@ -243,7 +242,7 @@ impl Results {
 }
 
 impl ResultWriter {
-    /// Sends what is open; false if the store has forgotten the query.
+    /// Sends the pending batches. Returns `false` if the store has lost the query's producer state.
     async fn send(
         &mut self,
         log: &dyn LogStore,
@@ -253,7 +252,7 @@ impl ResultWriter {
     ) -> Result<bool, Failure> {
         let mut tries = Retry::new(stats);
         loop {
-            // A store that has forgotten the query altogether would take this for its first result.
+            // A store without any producer state would accept sequence 0 again as a new result.
             if self.open.front().is_some_and(|open| open.tried && open.batch.sequence == 0) {
                 self.find_stored(log, shard).await?;
             }
@@ -263,9 +262,9 @@ impl ResultWriter {
             let new = NewBatch { bytes: batch.clone(), records: *records, producer: Some(stamp) };
             match log.append(shard, new).await {
                 Ok(appended) => self.sent.last = self.sent.last.max(appended.lsn),
-                // An earlier try has stored it.
+                // An earlier attempt stored it.
                 Err(StoreError::Stamp(StampError::TooOld { .. })) => {}
-                // The store has lost its end, or has made room for others.
+                // The store has lost the tail of the shard, or has evicted this producer.
                 Err(StoreError::Stamp(StampError::Expired | StampError::Gap { .. })) => return Ok(false),
                 Err(StoreError::Stamp(StampError::Fenced { .. })) => return Err(Failure::Lost),
                 Err(StoreError::ShardNotFound(_)) => return Err(Failure::NoResultStream(shard)),
@@ -286,7 +285,7 @@ impl ResultWriter {
         Ok(true)
     }
 
-    /// Looks behind the last result that is known to be stored for those that are open, and takes them out.
+    /// Scans the shard after the last acknowledged result, and removes the pending batches that it finds there.
     async fn find_stored(&mut self, log: &dyn LogStore, shard: ShardId) -> Result<(), Failure> {
         log.catch_up(&[shard]).await?;
         let (mut next, tail) = (self.sent.last + 1, log.tail(shard)?);
@@ -309,12 +308,11 @@ impl ResultWriter {
     }
 }
 
-/// The batch with a mark that no other batch has. The mark stands where a client may say when it has published a batch; readers are told the
-/// append time instead.
+/// Adds a unique marker to a batch. The marker uses the publish time field, which readers receive as the append time instead.
 fn marked(batch: Bytes, query: u128, epoch: u32, sequence: u64) -> Bytes {
     let seconds = (query as i64) ^ (i64::from(epoch) << 32);
     let mark = prost_types::Timestamp { seconds, nanos: (sequence % 1_000_000_000) as i32 };
     let mark = BatchedRecord { publish_time: Some(mark), ..BatchedRecord::default() };
-    // One message behind the other is one with the fields of both.
+    // Concatenating two protobuf messages merges their fields.
     [&batch[..], &mark.encode_to_vec()].concat().into()
 }

@@ -1,4 +1,4 @@
-//! One run of a query: it begins where the last one has stopped, and each result is written once.
+//! One run of a query. It resumes where the previous run stopped and writes each result exactly once.
 
 use crate::compute::{Computed, broken, compute, run_blocking};
 use crate::engine::{Operator, Output, Query, RowError, SqlError, Step};
@@ -19,46 +19,46 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The journal may be so much longer than what a query knows, before parts of that are written anew.
+/// Bytes by which the journal may outgrow the state before compaction starts.
 const SLACK_BYTES: usize = if cfg!(test) { 512 } else { 1 << 20 };
-/// The same for the number of its changes and the number of states.
+/// The same allowance for the number of changes, relative to the number of state entries.
 const SLACK_CHANGES: usize = if cfg!(test) { 64 } else { 1 << 18 };
-/// Bytes of parts that are written at once, unless the step before has changed more states than these have.
+/// Bytes that one compaction round rewrites. It rewrites more if the preceding step changed more entries than that covers.
 const REWRITE_BYTES: usize = 256 << 10;
-/// How often the journal is trimmed at most, unless it has too many changes.
+/// Minimum interval between trims, unless the journal has too many changes.
 const TRIM_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
-/// Positions without results may be read again, so they are written this late.
+/// Delay before journalling positions that produced no results. Reading those rows again is harmless.
 const POSITION_WRITE_DELAY: Duration = Duration::from_secs(1);
 
-/// What a run needs.
+/// The parameters of a run.
 #[derive(Debug)]
 pub struct RunStart {
     /// The log, without the checks that keep clients away from journals.
     pub log: Arc<dyn LogStore>,
-    /// Identity of the query, never 0 and never used again.
+    /// Unique id of the query. It is never 0 and never reused.
     pub query: u128,
-    /// Number of the run, higher than those of all runs before.
+    /// The run number, which must be higher than that of every earlier run.
     pub number: u32,
     /// The shard of the journal.
     pub journal: ShardId,
-    /// Where the first run begins to read, by shard, and the place of the shard's stream in the query.
+    /// For each source shard, the first run's start LSN and the index of the shard's stream in the query.
     pub sources: BTreeMap<ShardId, (Lsn, usize)>,
     /// The shards of the result stream.
     pub results: Shards,
-    /// Where records go with which something went wrong, if they are wanted.
+    /// The dead-letter stream, if the query has one.
     pub dead_letters: Option<DeadLetters>,
-    /// Most bytes of a stored batch.
+    /// Maximum size of a stored batch in bytes.
     pub max_batch_bytes: usize,
-    /// Where the run tells how far it is.
+    /// Receives the run's progress and statistics.
     pub figures: QueryStats,
-    /// What may stop it between two steps.
+    /// The gate that can suspend the run between steps.
     pub standstill: QuiesceGate,
 }
 
-/// A stream for records with which something went wrong.
+/// A query's dead-letter stream, which receives failed records.
 #[derive(Debug, Clone)]
 pub struct DeadLetters {
-    /// Name of the query, which the records are to tell.
+    /// Name of the query, added to each record as an attribute.
     pub query: Arc<str>,
     /// The shards of the stream.
     pub shards: Shards,
@@ -72,7 +72,7 @@ struct Totals {
     written: u64,
 }
 
-/// The last row has shard 0 if it was no single record.
+/// Stored form of [`DroppedRows`]. Shard 0 means that the last error did not belong to a single record.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Losses {
     #[prost(uint64, tag = "1")]
@@ -87,31 +87,31 @@ struct Losses {
     why: String,
 }
 
-/// Values by key; none for one that is gone.
+/// Changes by key. `None` deletes the entry.
 type Pending = BTreeMap<Bytes, Option<Bytes>>;
 
-/// See the module.
+/// One run of a query, from recovery until it stops, fails or is fenced.
 pub struct Run {
     journal: Journal,
     results: Results,
     table: StateTable,
-    /// None while a step is computed.
+    /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
     sources: BTreeMap<ShardId, (Lsn, usize)>,
     log: Arc<dyn LogStore>,
     watermark: Watermark,
     stats: QueryStats,
-    /// The name of the query, if it puts records aside.
+    /// The name of the query, if it has a dead-letter stream.
     puts_aside: Option<Arc<str>>,
     quiesce: QuiesceGate,
-    /// Where each part of the table was written last, as a whole.
+    /// LSN of the latest full rewrite of each table part.
     parts: Vec<Lsn>,
-    /// How many states each part had then, or when the run began.
+    /// Number of entries in each part at that rewrite, or at the start of the run.
     counts: Vec<usize>,
     trimmed: Instant,
     /// Last entry when the journal was trimmed.
     trimmed_at: Lsn,
-    /// Changes that nothing follows from, and since when they wait.
+    /// Changes without results that are not journalled yet, and the time of the oldest.
     pending: (Pending, Option<Instant>),
 }
 
@@ -122,7 +122,7 @@ impl std::fmt::Debug for Run {
 }
 
 impl Run {
-    /// Shuts earlier runs out, takes in what they have done, and sends what they may not have sent.
+    /// Fences earlier runs, replays the journal, and resends unacknowledged results.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -189,12 +189,12 @@ impl Run {
         Ok(run)
     }
 
-    /// Where each shard is read on.
+    /// Returns the next LSN to read from each source shard.
     pub fn positions(&self) -> impl Iterator<Item = (ShardId, Lsn)> {
         self.sources.iter().map(|(shard, (next, _))| (*shard, *next))
     }
 
-    /// Whether a batch was read.
+    /// Returns whether the run has processed this batch.
     pub fn has_read(&self, shard: ShardId, lsn: Lsn) -> bool {
         self.sources.get(&shard).is_none_or(|(next, _)| *next > lsn)
     }
@@ -203,7 +203,7 @@ impl Run {
         self.watermark.read(&*self.log, self.sources.iter().map(|(shard, (next, _))| (*shard, *next)))
     }
 
-    /// When something follows from the time alone, if no rows come before.
+    /// When the operator next needs a step even without rows.
     pub(crate) fn due(&mut self) -> Option<Instant> {
         let due = self.operator.as_ref()?.due_ms()?;
         if due <= self.time() {
@@ -213,17 +213,19 @@ impl Run {
         Some(Instant::now() + Duration::from_millis(wait))
     }
 
-    /// Least time between two steps.
+    /// Minimum interval between steps.
     pub(crate) fn pace(&self) -> Duration {
         self.operator.as_ref().map_or(Duration::ZERO, |operator| operator.pace())
     }
 
-    /// What a view has now.
+    /// Reads the current rows of a view.
     ///
     /// # Errors
-    /// The engine has failed altogether.
+    /// The engine has failed and the run cannot continue.
     pub(crate) async fn select(&mut self, select: Query) -> Result<Result<Vec<Bytes>, SqlError>, Failure> {
-        let Some(operator) = self.operator.take() else { return Err(broken("an earlier step was given up")) };
+        let Some(operator) = self.operator.take() else {
+            return Err(broken("an earlier step was cancelled"));
+        };
         let (operator, rows) = run_blocking(move || {
             let rows = operator.select(&select);
             Ok((operator, rows))
@@ -233,7 +235,7 @@ impl Run {
         Ok(rows)
     }
 
-    /// Takes batches in, and returns once what follows from them will happen, whatever comes.
+    /// Processes batches. When this returns, their results are journalled and will be written even after a crash.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -249,7 +251,9 @@ impl Run {
         let positions: BTreeSet<ShardId> = batches.iter().map(|(_, shard, _)| *shard).collect();
         batches.iter().for_each(|(_, shard, batch)| self.watermark.note(*shard, batch.time_ms));
         let watermark_ms = self.time();
-        let Some(operator) = self.operator.take() else { return Err(broken("an earlier step was given up")) };
+        let Some(operator) = self.operator.take() else {
+            return Err(broken("an earlier step was cancelled"));
+        };
         let computed = compute(operator, batches, watermark_ms, self.puts_aside.clone()).await?;
         let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
             computed;
@@ -277,7 +281,7 @@ impl Run {
         if is_needed { self.write(entry).await } else { self.rest().await.map(drop) }
     }
 
-    /// Rows that were removed or lost before they were read. They count as dropped.
+    /// Records that batches were trimmed or lost before they were read. They count as dropped.
     pub fn miss(&mut self, shard: ShardId, from: Lsn, to: Lsn) {
         let Some((next, _)) = self.sources.get_mut(&shard) else { return };
         *next = (*next).max(to + 1);
@@ -287,7 +291,7 @@ impl Run {
         self.count(0, 0, vec![RowError { reason: "gone", place: Some((shard, to, 0)), why }]);
     }
 
-    /// Sends the results that have not left.
+    /// Sends the pending results.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -296,7 +300,7 @@ impl Run {
         self.renumber(forgotten).await
     }
 
-    /// To be called while there is nothing to write; gives the time at which it wants to be called again.
+    /// Performs deferred work while the run is idle. Returns when to call it again.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -310,7 +314,7 @@ impl Run {
         }
     }
 
-    /// Writes down how far the run is, at its end.
+    /// Ends the run and journals its final position.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -350,7 +354,7 @@ impl Run {
         changed.into_iter().for_each(|(key, value)| self.pend(key, value.into()));
     }
 
-    /// Tells what earlier runs have counted.
+    /// Publishes the counters recovered from earlier runs.
     fn tell(&self) {
         let mut status = self.stats.status();
         status.positions = self.positions().collect();
@@ -368,10 +372,10 @@ impl Run {
         status.dropped = dropped.collect();
     }
 
-    /// Writes an entry with all that is pending, while earlier results leave.
+    /// Journals an entry together with all pending changes, while sending earlier results.
     async fn write(&mut self, mut entry: Entry) -> Result<(), Failure> {
         let pending = std::mem::take(&mut self.pending);
-        // In front: a state that was forgotten may be there again.
+        // Pending changes go first, because this entry may recreate a deleted key.
         entry.changes.splice(..0, pending.0.into_iter().map(|(key, value)| Change { key, value }));
         let (written, sent) = join(self.journal.append(&entry), self.results.send()).await;
         let (lsn, forgotten) = (written?, sent?);
@@ -383,7 +387,7 @@ impl Run {
 
     fn take_in(&mut self, entry: &Entry) {
         for Change { key, value } in &entry.changes {
-            // The engine keeps its states.
+            // The operator holds its own state.
             if KeyKind::State.of(key).is_none() {
                 self.table.set(key.clone(), value.clone());
             }
@@ -403,8 +407,8 @@ impl Run {
         Ok(())
     }
 
-    /// Writes parts of what is known anew, the oldest first, and lets go what stands before. It keeps pace with a step that has
-    /// `changed` so many states.
+    /// Compacts the journal: rewrites the oldest table parts and trims the entries before them. The amount of work scales with
+    /// `changed`, the number of entries that the last step changed.
     async fn make_room(&mut self, changed: usize) -> Result<(), Failure> {
         let Some(operator) = &self.operator else { return Ok(()) };
         let known = self.table.bytes() + operator.held_bytes();
@@ -452,8 +456,7 @@ impl Run {
     }
 }
 
-/// Gives the states back to the engine. Beside it stand the changes that remove those for which it has no use, and how many states each
-/// part has.
+/// Restores the operator's state. Also returns deletions for obsolete entries, and the number of entries in each part.
 async fn restore(
     mut operator: Box<dyn Operator>,
     states: RestoreBuffer,

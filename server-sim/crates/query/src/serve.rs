@@ -1,4 +1,4 @@
-//! A query from the start of a run to its end.
+//! The main loop of a query run.
 
 use crate::engine::Operator;
 use crate::failure::Failure;
@@ -11,11 +11,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Most rows of a step, and most bytes, one batch aside.
+/// Row and byte limits of a step. A step may exceed them by one batch.
 const MAX_STEP_ROWS: u32 = 64 << 10;
 const MAX_STEP_BYTES: usize = 4 << 20;
 
-/// Runs a query until `stop` resolves, and answers what is asked about it. What has come by then is finished.
+/// Runs a query and serves its view reads until `stop` resolves. Batches already received are processed before it returns.
 ///
 /// # Errors
 /// See [`Failure`].
@@ -33,7 +33,7 @@ pub async fn serve(
     let mut view_reads = ViewReads::new(view_reads);
     loop {
         let batches = gather(&mut run, &mut followers).await?;
-        // More rows wait behind a full step, and a pause would not let the next one take more.
+        // A full step means a backlog, so a delay would not make the next step larger.
         let pause = if batches.is_empty() || is_full(&batches) { Duration::ZERO } else { run.pace() };
         if !batches.is_empty() || run.due().is_some_and(|due| due <= Instant::now()) {
             run.step(batches).await?;
@@ -56,7 +56,7 @@ pub async fn serve(
             true => None,
             false => run.rest().await?,
         };
-        // An engine may end only some of its windows in a step: it is due at once again.
+        // An operator may close only some windows in one step, and is then due again immediately.
         let next = rest.into_iter().chain(run.due()).min();
         drop(step);
         let is_over = tokio::select! {
@@ -73,17 +73,17 @@ pub async fn serve(
     }
 }
 
-/// Whether a step takes no more than these.
+/// Whether these batches reach the limits of a step.
 fn is_full(batches: &[(ShardId, StoredBatch)]) -> bool {
     batches.iter().map(|(_, batch)| u64::from(batch.records)).sum::<u64>() >= u64::from(MAX_STEP_ROWS)
         || batches.iter().map(|(_, batch)| batch.bytes.len()).sum::<usize>() >= MAX_STEP_BYTES
 }
 
-/// What is there now, as much as a step takes.
+/// Collects the available batches, up to the limits of a step.
 async fn gather(run: &mut Run, followers: &mut Followers) -> Result<Vec<(ShardId, StoredBatch)>, Failure> {
     let mut batches = Vec::new();
     while let Some((shard, gap)) = fill(&mut batches, followers).await? {
-        // What came before it is a step of its own, so that positions never go back.
+        // Process the batches before the gap as a separate step, so that positions never decrease.
         if !batches.is_empty() {
             run.step(std::mem::take(&mut batches)).await?;
         }
@@ -92,7 +92,7 @@ async fn gather(run: &mut Run, followers: &mut Followers) -> Result<Vec<(ShardId
     Ok(batches)
 }
 
-/// Adds batches until a step is full, nothing is there, or records are missing, which is told.
+/// Adds batches until the step is full, no more are available, or there is a gap, which it returns.
 pub(crate) async fn fill(
     batches: &mut Vec<(ShardId, StoredBatch)>,
     followers: &mut Followers,
@@ -107,7 +107,7 @@ pub(crate) async fn fill(
             }
             Some(Found::Missing { shard, gap }) => {
                 if gap.kind == GapKind::DataLoss {
-                    tracing::error!(shard, from = gap.from, to = gap.to, "a query passes over lost records");
+                    tracing::error!(shard, from = gap.from, to = gap.to, "query skips lost records");
                 }
                 return Ok(Some((shard, gap)));
             }

@@ -1,4 +1,4 @@
-//! What a query tells about itself.
+//! Progress and statistics of a query.
 
 use hstream_store::{Backoff, Lsn, ShardId};
 use parking_lot::{Mutex, MutexGuard};
@@ -6,43 +6,43 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pauses between tries of a call that a store refuses.
+/// Back-off between retries of a failed store call.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
-/// The figures of a query, over all its runs.
+/// The statistics of a query, accumulated over all its runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
     /// Rows that were read.
     pub read: u64,
     /// Results that were written.
     pub written: u64,
-    /// Rows that gave no result although they might have, by reason.
+    /// Rows that were dropped because of errors, by reason.
     pub dropped: BTreeMap<String, DroppedRows>,
-    /// Why it stands still, as a clause.
+    /// The reason why the query is blocked, as a clause for a status message.
     pub waits: Option<String>,
-    /// The next batch that it reads of each shard.
+    /// The next LSN to read from each source shard.
     pub positions: BTreeMap<ShardId, Lsn>,
-    /// Bytes of its states.
+    /// Size of the operator's state in bytes.
     pub held_bytes: usize,
 }
 
 /// Rows that were dropped for one reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DroppedRows {
-    /// How many.
+    /// Number of rows.
     pub rows: u64,
-    /// The last one, if it was a single record: shard, batch and index.
+    /// Shard, LSN and batch index of the last dropped row, if it was a single record.
     pub last: Option<(ShardId, Lsn, u32)>,
-    /// What was wrong with that one.
+    /// The error message for the last dropped row.
     pub why: String,
 }
 
-/// The same, as it changes. Clones are the same.
+/// A shared handle to a query's live [`Status`]. Clones refer to the same status.
 #[derive(Debug, Clone, Default)]
 pub struct QueryStats(Arc<Mutex<Status>>);
 
 impl QueryStats {
-    /// As they are now.
+    /// Returns a snapshot of the status.
     pub fn now(&self) -> Status {
         self.status().clone()
     }
@@ -52,7 +52,7 @@ impl QueryStats {
     }
 }
 
-/// The tries of one call: they go on for as long as the query runs, and its status says why it waits.
+/// Retries one call for as long as the query runs, and reports the reason in the query's status.
 #[derive(Debug)]
 pub(crate) struct Retry<'a> {
     stats: &'a QueryStats,
@@ -65,7 +65,7 @@ impl Retry<'_> {
         Retry { stats, backoff: BACKOFF, has_waited: false }
     }
 
-    /// To be called after a failure.
+    /// Records a failure and waits for the back-off.
     pub async fn again(&mut self, why: String) {
         self.stats.status().waits = Some(why);
         self.backoff.wait().await;

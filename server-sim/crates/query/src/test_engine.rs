@@ -1,9 +1,9 @@
-//! An engine for tests, here and of servers: it gives each row behind its number, so that one shows that is lost, doubled or out of order.
+//! An engine for tests of this crate and of the server. It numbers each row, which exposes lost, duplicated and reordered rows.
 //!
-//! It reads `CREATE [OR REPLACE] STREAM a AS SELECT * FROM b, c`, `INSERT INTO a SELECT * FROM b` and `SELECT * FROM b EMIT CHANGES`, each
-//! with or without `WITH (START = EARLIEST)` or `WITH (DEAD_LETTER_STREAM = d)`, and views of the same form, which have the last number of
-//! each letter. Rows are texts. They are counted by their first letter; those with a dash in front give no result, and those with an
-//! exclamation mark fail.
+//! It parses `CREATE [OR REPLACE] STREAM a AS SELECT * FROM b, c`, `INSERT INTO a SELECT * FROM b` and `SELECT * FROM b EMIT
+//! CHANGES`, each optionally with `WITH (START = EARLIEST)` or `WITH (DEAD_LETTER_STREAM = d)`. Views have the same form and hold
+//! the last number for each letter. Rows are strings, numbered per first letter. A row that starts with a dash gives no result,
+//! and one that starts with an exclamation mark fails.
 
 use crate::engine::{Engine, Operator, Options, Output, Query, RowError, Rows, SqlError, Statement, Step};
 use crate::state_table::part_of;
@@ -14,7 +14,7 @@ use prost::Message as _;
 use prost_types::value::Kind;
 use std::collections::BTreeMap;
 
-/// See the module.
+/// An engine that prefixes each row with a sequence number.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TestEngine;
 
@@ -63,7 +63,7 @@ impl Engine for TestEngine {
     }
 }
 
-/// The last number of each letter.
+/// The test engine's operator. Its state is the last number for each letter.
 #[derive(Debug, Default)]
 pub struct Numbers(BTreeMap<u8, u64>);
 
@@ -119,16 +119,16 @@ impl Operator for Numbers {
     }
 }
 
-/// Records with their places.
+/// Pairs each record with its position.
 fn placed<'r>(rows: &Rows<'r>) -> impl Iterator<Item = ((ShardId, Lsn, u32), &'r Bytes)> + use<'r> {
     let Rows { shard, lsn, first, records, .. } = *rows;
     (first..).zip(records).map(move |(index, record)| ((shard, lsn, index), record))
 }
 
-/// Checks results of this engine: each row once, and the numbers of each letter without a gap.
+/// Asserts that the results contain each row exactly once, and that each letter's numbers have no gaps.
 ///
 /// # Panics
-/// If that is not so; `about` stands in the text.
+/// If the check fails. The message includes `about`.
 pub fn check(results: &[String], rows: &[String], about: &str) {
     let mut numbers: BTreeMap<char, u64> = BTreeMap::new();
     let mut found = Vec::with_capacity(results.len());

@@ -1,4 +1,4 @@
-//! Whatever happens to its runs, a query writes each result once.
+//! Tests that a query writes each result exactly once under crashes, fencing and store faults.
 
 use super::*;
 use crate::engine::{Operator, Output, Rows, SqlError, Step};
@@ -42,12 +42,12 @@ fn batch_of(texts: &[String]) -> NewBatch {
     batch.finish()
 }
 
-/// A log whose calls take their time, fail before they do anything, or do it and lose the answer.
+/// A log whose calls are delayed, fail without effect, or succeed and lose the response.
 #[derive(Debug)]
 struct FaultyLog {
     log: Arc<dyn LogStore>,
     chance: Mutex<StdRng>,
-    /// One of so many appends fails; 0 for none.
+    /// One in this many appends fails. 0 disables failures.
     fails: u32,
 }
 
@@ -112,7 +112,7 @@ impl Harness {
         }
     }
 
-    /// Time passes, and others write into the result stream until it has forgotten the query.
+    /// Advances time and appends from other producers until the store has evicted the query's producer state.
     async fn forget(&self, chance: &mut StdRng) {
         self.clock.fetch_add(50_000, Ordering::Relaxed);
         for _ in 0..4 {
@@ -129,7 +129,7 @@ impl Harness {
         eventually("all results are there", SOON, are_there).await;
     }
 
-    /// What the result stream holds, without what others have written into it.
+    /// The records of the result stream, excluding those of other producers.
     async fn results(&self) -> Vec<String> {
         self.texts(RESULTS).await
     }
@@ -159,10 +159,10 @@ async fn run(start: RunStart, stop: BoxFuture<'static, ()>) -> Result<(), Failur
     serve(start, Box::new(Numbers::default()), &mut asked, stop).await
 }
 
-/// One round; whether the journal was trimmed in it.
+/// Runs one round, and returns whether the journal was trimmed.
 async fn play(seed: u64) -> bool {
     let mut chance = StdRng::seed_from_u64(seed);
-    // In some rounds the store forgets the query while it does nothing for a while, or does not run.
+    // In some rounds the store evicts the query's producer state while the query is idle or stopped.
     let forgets = chance.random_bool(0.4);
     let forgotten = if forgets { chance.random_range(0..3) } else { 1000 };
     let harness = Harness::new(ProducerLimits { producers: 2, forgotten, retention_ms: 40_000 }).await;
@@ -196,7 +196,7 @@ async fn play(seed: u64) -> bool {
             wrong.extend(failing);
             tokio::time::sleep(Duration::from_micros(chance.random_range(0..800))).await;
         }
-        // Killed, or left behind as one that does not know that another node has taken over.
+        // Kill the run, or leave it as a zombie that is unaware of the takeover.
         let is_killed = chance.random_bool(0.6);
         if is_killed || forgets {
             if !is_killed {
@@ -221,7 +221,7 @@ async fn play(seed: u64) -> bool {
         have_come.then_some(())
     })
     .await;
-    // Runs that were left behind end as lost, or still wait.
+    // Zombie runs either end with `Failure::Lost` or are still waiting.
     stop.send(()).unwrap();
     assert_eq!(last.await.unwrap(), Ok(()), "seed {seed}");
     for run in runs {
@@ -250,7 +250,7 @@ async fn results_leave_although_nothing_follows_from_later_rows() {
     assert_eq!(harness.results().await, ["a 1"]);
 }
 
-/// Ends one of its windows in a step, as an engine does that has too many for one.
+/// Closes one window per step, like an operator with too many windows for a single step.
 struct Windows(u32);
 
 impl Operator for Windows {

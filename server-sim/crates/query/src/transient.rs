@@ -1,4 +1,4 @@
-//! Results for a reader that is there now: nothing is kept, and nothing is left when it goes.
+//! Push queries, which serve one connected reader and store nothing.
 
 use crate::compute::{Computed, broken, compute};
 use crate::engine::{Operator, Output};
@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// A query that lasts as long as this does.
+/// A query without a journal. It stops when it is dropped.
 pub struct TransientQuery {
     followers: Followers,
-    /// None while a step is computed.
+    /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
-    /// The next batch of each shard, and the place of its stream in the query.
+    /// For each shard, the next LSN and the index of its stream in the query.
     sources: BTreeMap<ShardId, (Lsn, usize)>,
     log: Arc<dyn LogStore>,
     watermark: Watermark,
@@ -33,10 +33,10 @@ impl fmt::Debug for TransientQuery {
 }
 
 impl TransientQuery {
-    /// Reads each shard from this batch on; beside it stands the place of the shard's stream in the query.
+    /// Starts the query. `sources` gives each shard's start LSN and the index of its stream in the query.
     ///
     /// # Errors
-    /// [`Failure::NoSource`]; what the store reports.
+    /// [`Failure::NoSource`], or a store error.
     pub fn open(
         log: Arc<dyn LogStore>,
         sources: BTreeMap<ShardId, (Lsn, usize)>,
@@ -54,10 +54,11 @@ impl TransientQuery {
         })
     }
 
-    /// The next results, at least one, as soon as there are some. Records that are gone before they are read are passed over.
+    /// Waits for at least one result. Records that are trimmed or lost before they are read are skipped.
     ///
     /// # Errors
-    /// [`Failure::NoSource`]; [`Failure::Engine`]; what the store reports. Also if an earlier call was given up.
+    /// [`Failure::NoSource`], [`Failure::Engine`], or a store error. It also fails if an earlier call was cancelled during a
+    /// step.
     pub async fn next(&mut self) -> Result<Vec<Output>, Failure> {
         loop {
             let due = self.operator.as_ref().and_then(|operator| operator.due_ms());
@@ -79,7 +80,7 @@ impl TransientQuery {
             let positions = self.sources.iter().map(|(shard, (next, _))| (*shard, *next));
             let watermark_ms = self.watermark.read(&*self.log, positions);
             let Some(operator) = self.operator.take() else {
-                return Err(broken("an earlier step was given up"));
+                return Err(broken("an earlier step was cancelled"));
             };
             let Computed { operator, step, .. } = compute(operator, batches, watermark_ms, None).await?;
             self.next = Instant::now() + operator.pace();

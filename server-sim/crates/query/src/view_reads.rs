@@ -1,4 +1,4 @@
-//! Questions to a running query: what a view has now.
+//! Serves reads from a running view.
 
 use crate::engine::{Query, SqlError};
 use crate::failure::Failure;
@@ -7,18 +7,18 @@ use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
 use tokio::sync::{mpsc, oneshot};
 
-/// A `SELECT … FROM view`.
+/// A request to evaluate `SELECT … FROM view`.
 #[derive(Debug)]
 pub struct ViewRead {
-    /// What is asked for.
+    /// The query to evaluate.
     pub select: Query,
-    /// Batches that the view has to have read before.
+    /// Batches that the view must process before it answers.
     pub read: Vec<(ShardId, Lsn)>,
-    /// Gets the rows. It is dropped if the run ends before that.
+    /// Receives the rows. The sender is dropped if the run ends first.
     pub answer: oneshot::Sender<Result<Vec<Bytes>, SqlError>>,
 }
 
-/// Questions that wait for their answer.
+/// Reads that are waiting for a response.
 #[derive(Debug)]
 pub(crate) struct ViewReads<'a> {
     arriving: &'a mut mpsc::Receiver<ViewRead>,
@@ -30,7 +30,7 @@ impl ViewReads<'_> {
         ViewReads { arriving, waiting: Vec::new() }
     }
 
-    /// Returns when another one has come. Cancellation loses none.
+    /// Waits for the next read. Cancel-safe.
     pub async fn come(&mut self) {
         match self.arriving.recv().await {
             Some(view_read) => self.waiting.push(view_read),
@@ -38,10 +38,10 @@ impl ViewReads<'_> {
         }
     }
 
-    /// Answers those for which the run has read enough.
+    /// Answers the reads for which the run has caught up.
     ///
     /// # Errors
-    /// The engine has failed altogether.
+    /// The engine has failed and the run cannot continue.
     pub async fn answer(&mut self, run: &mut Run) -> Result<(), Failure> {
         while let Ok(view_read) = self.arriving.try_recv() {
             self.waiting.push(view_read);
@@ -53,7 +53,7 @@ impl ViewReads<'_> {
         let ready: Vec<ViewRead> = self.waiting.extract_if(.., is_ready).collect();
         for ViewRead { select, answer, .. } in ready {
             let rows = run.select(select).await?;
-            // Who asked may have gone.
+            // The caller may have disconnected.
             let _ = answer.send(rows);
         }
         Ok(())

@@ -1,33 +1,33 @@
-//! The time of a query: how far all its shards were read, so that no record of a busy shard is late.
+//! The append-time watermark of a query. It follows the slowest shard, so records of a busy shard are never late.
 
 use hstream_store::{LogStore, Lsn, ShardId, now_ms};
 use std::collections::BTreeMap;
 
-/// Nodes have clocks of their own, and a batch gets its time before it is stored: so far behind the clock of this node is a shard without
-/// news, in milliseconds.
+/// How far an idle shard's watermark trails this node's clock, in milliseconds. This allows for clock skew between nodes and for
+/// the delay between timestamping a batch and storing it.
 pub(crate) const IDLE_LAG_MS: u64 = if cfg!(test) { 50 } else { 10_000 };
 
-/// See the module.
+/// Tracks the watermark across all source shards.
 #[derive(Debug, Default)]
 pub(crate) struct Watermark {
     time_ms: u64,
-    /// When the last batch that was read of each shard was appended.
+    /// Append time of the last batch read from each shard.
     shards: BTreeMap<ShardId, u64>,
 }
 
 impl Watermark {
-    /// Goes on from a time that an earlier run has seen.
+    /// Resumes from the watermark of an earlier run.
     pub fn from(time_ms: u64) -> Watermark {
         Watermark { time_ms, shards: BTreeMap::new() }
     }
 
-    /// A batch was read.
+    /// Records the append time of a batch that was read.
     pub fn note(&mut self, shard: ShardId, time_ms: u64) {
         let last = self.shards.entry(shard).or_default();
         *last = time_ms.max(*last);
     }
 
-    /// The time when these shards were read up to the batches that are named with them. It never goes back.
+    /// Returns the watermark for the given read positions. It never decreases.
     pub fn read(&mut self, log: &dyn LogStore, positions: impl Iterator<Item = (ShardId, Lsn)>) -> u64 {
         let idle = now_ms().saturating_sub(IDLE_LAG_MS);
         let times = positions.map(|(shard, next)| {
