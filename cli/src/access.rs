@@ -1,4 +1,4 @@
-//! The address of a cluster with what it asks for.
+//! The address and credentials of a cluster.
 
 use crate::text::plain;
 use anyhow::{Result, bail};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Options of the client by the names that they have here.
+/// Maps client options to command-line flags.
 const OPTIONS: [(&str, &str); 5] = [
     ("url", "--service-url"),
     ("tls_ca_path", "--tls-ca"),
@@ -16,26 +16,26 @@ const OPTIONS: [(&str, &str); 5] = [
     ("auth_token", "--token"),
 ];
 
-/// The name that an option of the client has here, if it has one.
+/// The flag for a client option, if there is one.
 pub(crate) fn flag_of(option: &str) -> Option<&'static str> {
     OPTIONS.iter().find(|(name, _)| *name == option).map(|(_, flag)| *flag)
 }
 
-/// What to do about an address at which [`speaks_http`] is true.
+/// Advice for an address at which [`speaks_http`] is true.
 pub(crate) const HTTP_PORT: &str = "this is the HTTP port of a node, or another web server: clients use the server's --port, 6570 by default";
 
-/// Whether a web server has answered: it does not know the call and says so in JSON or HTML. One that passes calls on and has no
-/// server behind it (5xx) may have one soon.
+/// Whether the error shows that a web server responded with JSON or HTML. A 5xx status does not count, because a proxy may get
+/// its backend soon.
 pub(crate) fn speaks_http(error: &str) -> bool {
     error.contains("invalid compression flag") && !error.contains("status: 5")
 }
 
-/// Whether an option was refused before anything was asked of a server.
+/// Whether the client rejected an option before contacting a server.
 pub(crate) fn is_about_option(error: &Error) -> bool {
     error.operation() == "set client option"
 }
 
-/// The error with the options as they are called here.
+/// Replaces client option names in an error with the matching flags.
 pub(crate) fn with_options(error: Error) -> Error {
     let of_client = error.resource().filter(|_| is_about_option(&error));
     match of_client.and_then(|name| OPTIONS.iter().find(|(option, flag)| [option, flag].contains(&&name))) {
@@ -44,10 +44,10 @@ pub(crate) fn with_options(error: Error) -> Error {
     }
 }
 
-/// Pause between two tries to reach a server.
+/// Delay between connection attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Everything it takes to get in.
+/// Everything needed to connect to a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Access {
@@ -63,10 +63,11 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// Connects to the first node that answers; goes on trying for so long while none does, and tells so once if `tells`.
+    /// Connects to the first node that responds, retrying for up to `patience`. If `tells` is set, prints one notice about
+    /// retrying.
     ///
     /// # Errors
-    /// What is wrong with an option; that no node answered in time, and why; that the token is refused.
+    /// An option is invalid, no node responded in time, or the token was rejected.
     pub(crate) async fn open(&self, patience: Duration, tells: bool) -> Result<Client> {
         let until = Instant::now() + patience;
         let mut reported = !tells;
@@ -74,7 +75,7 @@ impl Access {
             let error = match self.builder()?.connect().await {
                 Ok(client) => return Ok(client),
                 Err(error) if speaks_http(&error.to_string()) => {
-                    // Its source has the broken message.
+                    // Drop the source error, which holds the unreadable response.
                     let error = Error::new(error.kind(), "connect").with_resource(&*self.service_url);
                     return Err(error.with_message(HTTP_PORT).into());
                 }
@@ -101,9 +102,9 @@ impl Access {
     }
 
     /// # Errors
-    /// What is wrong with an option.
+    /// An option is invalid.
     pub(crate) fn builder(&self) -> Result<ClientBuilder> {
-        // Published tools take addresses without a scheme, too.
+        // Upstream tools also accept addresses without a scheme.
         let scheme = match (self.service_url.contains("://"), self.is_secure()) {
             (true, _) => "",
             (false, true) => "hstreams://",

@@ -1,4 +1,4 @@
-//! `hstream admin`.
+//! `hstream admin`: sends an admin command to a server.
 
 use crate::show::Show;
 use crate::table::table;
@@ -11,16 +11,16 @@ use std::process::ExitCode;
 
 #[derive(Debug, Args)]
 pub(crate) struct Admin {
-    /// Number of the node to ask; statistics are those of one node. Default: any
+    /// Id of the node to ask; statistics cover only that node [default: any]
     #[arg(long, value_name = "ID")]
     node: Option<u32>,
-    /// The command, such as `sub lag NAME`; `--help` after it tells how it is used
+    /// The command, such as `sub lag NAME`; add `--help` for its usage
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     words: Vec<String>,
 }
 
 impl Admin {
-    /// A command that another one stands for.
+    /// Builds an admin command on behalf of another subcommand.
     pub(crate) fn of<'a>(words: impl IntoIterator<Item = &'a str>) -> Admin {
         Admin { node: None, words: words.into_iter().map(str::to_owned).collect() }
     }
@@ -54,12 +54,12 @@ impl Admin {
     }
 }
 
-/// Whether a server could not read the command.
+/// Whether the server could not parse the command.
 fn is_usage(error: &Error) -> bool {
     error.kind() == ErrorKind::Internal && error.code().is_none() && !error.may_have_been_applied()
 }
 
-/// Says how the command is used, as for those that this program reads itself.
+/// Reports a usage error in the same way as for locally parsed commands.
 fn misused(error: Error, show: Show) -> ExitCode {
     let usage = error.message().replace("Usage: server", "Usage: hstream admin");
     if show.json {
@@ -70,7 +70,7 @@ fn misused(error: Error, show: Show) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// The table without what it says about batches: users see records. Programs get all of it.
+/// Draws the table without its batch columns, because users think in records. JSON output keeps them.
 fn of_records(headers: &[String], rows: &[Vec<String>]) -> String {
     let is_shown: Vec<bool> = headers.iter().map(|header| !header.contains("Batch")).collect();
     let shown = |row: &[String]| -> Vec<String> {
@@ -79,7 +79,7 @@ fn of_records(headers: &[String], rows: &[Vec<String>]) -> String {
     table(shown(headers), rows.iter().map(|row| shown(row)))
 }
 
-/// One line, in which every word is one again for the server. Published tools begin it with `server`, which is not needed here.
+/// Joins the words into a shell-quoted command line. The `server` prefix of upstream tools is optional here.
 fn command(words: &[String]) -> Result<String> {
     let words = words.iter().map(String::as_str);
     let server = std::iter::once("server");

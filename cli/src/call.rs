@@ -1,4 +1,4 @@
-//! `hstream call`: every call of the client's table by its name.
+//! `hstream call`: invokes any call in the client's call table by name.
 
 use crate::show::Show;
 use crate::table::table;
@@ -13,9 +13,9 @@ use std::process::ExitCode;
 
 #[derive(Debug, Args)]
 pub(crate) struct Call {
-    /// The call [default: lists all of them]
+    /// Name of the call [default: list all calls]
     name: Option<String>,
-    /// What it takes, in order or as NAME=VALUE; lists and options are JSON
+    /// Arguments, positional or as NAME=VALUE; lists and options are JSON
     #[arg(value_name = "ARGUMENT")]
     arguments: Vec<String>,
 }
@@ -70,7 +70,7 @@ fn given(call: &'static CallSpec, arguments: &[String]) -> Result<Vec<(&'static 
     Ok(given)
 }
 
-/// Text stays text, whatever it looks like.
+/// Parses an argument according to its type. A string argument is never interpreted.
 fn value(argument: &ArgumentSpec, text: &str) -> Result<Value> {
     match argument.kind {
         ArgumentKind::Bool | ArgumentKind::Integer | ArgumentKind::Seconds => {

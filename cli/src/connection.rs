@@ -1,4 +1,4 @@
-//! Which cluster, and how to get in.
+//! Command-line options that select a cluster and supply credentials.
 
 use crate::access::Access;
 use crate::contexts;
@@ -9,7 +9,7 @@ use hstreamdb::Client;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What `--help` has these options under, behind those of the command itself.
+/// The `--help` heading for these options.
 const HEADING: &str = "Connection";
 
 #[derive(Debug, Args)]
@@ -17,10 +17,10 @@ pub(crate) struct Connection {
     /// Host name or address of a node [default: 127.0.0.1]
     #[arg(long, global = true, help_heading = HEADING)]
     host: Option<String>,
-    /// Its port for clients [default: 6570]
+    /// Client port of that node [default: 6570]
     #[arg(long, global = true, help_heading = HEADING)]
     port: Option<u16>,
-    /// Nodes as a URL, instead of --host and --port
+    /// URL of one or more nodes, instead of --host and --port
     #[arg(
         long,
         global = true,
@@ -29,66 +29,66 @@ pub(crate) struct Connection {
         conflicts_with_all = ["host", "port"]
     )]
     service_url: Option<String>,
-    /// Use what `hstream context add` has kept under this name [default: HSTREAM_CONTEXT, or the current one]
+    /// Use a context saved with `hstream context add` [default: HSTREAM_CONTEXT, or the current context]
     #[arg(long, global = true, help_heading = HEADING, value_name = "NAME", conflicts_with_all = ["host", "port", "service_url"])]
     context: Option<String>,
-    /// Speak TLS; PEM file with the authorities that are trusted
+    /// PEM file with the trusted certificate authorities; enables TLS
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// PEM file with the private key of this client
+    /// PEM file with the client's private key
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// PEM file with the certificate of this client and its chain
+    /// PEM file with the client's certificate chain
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
-    /// Sent as `authorization: Basic <token>`
+    /// Authentication token, sent as `authorization: Basic <token>`
     #[arg(long, global = true, help_heading = HEADING, env = TOKEN, hide_env_values = true)]
     token: Option<String>,
-    /// Seconds to go on trying while no server answers
+    /// Seconds to keep retrying while no server responds
     #[arg(long, global = true, help_heading = HEADING, value_name = "SECONDS", default_value_t = 60)]
     retry_timeout: u64,
 }
 
-/// Variable with a token.
+/// The environment variable for the token.
 const TOKEN: &str = "HSTREAM_TOKEN";
 
-/// The other cluster of a copy.
+/// The destination cluster of a copy.
 #[derive(Debug, Args)]
 pub(crate) struct Destination {
-    /// Nodes of the other cluster [default: the same cluster]
+    /// URL of the destination cluster [default: the source cluster]
     #[arg(long, value_name = "hstream(s)://HOST:PORT,...")]
     to_service_url: Option<String>,
-    /// The other cluster by the name that `hstream context add` has kept
+    /// Context of the destination cluster, saved with `hstream context add`
     #[arg(long, value_name = "NAME", conflicts_with = "to_service_url")]
     to_context: Option<String>,
-    /// As --tls-ca, for the other cluster
+    /// Like --tls-ca, for the destination cluster
     #[arg(long, value_name = "FILE", requires = "to_service_url")]
     to_tls_ca: Option<PathBuf>,
-    /// As --tls-key, for the other cluster
+    /// Like --tls-key, for the destination cluster
     #[arg(long, value_name = "FILE", requires_all = ["to_tls_cert", "to_service_url"])]
     to_tls_key: Option<PathBuf>,
-    /// As --tls-cert, for the other cluster
+    /// Like --tls-cert, for the destination cluster
     #[arg(long, value_name = "FILE", requires = "to_tls_key")]
     to_tls_cert: Option<PathBuf>,
-    /// As --token, for the other cluster
+    /// Like --token, for the destination cluster
     #[arg(long, value_name = "TOKEN", requires = "to_service_url")]
     to_token: Option<String>,
 }
 
 impl Connection {
-    /// Connects to the first node that answers. Programs read one error on stderr, and nothing before it.
+    /// Connects to the first node that responds. With `--json`, no retry notice precedes the error on stderr.
     ///
     /// # Errors
-    /// What is wrong with an option; that no node answered in time, and why; that the token is refused.
+    /// An option is invalid, no node responded in time, or the token was rejected.
     pub(crate) async fn open(&self, show: Show) -> Result<Client> {
         self.access()?.open(Duration::from_secs(self.retry_timeout), !show.json).await
     }
 
-    /// What the options say, and for the rest the context. An address on the command line leaves the current context out, so that its
-    /// token goes nowhere else.
+    /// Merges the options with the context. An address on the command line disables the current context, so that its token is
+    /// never sent to another cluster.
     ///
     /// # Errors
-    /// If there is no such context, or the file cannot be read.
+    /// The context does not exist, or the file cannot be read.
     pub(crate) fn access(&self) -> Result<Access> {
         let url = self.url();
         let kept = match &self.context {
@@ -107,10 +107,10 @@ impl Connection {
         })
     }
 
-    /// What the command line says, to be kept. A token out of the environment stays there.
+    /// The options to save as a context. A token from the environment is not saved.
     ///
     /// # Errors
-    /// If it names no address.
+    /// No address was given.
     pub(crate) fn given(&self) -> Result<Access> {
         let absolute = |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose();
         Ok(Access {
@@ -139,7 +139,7 @@ impl Connection {
 }
 
 impl Destination {
-    /// Whether it is the cluster that is read.
+    /// Whether the destination is the source cluster.
     pub(crate) fn is_same(&self) -> bool {
         self.to_service_url.is_none() && self.to_context.is_none()
     }

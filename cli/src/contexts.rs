@@ -1,4 +1,4 @@
-//! `hstream context`: clusters by name, in a file.
+//! `hstream context`: saves connection settings under a name.
 
 use crate::access::Access;
 use crate::show::Show;
@@ -15,21 +15,21 @@ use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Contexts {
-    /// Keep the cluster that the other options name, with its token and TLS files: `context add prod --service-url hstreams://db1`
+    /// Save the given address, token and TLS files as a context: `context add prod --service-url hstreams://db1`
     Add {
-        /// A name for it
+        /// Name of the context
         name: String,
     },
-    /// All that are kept; no tokens are shown
+    /// List contexts, without their tokens
     List,
-    /// Take this one where no address and no --context is given
+    /// Select the context to use when no address or --context is given
     Use {
-        /// Its name
+        /// Name of the context
         name: String,
     },
-    /// Forget one
+    /// Delete a context
     Delete {
-        /// Its name
+        /// Name of the context
         name: String,
     },
 }
@@ -42,10 +42,10 @@ struct Kept {
 }
 
 impl Contexts {
-    /// `given` says what the command line has to be kept.
+    /// Runs the subcommand. `given` returns the connection options to save.
     ///
     /// # Errors
-    /// Its errors; if there is none of that name, or the file cannot be read or written.
+    /// `given` failed, the context does not exist, or the file cannot be read or written.
     pub(crate) fn run(&self, given: impl FnOnce() -> Result<Access>, show: Show) -> Result<ExitCode> {
         let mut kept = Kept::read()?;
         match self {
@@ -70,12 +70,12 @@ impl Contexts {
 }
 
 /// # Errors
-/// If there is none of that name, or the file cannot be read.
+/// The context does not exist, or the file cannot be read.
 pub(crate) fn find(name: &str) -> Result<Access> {
     Kept::read()?.find(name)
 }
 
-/// The one that HSTREAM_CONTEXT names, or that was chosen.
+/// The context named by HSTREAM_CONTEXT, or else the selected one.
 ///
 /// # Errors
 /// As for [`find`].
@@ -85,7 +85,7 @@ pub(crate) fn current() -> Result<Option<Access>> {
     named.or_else(|| kept.current.clone()).map(|name| kept.find(&name)).transpose()
 }
 
-/// HSTREAM_CONFIG, or hstream/contexts.json where the system keeps settings; `None` without a home.
+/// HSTREAM_CONFIG, or hstream/contexts.json in the user's configuration directory. `None` without a home directory.
 fn path() -> Option<PathBuf> {
     let folder = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     folder("HSTREAM_CONFIG").or_else(|| {
@@ -108,7 +108,7 @@ impl Kept {
         serde_json::from_str(&text).with_context(|| format!("{} holds no contexts", path.display()))
     }
 
-    /// Only its user may read it: tokens are in it.
+    /// Writes the file so that only its owner can read it, because it contains tokens.
     fn write(&self) -> Result<()> {
         let path = path().context("there is no place for settings; name a file in HSTREAM_CONFIG")?;
         let new = path.with_extension("new");

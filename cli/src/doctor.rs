@@ -1,4 +1,4 @@
-//! `hstream doctor`: looks at each step of a connection by itself.
+//! `hstream doctor`: checks each step of a connection separately.
 
 use crate::access::{Access, HTTP_PORT, is_about_option, speaks_http, with_options};
 use crate::show::Show;
@@ -15,15 +15,15 @@ use std::time::{Duration, Instant};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-/// How long each step may take.
+/// Timeout for each step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// One step and how it went.
+/// The result of one step.
 struct Finding {
     step: &'static str,
     is_ok: bool,
     saw: String,
-    /// What to do about it.
+    /// The suggested fix.
     advice: String,
 }
 
@@ -57,11 +57,11 @@ impl Findings {
     }
 }
 
-/// Looks at the addresses that the options name, then at those that the cluster names. It connects to nothing else, and sends a token
-/// only as the options say.
+/// Checks the addresses in the options, then those that the cluster advertises. It connects to nothing else, and sends a token
+/// only as the options specify.
 ///
 /// # Errors
-/// If an option is wrong.
+/// An option is invalid.
 pub(crate) async fn run(access: &Access, show: Show) -> Result<ExitCode> {
     let _ = access.builder()?;
     let mut findings = Findings::default();
@@ -76,7 +76,7 @@ pub(crate) async fn run(access: &Access, show: Show) -> Result<ExitCode> {
     findings.show(show)
 }
 
-/// `host:port` of each node that a URL names.
+/// `host:port` of each node in a URL.
 fn addresses(url: &str) -> Vec<String> {
     let hosts = url.split_once("://").map_or(url, |(_, hosts)| hosts).trim_end_matches('/');
     let with_port = |host: &str| match host.rsplit_once(':') {
@@ -88,7 +88,7 @@ fn addresses(url: &str) -> Vec<String> {
     hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).map(with_port).collect()
 }
 
-/// Name and port.
+/// Checks name resolution and the TCP connection.
 async fn check_address(address: &str, findings: &mut Findings) -> bool {
     let found = match timeout(STEP_TIMEOUT, lookup_host(address)).await {
         Ok(Ok(found)) => found.collect::<Vec<SocketAddr>>(),
@@ -121,7 +121,7 @@ async fn check_address(address: &str, findings: &mut Findings) -> bool {
     }
 }
 
-/// Whether one of the addresses takes a connection; otherwise why not, and what to do.
+/// Tries to connect to any of the addresses. The error is the reason and the advice.
 async fn connect(addresses: &[SocketAddr]) -> Result<(), (String, &'static str)> {
     match timeout(STEP_TIMEOUT, TcpStream::connect(addresses)).await {
         Ok(Ok(_)) => Ok(()),
@@ -137,10 +137,10 @@ async fn connect(addresses: &[SocketAddr]) -> Result<(), (String, &'static str)>
     }
 }
 
-/// TLS and token.
+/// Checks TLS and the token.
 ///
 /// # Errors
-/// What is wrong with a file or a value, as for every command.
+/// A file or an option value is invalid.
 async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<Option<Client>> {
     let error = match join(access).await {
         Ok(client) => {
@@ -196,7 +196,7 @@ async fn join(access: &Access) -> hstreamdb::Result<Client> {
     builder.connect_timeout(STEP_TIMEOUT)?.connect().await
 }
 
-/// Whether the server understands the client with TLS in place of none, or the other way round. The token stays here.
+/// Whether connecting works with the opposite TLS setting. The token is not sent.
 async fn has_tls_mismatch(access: &Access) -> bool {
     let hosts = access.service_url.split_once("://").map_or(access.service_url.as_str(), |(_, hosts)| hosts);
     let scheme = if access.is_secure() { "hstream" } else { "hstreams" };
@@ -222,7 +222,7 @@ fn whole_text(error: &hstreamdb::Error) -> String {
     text
 }
 
-/// What to do about a certificate that is refused; `None` if the error is about something else.
+/// Advice for a rejected certificate, or `None` for any other error.
 fn certificate_advice(text: &str) -> Option<String> {
     let lower = text.to_lowercase();
     let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
@@ -247,7 +247,7 @@ fn certificate_advice(text: &str) -> Option<String> {
         .then(|| "the certificate of the server cannot be used".to_owned())
 }
 
-/// What to do about a node that does not serve.
+/// Advice for a node that is not serving.
 fn advice_for(node: &Node) -> String {
     match node.state {
         NodeState::Starting => {
@@ -264,7 +264,7 @@ fn advice_for(node: &Node) -> String {
     }
 }
 
-/// The addresses that the cluster names: the client needs all of them.
+/// Checks the advertised addresses, all of which the client must be able to reach.
 async fn check_advertised_addresses(client: &Client, findings: &mut Findings) {
     let nodes = match client.describe_cluster().await {
         Ok(description) => description.nodes,

@@ -3,8 +3,7 @@
 use crate::text;
 use serde_json::{Value as Json, json};
 
-/// The error and what it rests on. An error of the client names most of that in its own line already; what it does not
-/// name is at the bottom.
+/// Formats an error with its causes. A client error already includes most of its causes, so only the root cause is added.
 pub(crate) fn message(error: &anyhow::Error) -> String {
     let mut parts = Vec::new();
     for part in error.chain() {
@@ -21,7 +20,7 @@ pub(crate) fn message(error: &anyhow::Error) -> String {
     text
 }
 
-/// An error for programs, with what the client knows about it.
+/// Formats an error as JSON, including the client's details.
 pub(crate) fn as_json(error: &anyhow::Error) -> Json {
     let of_client = error.chain().find_map(|part| part.downcast_ref::<hstreamdb::Error>());
     json!({"error": {

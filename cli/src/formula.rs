@@ -1,17 +1,17 @@
-//! Text in CSV files that a spreadsheet would run as a formula.
+//! Guards against formula injection in CSV files.
 //!
-//! An apostrophe in front of a cell marks it as text. `hstream read` writes one where it is needed, and `hstream append` takes it away.
+//! A leading apostrophe marks a cell as text. `hstream read` adds one where needed, and `hstream append` removes it.
 
 use std::borrow::Cow;
 
-/// What formulas begin with, also as keyboards for Chinese and Japanese write it.
+/// Characters that start a formula, including their full-width forms.
 const FORMULA_PREFIXES: [char; 11] =
     ['=', '+', '-', '@', '\t', '\r', '\0', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
 
-/// Marks text.
+/// The prefix that marks a cell as text.
 const TEXT_PREFIX: char = '\'';
 
-/// The text as a cell that no spreadsheet runs.
+/// Prefixes the text if a spreadsheet would run it as a formula.
 pub(crate) fn guarded(text: &str) -> Cow<'_, str> {
     if is_dangerous(text) { Cow::Owned(format!("{TEXT_PREFIX}{text}")) } else { Cow::Borrowed(text) }
 }
@@ -21,7 +21,7 @@ pub(crate) fn unguarded(cell: &str) -> Option<&str> {
     cell.strip_prefix(TEXT_PREFIX).filter(|text| is_dangerous(text))
 }
 
-/// Marked text counts as well, so that each mark is taken away once. Negative numbers are no formulas.
+/// Whether the text needs a guard. Already guarded text does, so that unguarding restores it. Negative numbers do not.
 fn is_dangerous(text: &str) -> bool {
     let inner = text.trim_start_matches(TEXT_PREFIX);
     inner.starts_with(FORMULA_PREFIXES) && inner.chars().nth(1).is_some() && !is_number(inner)

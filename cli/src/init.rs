@@ -1,4 +1,4 @@
-//! `hstream init`.
+//! `hstream init`: bootstraps a new cluster.
 
 use crate::show::Show;
 use crate::text::plain;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub(crate) struct Init {
-    /// Seconds until it is given up
+    /// Timeout in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     timeout: u64,
 }

@@ -1,17 +1,17 @@
-//! Ctrl-C and SIGTERM: the first asks a command to end in order, the second ends the program.
+//! Handles Ctrl-C and SIGTERM. The first signal requests a graceful shutdown, and the second exits immediately.
 
 use std::future::pending;
 use tokio::sync::watch;
 
-/// Exit code of a command that was interrupted before it was done, as shells have it.
+/// The conventional exit code of an interrupted command.
 pub(crate) const INTERRUPTED: u8 = 130;
 
-/// Tells that the command shall end. Clones tell the same.
+/// A shutdown signal, shared between clones.
 #[derive(Debug, Clone)]
 pub(crate) struct Interrupt(watch::Receiver<bool>);
 
 impl Interrupt {
-    /// Takes the signals from now on: those that come after this call no longer end the program.
+    /// Installs the signal handlers. After this call, the first signal no longer terminates the program.
     pub(crate) fn listen() -> Self {
         let (asked, receiver) = watch::channel(false);
         let signals = Signals::new();
@@ -25,7 +25,7 @@ impl Interrupt {
         Interrupt(receiver)
     }
 
-    /// Resolves when the command shall end, also if that was said before.
+    /// Resolves once shutdown has been requested, including before this call.
     pub(crate) async fn asked(&mut self) {
         if self.0.wait_for(|asked| *asked).await.is_err() {
             pending::<()>().await;
@@ -33,18 +33,18 @@ impl Interrupt {
     }
 }
 
-/// Ctrl-C for a shell, which goes on after it.
+/// Ctrl-C handling for the SQL shell, which keeps running afterwards.
 #[derive(Debug)]
 pub(crate) struct CtrlC(watch::Receiver<()>);
 
 impl CtrlC {
-    /// Takes Ctrl-C from now on: it no longer ends the program.
+    /// Installs the handler, so that Ctrl-C no longer terminates the program.
     ///
     /// # Errors
-    /// If the system does not tell of it.
+    /// The handler cannot be installed.
     pub(crate) fn listen() -> std::io::Result<Self> {
         let (pressed, receiver) = watch::channel(());
-        // At once: an editor of lines puts back what it has found.
+        // Install it now, because the line editor restores the handler that it found.
         let mut signal = ctrl_c()?;
         tokio::spawn(async move {
             while signal.recv().await.is_some() {
@@ -54,14 +54,14 @@ impl CtrlC {
         Ok(CtrlC(receiver))
     }
 
-    /// Resolves when it is pressed, also if that was since the last call of [`was_pressed`](Self::was_pressed).
+    /// Resolves when Ctrl-C is pressed, or if it was pressed since the last call to [`was_pressed`](Self::was_pressed).
     pub(crate) async fn pressed(&mut self) {
         if self.0.changed().await.is_err() {
             pending::<()>().await;
         }
     }
 
-    /// Whether it was pressed since the last look.
+    /// Whether Ctrl-C was pressed since the last check.
     pub(crate) fn was_pressed(&mut self) -> bool {
         let was_pressed = self.0.has_changed().unwrap_or(false);
         self.0.mark_unchanged();
@@ -121,8 +121,8 @@ mod tests {
         assert!(std::process::Command::new("kill").args([name, &this]).status().unwrap().success());
     }
 
-    /// One test for both, as each signal reaches all that listen in this process. The runtime has one thread, which has run no other
-    /// task when the signal comes.
+    /// One test covers both types, because a signal reaches every listener in the process. The runtime is single-threaded, so no
+    /// other task has run when the signal arrives.
     #[tokio::test]
     async fn a_signal_counts_as_soon_as_the_command_listens() {
         let mut ctrl_c = CtrlC::listen().unwrap();

@@ -1,4 +1,4 @@
-//! `hstream lookup`.
+//! `hstream lookup`: finds the node that serves a resource.
 
 use crate::show::Show;
 use anyhow::Result;
@@ -8,10 +8,10 @@ use std::process::ExitCode;
 
 #[derive(Debug, Args)]
 pub(crate) struct Lookup {
-    /// What it is
+    /// Kind of resource
     #[arg(value_parser = ["stream", "subscription", "shard", "shard-reader", "connector", "query", "view", "key"])]
     kind: String,
-    /// Its name or id
+    /// Name or id of the resource
     id: String,
 }
 

@@ -1,6 +1,6 @@
-//! `hstream`: the command line of HStreamDB.
+//! `hstream`, the HStreamDB command-line client.
 //!
-//! Exit codes: 0 done; 1 it failed, with the reason on stderr; 2 the command line is wrong; 130 it was interrupted before it was done.
+//! Exit codes: 0 for success, 1 for a failure (with the reason on stderr), 2 for a usage error, and 130 if interrupted.
 
 mod access;
 mod admin;
@@ -44,19 +44,19 @@ use std::time::Duration;
 use stdout::{ReaderGone, print_line};
 use text::plain;
 
-/// How long the connections may take to close.
+/// Timeout for closing the connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Place in `--help` of an option that all commands have: behind their own.
+/// Sorts global options after a command's own options in `--help`.
 const GLOBAL_OPTION_ORDER: usize = 500;
 
-/// The command line of HStreamDB.
+/// The HStreamDB command-line client.
 #[derive(Debug, Parser)]
 #[command(name = "hstream", version, disable_version_flag = true)]
 struct Arguments {
     #[command(flatten)]
     connection: Connection,
-    /// Print answers, and errors on stderr, as JSON
+    /// Print results, and errors on stderr, as JSON
     #[arg(long, global = true, display_order = GLOBAL_OPTION_ORDER)]
     json: bool,
     /// Print the version
@@ -68,61 +68,61 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Append lines, JSON objects or the rows of a table to a stream, from files or stdin
+    /// Append lines, JSON objects or CSV rows to a stream, from files or stdin
     Append(append::Append),
-    /// Read records of a stream, from its beginning to its end unless told otherwise
+    /// Read the records of a stream, by default from start to end
     Read(read::Read),
-    /// The newest records of a stream; -f goes on with what is appended from now on
+    /// Print the newest records of a stream; -f follows new records
     Tail(read::Tail),
-    /// Take what a subscription delivers; records are acknowledged once they are read from stdout
+    /// Consume a subscription; records are acknowledged once they are read from stdout
     Subscribe(subscribe::Subscribe),
-    /// SQL: a shell, or the statements of -e, of files or of stdin
+    /// Start a SQL shell, or run statements from -e, files or stdin
     Sql(sql::Sql),
-    /// Copy a stream, also into another cluster; keys, attributes and the order of each key stay
+    /// Copy a stream, optionally to another cluster, preserving keys, attributes and per-key order
     Copy(copy::Copy),
-    /// Streams and their shards
+    /// Manage streams and their shards
     #[command(subcommand)]
     Stream(stream::Stream),
-    /// Subscriptions and their consumers
+    /// Manage subscriptions and list their consumers
     #[command(subcommand, visible_alias = "sub")]
     Subscription(subscription::Subscription),
-    /// What nodes have counted about streams, subscriptions and connectors
+    /// Show statistics for streams, subscriptions and connectors
     Stats(stats::Stats),
-    /// The node that serves something
+    /// Find the node that serves a resource
     Lookup(lookup::Lookup),
-    /// Measure what a cluster does
+    /// Benchmark a cluster
     #[command(subcommand)]
     Bench(bench::Bench),
-    /// Found the cluster: once, when its seed nodes are up; again does no harm
+    /// Bootstrap a new cluster once its seed nodes are up; safe to repeat
     Init(init::Init),
-    /// The nodes of the cluster
+    /// Inspect and manage the nodes of the cluster
     #[command(subcommand)]
     Node(node::Node),
-    /// Connectors: from other systems into streams, and out of streams into other systems
+    /// Manage connectors, which move records between streams and other systems
     #[command(subcommand)]
     Connector(connector::Connector),
-    /// Any call that manages, by its name; schemas have no other command
+    /// Invoke any management call by name, including the schema calls
     Call(call::Call),
-    /// What operators ask servers: `hstream admin --help`, and `hstream admin help` for the commands
+    /// Run a server admin command; `hstream admin help` lists them
     Admin(admin::Admin),
-    /// Why a connection fails, and what to do
+    /// Diagnose connection problems
     Doctor,
-    /// Clusters by name, so that their addresses need not be typed
+    /// Save and select named connection settings
     #[command(subcommand)]
     Context(contexts::Contexts),
-    /// A script that completes commands, as in `source <(hstream completions bash)`
+    /// Print a shell completion script, as in `source <(hstream completions bash)`
     Completions {
-        /// The shell
+        /// Shell to generate the script for
         shell: Shell,
     },
     /// Write the manual pages into a folder
     Man {
-        /// The folder, such as /usr/local/share/man/man1
+        /// Output folder, such as /usr/local/share/man/man1
         folder: PathBuf,
     },
 }
 
-// The command itself may wait for the terminal or a pipe; the client's connections live on in the other threads.
+// The command may block on a terminal or a pipe, so the client's connections need other threads.
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
     spell_options(Spelling::Own(access::flag_of));
@@ -171,12 +171,12 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         Command::Connector(command) => command.run(&client, show).await,
         Command::Call(command) => command.run(&client, show).await,
         Command::Admin(command) => command.run(&client, show).await,
-        // They have run above.
+        // Handled above.
         Command::Doctor | Command::Context(_) | Command::Completions { .. } | Command::Man { .. } => {
             Ok(ExitCode::SUCCESS)
         }
     };
-    // What was asked for is known by now; nothing is lost if this takes too long.
+    // The command has finished, so a timeout here loses nothing.
     let _ = client.close(CLOSE_TIMEOUT).await;
     outcome
 }

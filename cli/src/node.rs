@@ -1,4 +1,4 @@
-//! `hstream node`.
+//! `hstream node`: inspects and manages cluster nodes.
 
 use crate::admin::Admin;
 use crate::show::Show;
@@ -12,31 +12,31 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long the table of nodes waits for what a server tells of its streams.
+/// Timeout for fetching the replication warnings that accompany the node table.
 const NOTICES_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
-    /// Number and address of every node that is there
+    /// List the id and address of every live node
     List,
-    /// State, address and version of all nodes or of one, dead ones included
+    /// Show the state, address and version of one node or all nodes, including dead ones
     Status {
-        /// Number of the node
+        /// Id of the node
         #[arg(conflicts_with = "id")]
         node: Option<u32>,
-        /// The same, as published tools spell it
+        /// Id of the node, in the syntax of the upstream tools
         #[arg(long)]
         id: Option<u32>,
     },
-    /// Whether all nodes run; exit code 1 if not
+    /// Check that all nodes are running; exit code 1 if not
     CheckRunning {
-        /// How many nodes have to run at least
+        /// Minimum number of running nodes
         #[arg(long, short = 'n', value_name = "NUMBER", default_value_t = 1)]
         minimum_running: usize,
     },
-    /// Take a dead node that does not come back out of the cluster's list; one that starts again is listed again
+    /// Remove a permanently dead node from the cluster's list; it is listed again if it restarts
     Forget {
-        /// Number of the node
+        /// Id of the node
         node: u32,
     },
 }
@@ -67,13 +67,13 @@ impl Node {
                 Ok(text) => show.either(Value::from(nodes), || plain(&text)),
                 Err(text) => bail!(text),
             },
-            // It has run above.
+            // Handled above.
             Node::Forget { .. } => Ok(ExitCode::SUCCESS),
         }
     }
 }
 
-/// Which streams lack copies of their records, why, and what to do. Nothing from a server that does not tell.
+/// Warnings about under-replicated streams. Empty if the server does not report them.
 async fn missing_replicas(client: &Client) -> Vec<String> {
     let answer = timeout(NOTICES_TIMEOUT, client.admin_command("server stream check")).await;
     match answer.ok().and_then(Result::ok).map(|answer| answer.parse()) {
@@ -84,7 +84,7 @@ async fn missing_replicas(client: &Client) -> Vec<String> {
     }
 }
 
-/// The nodes with what is told of streams, which is the same for all.
+/// Adds the cluster-wide replication warnings to each node.
 fn with_notices(mut nodes: Json, missing_copies: &[String]) -> Json {
     let nodes_of = nodes.as_array_mut().into_iter().flatten().filter_map(Json::as_object_mut);
     nodes_of.for_each(|node| {

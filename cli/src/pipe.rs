@@ -1,4 +1,4 @@
-//! What the reader of a pipe has not read yet.
+//! Detects when the reader of a pipe has consumed everything written to it.
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::Pipe;
@@ -16,19 +16,18 @@ mod linux {
     use tokio::net::unix::pipe::Sender;
     use tokio::time::sleep;
 
-    /// Pauses between two looks at a pipe whose system does not report that it was emptied. Linux does.
+    /// Bounds of the polling delay, for systems that do not signal a drained pipe. Linux does signal it.
     const POLL_DELAYS: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
 
-    /// Looks at a pipe before this thread sleeps. A reader that waits for a record takes it within microseconds, and waking up costs
-    /// more than that.
+    /// Number of polls before sleeping. A waiting reader takes a record within microseconds, which is faster than a wake-up.
     const SPIN_POLLS: u32 = 20;
 
-    /// The pipe behind stdout.
+    /// The pipe connected to stdout.
     #[derive(Debug)]
     pub(crate) struct Pipe {
-        /// Only watched, so that its mode stays as it is.
+        /// Only polled for readiness, so that its blocking mode stays unchanged.
         end: Sender,
-        /// Bytes that it had room for.
+        /// The original capacity in bytes.
         size: usize,
     }
 
@@ -37,16 +36,16 @@ mod linux {
         pub(crate) fn of_stdout() -> Option<Self> {
             let end = io::stdout().as_fd().try_clone_to_owned().ok()?;
             let size = fcntl_getpipe_size(&end).ok()?;
-            // A pipe of one page takes the next write when it is empty, so its readiness tells that everything was read. What
-            // other programs have left in it may need more room: then the pauses have to do.
+            // A one-page pipe becomes writable only when it is empty, so readiness means that everything was read. Shrinking
+            // fails if other programs have left more data in it, and polling is then the fallback.
             let _ = fcntl_setpipe_size(&end, 1);
             Some(Pipe { end: Sender::from_owned_fd_unchecked(end).ok()?, size })
         }
 
-        /// Whether everything that was written is read at once.
+        /// Spins briefly and returns whether the pipe was drained.
         ///
         /// # Errors
-        /// If the system does not tell.
+        /// The pipe cannot be queried.
         pub(crate) fn is_emptied_soon(&self) -> io::Result<bool> {
             for _ in 0..SPIN_POLLS {
                 if self.is_empty()? {
@@ -57,7 +56,7 @@ mod linux {
             Ok(false)
         }
 
-        /// Resolves when everything that was written has been read. Dropping the future changes nothing.
+        /// Resolves when everything written has been read. Cancel-safe.
         ///
         /// # Errors
         /// `BrokenPipe` if the last reader closed the pipe before that.
@@ -74,7 +73,7 @@ mod linux {
                 tokio::select! {
                     ready = self.end.ready(Interest::WRITABLE) => {
                         is_closed = ready?.is_write_closed();
-                        // The next look at the pipe counts, and after that the next change.
+                        // Clear the readiness, so that the next wait ends on the next change.
                         let forget = || Err::<(), _>(ErrorKind::WouldBlock.into());
                         let _ = self.end.try_io(forget);
                     }
@@ -90,7 +89,7 @@ mod linux {
 
     impl Drop for Pipe {
         fn drop(&mut self) {
-            // Programs that write into the same pipe later find it as it was.
+            // Restore the capacity for later writers to the same pipe.
             let _ = fcntl_setpipe_size(&self.end, self.size);
         }
     }

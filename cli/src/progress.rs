@@ -1,20 +1,20 @@
-//! What a person sees while many records are on their way.
+//! The progress bar for bulk transfers.
 
 use crate::text::plain;
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::IsTerminal as _;
 
-/// With a known size.
+/// Template for an input of known size.
 const BAR: &str = "{wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left, {msg}";
-/// Without one.
+/// Template for an input of unknown size.
 const COUNTER: &str = "{spinner} {bytes}, {bytes_per_sec}, {msg}";
 
-/// A bar on a terminal; nothing elsewhere.
+/// A progress bar that is shown only on a terminal.
 #[derive(Debug)]
 pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
-    /// `size` is that of the input in bytes; `typed` if a person types it.
+    /// `size` is the input size in bytes. `typed` means that the input is a terminal.
     pub(crate) fn new(size: Option<u64>, typed: bool) -> Self {
         if typed || !std::io::stderr().is_terminal() {
             return Progress(ProgressBar::hidden());
@@ -32,7 +32,7 @@ impl Progress {
         self.0.inc(bytes);
     }
 
-    /// Writes a line to stderr without harm to the bar.
+    /// Prints a line to stderr without corrupting the bar.
     pub(crate) fn print_line(&self, text: &str) {
         self.0.suspend(|| eprintln!("hstream: {}", plain(text)));
     }

@@ -1,4 +1,4 @@
-//! Answers for people and for programs.
+//! Prints results as tables or as JSON.
 
 use crate::stdout::print_line;
 use crate::table::table;
@@ -12,7 +12,7 @@ use hstreamdb::{
 use serde_json::Value as Json;
 use std::process::ExitCode;
 
-/// Titles that published tools have, by type and field.
+/// Column titles of the upstream tools, by type and field.
 const TITLES: &[(&str, &str, &str)] = &[
     ("StreamInfo", "name", "Stream Name"),
     ("StreamInfo", "replication_factor", "Replica"),
@@ -24,17 +24,17 @@ const TITLES: &[(&str, &str, &str)] = &[
     ("Node", "id", "Server Id"),
 ];
 
-/// Whether answers are JSON.
+/// The output mode: text or JSON.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Show {
     pub json: bool,
 }
 
 impl Show {
-    /// An answer; people get `text`.
+    /// Prints `json` or `text`, depending on the output mode.
     ///
     /// # Errors
-    /// If stdout takes no more.
+    /// Writing to stdout failed.
     pub(crate) fn either(self, json: impl Into<Json>, text: impl FnOnce() -> String) -> Result<ExitCode> {
         if self.json {
             print_line(plain_json(&json.into().to_string()))?
@@ -44,10 +44,10 @@ impl Show {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Makes a call of the client's table and shows what it gives.
+    /// Invokes a call from the client's call table and prints its result.
     ///
     /// # Errors
-    /// Those of the call.
+    /// The call failed.
     pub(crate) async fn call(
         self,
         client: &Client,
@@ -64,7 +64,7 @@ impl Show {
     }
 }
 
-/// Options of a call, without those that are not given.
+/// Builds a call's options, omitting those that are not set.
 pub(crate) fn options<const N: usize>(given: [(&str, Value); N]) -> Value {
     let given = given.into_iter().filter(|(_, value)| !matches!(value, Value::Null));
     Value::Map(given.map(|(name, value)| (name.into(), value)).collect())
@@ -95,7 +95,7 @@ fn is_short(value: &Value) -> bool {
     !matches!(value, Value::List(_) | Value::Map(_) | Value::Struct(..) | Value::Json(_))
 }
 
-/// A table of things that have the same fields.
+/// Draws a table of values of one struct type.
 pub(crate) fn rows(spec: &StructSpec, values: &[Value]) -> String {
     let rows = values.iter().filter_map(|value| match value {
         Value::Struct(_, cells) => Some(
@@ -106,7 +106,7 @@ pub(crate) fn rows(spec: &StructSpec, values: &[Value]) -> String {
     table(spec.fields.iter().map(|field| title(spec, field)).collect::<Vec<_>>(), rows)
 }
 
-/// `shard_count` is `Shard Count`; a unit is said by the value.
+/// Turns `shard_count` into `Shard Count`. Unit suffixes are dropped, because the value shows its unit.
 fn title(spec: &StructSpec, field: &FieldSpec) -> String {
     let published = TITLES.iter().find(|(of, name, _)| *of == spec.name && *name == field.name);
     if let Some((.., title)) = published {
@@ -130,7 +130,7 @@ fn of_field(field: &FieldSpec, value: &Value) -> String {
     }
 }
 
-/// A value as a cell shows it.
+/// Formats a value for a table cell.
 pub(crate) fn cell(value: &Value) -> String {
     match Json::from(value.clone()) {
         Json::Null => String::new(),

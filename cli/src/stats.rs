@@ -1,4 +1,4 @@
-//! `hstream stats`.
+//! `hstream stats`: prints server statistics.
 
 use crate::show::Show;
 use crate::table::table;
@@ -12,16 +12,16 @@ use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub(crate) struct Stats {
-    /// What the statistics are about
+    /// Kind of resource to show statistics for
     #[arg(default_value = "stream", value_parser = ["stream", "subscription", "connector", "query", "view", "cache-store"])]
     subject: String,
-    /// Number of the node to ask [default: all, added up]
+    /// Id of the node to ask [default: the sum over all nodes]
     #[arg(long, value_name = "ID", conflicts_with = "rate")]
     node: Option<u32>,
-    /// Of streams: a rate per second instead of totals
+    /// For streams: show this rate per second instead of totals
     #[arg(long, value_name = "NAME", value_parser = ["append_in_records", "append_in_bytes", "append_in_requests", "append_failed_requests"])]
     rate: Option<String>,
-    /// Time spans that the rate is an average of, up to 10min
+    /// Periods to average the rate over, up to 10min
     #[arg(long, value_name = "TIME,...", value_delimiter = ',', default_value = "10s,1min,10min", value_parser = hstreamdb_proto::written::span::parse)]
     interval: Vec<Duration>,
 }
@@ -68,7 +68,7 @@ impl Stats {
     }
 }
 
-/// A row for each thing that was counted about, a column for each statistic.
+/// Draws a table with one row per resource and one column per statistic.
 fn totals(subject: &str, values: &[StatValues]) -> String {
     let mut rows: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (at, values) in values.iter().enumerate() {
@@ -91,7 +91,7 @@ fn totals(subject: &str, values: &[StatValues]) -> String {
     table(headers, rows)
 }
 
-/// What is missing in the numbers.
+/// Reports statistics and nodes that are missing from the result.
 fn report_missing(refusals: &[StatRefusal], failures: &[NodeFailure]) {
     for refusal in refusals {
         eprintln!(

@@ -1,11 +1,11 @@
-//! Writing to stdout, whose reader may have seen enough.
+//! Writes to stdout and handles a closed pipe.
 
 use anyhow::{Error, Result};
 use std::fmt::{self, Display};
 use std::future::pending;
 use std::io::{self, ErrorKind, Write as _};
 
-/// The reader of stdout, such as `head`, has closed it: the command ends, and has not failed.
+/// The reader of stdout, such as `head`, has closed it. The command ends successfully.
 #[derive(Debug)]
 pub(crate) struct ReaderGone;
 
@@ -17,10 +17,10 @@ impl Display for ReaderGone {
 
 impl std::error::Error for ReaderGone {}
 
-/// What became of a write to stdout.
+/// Converts the result of a write to stdout.
 ///
 /// # Errors
-/// [`ReaderGone`], or why it failed.
+/// [`ReaderGone`], or the I/O error.
 pub(crate) fn written<T>(result: io::Result<T>) -> Result<T> {
     result.map_err(|error| match error.kind() {
         ErrorKind::BrokenPipe => Error::new(ReaderGone),
@@ -31,19 +31,20 @@ pub(crate) fn written<T>(result: io::Result<T>) -> Result<T> {
 /// Writes a line.
 ///
 /// # Errors
-/// Those of [`written`].
+/// See [`written`].
 pub(crate) fn print_line(text: impl Display) -> Result<()> {
     let mut out = io::stdout().lock();
     written(writeln!(out, "{text}").and_then(|()| out.flush()))
 }
 
-/// Resolves when the reader has closed stdout, also while nothing is written.
+/// Resolves when the reader closes stdout, even while nothing is being written.
 pub(crate) async fn reader_gone() {
     #[cfg(unix)]
     {
         use std::os::fd::AsFd as _;
         use tokio::{io::Interest, net::unix::pipe::Sender};
-        // Only watched, never written to: its mode stays as it is. A file cannot be watched; it has no reader that could go.
+        // The duplicate is only polled, so the blocking mode stays unchanged. A regular file cannot be polled, and has no reader
+        // to lose.
         let copy = io::stdout().as_fd().try_clone_to_owned();
         if let Ok(pipe) = copy.and_then(Sender::from_owned_fd_unchecked)
             && pipe.ready(Interest::ERROR).await.is_ok()

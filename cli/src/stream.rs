@@ -1,4 +1,4 @@
-//! `hstream stream`.
+//! `hstream stream`: manages streams.
 
 use crate::append::{self, Append};
 use crate::read;
@@ -12,25 +12,25 @@ use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Stream {
-    /// All streams
+    /// List streams
     List {
-        /// Only those whose name begins so
+        /// Only streams whose name starts with this prefix
         #[arg(long)]
         prefix: Option<String>,
     },
-    /// One stream
+    /// Show a stream
     Describe(Name),
     /// Create a stream
     Create {
         #[command(flatten)]
         stream: Name,
-        /// Copies of every record [default: as many as the server is set to]
+        /// Replication factor [default: the server's setting]
         #[arg(long, short)]
         replication_factor: Option<u32>,
-        /// How long records are kept, such as 7d, or a number of seconds; 0 is without limit
+        /// Retention period, such as 7d or a number of seconds; 0 is unlimited
         #[arg(long, short, default_value = "7d", value_parser = span::seconds)]
         backlog_duration: u32,
-        /// Shards: order holds within each, work is shared among them
+        /// Number of shards; records are ordered within a shard
         #[arg(long, short, default_value_t = 1)]
         shards: u32,
     },
@@ -38,42 +38,42 @@ pub(crate) enum Stream {
     Delete {
         #[command(flatten)]
         stream: Name,
-        /// Also if it has subscriptions
+        /// Delete the stream even if it has subscriptions
         #[arg(long, short)]
         force: bool,
-        /// A stream that is not there is no error
+        /// Succeed if the stream does not exist
         #[arg(long)]
         ignore_missing: bool,
     },
-    /// The shards of a stream and their ranges of key hashes
+    /// List the shards of a stream and their key hash ranges
     #[command(visible_alias = "shards")]
     ListShard(Name),
     /// Delete old records
     Trim {
         #[command(flatten)]
         stream: Name,
-        /// Those before this place: latest, -7d, a time, or a record id, in its shard
+        /// Delete records before this position: latest, -7d, a time, or a record id (affects only its shard)
         #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = read::offset)]
         before: Offset,
-        /// Only in this shard
+        /// Trim only this shard
         #[arg(long, value_name = "ID")]
         shard: Option<u64>,
     },
-    /// Append lines such as key@record from stdin; `hstream append` does more
+    /// Append lines such as key@record from stdin; see `hstream append` for more options
     Append {
         #[command(flatten)]
         stream: Name,
-        /// Text between key and record; \t is a tab
+        /// Separator between key and record; \t is a tab
         #[arg(long, default_value = "@", value_parser = append::separator)]
         separator: String,
-        /// Seconds between two tries
+        /// Seconds between retries
         #[arg(long, value_name = "SECONDS", default_value_t = 5)]
         retry_interval: u32,
-        /// Tries after the first one
+        /// Maximum number of retries
         #[arg(long, value_name = "NUMBER", default_value_t = 3)]
         retry_limit: u32,
     },
-    /// Read all shards and go on with what is appended; `hstream read` does more
+    /// Read all shards and follow new records; see `hstream read` for more options
     #[command(name = "read-stream")]
     ReadAll {
         #[command(flatten)]
@@ -81,9 +81,9 @@ pub(crate) enum Stream {
         #[command(flatten)]
         part: Part,
     },
-    /// Read a shard by its id and go on with what is appended; `hstream read --shard` does more
+    /// Read one shard and follow new records; see `hstream read --shard` for more options
     ReadShard {
-        /// The shard
+        /// Id of the shard
         shard: u64,
         #[command(flatten)]
         part: Part,
@@ -92,19 +92,19 @@ pub(crate) enum Stream {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Name {
-    /// Its name
+    /// Name of the stream
     name: String,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Part {
-    /// Where to begin: earliest, latest, milliseconds since 1970, or a record id
+    /// Start position: earliest, latest, milliseconds since the Unix epoch, or a record id
     #[arg(long, value_name = "PLACE", default_value = "earliest", allow_hyphen_values = true, value_parser = read::from)]
     from: ReadFrom,
-    /// Where to end
+    /// End position
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = read::offset)]
     until: Option<Offset>,
-    /// End after so many batches; 0 is without limit
+    /// Stop after this many batches; 0 is unlimited
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     total: u64,
 }

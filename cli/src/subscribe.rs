@@ -1,4 +1,4 @@
-//! `hstream subscribe`.
+//! `hstream subscribe`: prints and acknowledges the records of a subscription.
 
 use crate::interrupt::Interrupt;
 use crate::pipe::Pipe;
@@ -13,34 +13,34 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// How long the server may take to confirm acknowledgements.
+/// Timeout for the server to confirm acknowledgements.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Records that a fast reader has read before they are acknowledged together.
+/// Maximum number of consumed records to acknowledge together.
 const MAX_DONE: usize = 100;
 
-/// What is acknowledged.
+/// When to acknowledge a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Acknowledge {
-    /// Records that the reader of stdout has read; on Linux a pipe holds one record at a time, elsewhere as `written`
+    /// After the reader of stdout has read it; on Linux a pipe holds one record at a time, elsewhere this equals `written`
     Read,
-    /// Records that were written to stdout, also if its reader ends before it reads them; faster into a pipe
+    /// After writing it to stdout; faster with a pipe, but unread records are lost if the reader exits
     Written,
-    /// Nothing: the records come again, here or to another consumer
+    /// Never; the records are redelivered to this or another consumer
     None,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Subscribe {
-    /// The subscription
+    /// Id of the subscription
     subscription: String,
-    /// What is acknowledged
+    /// When to acknowledge a record
     #[arg(long, value_enum, default_value = "read")]
     ack: Acknowledge,
-    /// End after so many records; others are left to other consumers
+    /// Stop after this many records and leave the rest to other consumers
     #[arg(long, short = 'n', value_name = "NUMBER")]
     count: Option<usize>,
-    /// Name of this consumer [default: a random one]
+    /// Name of this consumer [default: random]
     #[arg(long)]
     name: Option<String>,
     #[command(flatten)]
@@ -51,7 +51,7 @@ impl Subscribe {
     pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
         let mut consumer = client.consumer(&self.subscription).name(self.name.as_deref().unwrap_or_default());
         if self.count.is_some() {
-            // What is received and not wanted would be missing elsewhere.
+            // Prefetched records that are never printed would be withheld from other consumers.
             consumer = consumer.prefetch_batches(1);
         }
         let consumer = consumer.start().await?;
@@ -70,7 +70,7 @@ impl Subscribe {
         let mut interrupt = Interrupt::listen();
         let mut gone = pin!(reader_gone());
         let mut left = self.count.unwrap_or(usize::MAX);
-        // Of a file or a terminal everything written is read.
+        // With a file or a terminal, written records count as read.
         let pipe = (self.ack == Acknowledge::Read).then(Pipe::of_stdout).flatten();
         'batches: while left > 0 {
             let batch = tokio::select! {
@@ -88,7 +88,7 @@ impl Subscribe {
                         if let Some(pipe) = &pipe {
                             printer.flush()?;
                             if !written(pipe.is_emptied_soon())? {
-                                // Its reader may work for long on what it has.
+                                // Acknowledge now, because the reader may be busy for a long time.
                                 done.acknowledge()?;
                                 tokio::select! {
                                     biased;
@@ -110,7 +110,7 @@ impl Subscribe {
                     left -= records.len().min(left);
                 }
                 Err(error) => {
-                    // It would come again and hold up those behind it; the error names it, and it stays in the stream.
+                    // Report and acknowledge the record, or its redelivery would block later ones. It remains in the stream.
                     eprintln!("hstream: {}", plain(&error.to_string()));
                     done.ids.extend(batch.ids());
                     left -= batch.ids().len().min(left);
@@ -123,7 +123,7 @@ impl Subscribe {
     }
 }
 
-/// Records that are done with and not acknowledged yet. They are when this is dropped, whatever ended the command.
+/// Processed records that are not yet acknowledged. Dropping this acknowledges them, however the command ends.
 struct Done<'a> {
     consumer: &'a Consumer,
     ids: Vec<RecordId>,
@@ -142,7 +142,7 @@ impl Done<'_> {
 
 impl Drop for Done<'_> {
     fn drop(&mut self) {
-        // The command ends with another error, or this one has been told.
+        // The command is already failing, or this error has been reported.
         let _ = self.acknowledge();
     }
 }

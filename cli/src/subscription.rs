@@ -1,4 +1,4 @@
-//! `hstream subscription`.
+//! `hstream subscription`: manages subscriptions.
 
 use crate::admin::Admin;
 use crate::read;
@@ -11,13 +11,13 @@ use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Subscription {
-    /// All subscriptions
+    /// List subscriptions
     List {
-        /// Only those whose id begins so
+        /// Only subscriptions whose id starts with this prefix
         #[arg(long)]
         prefix: Option<String>,
     },
-    /// One subscription, and how far it is in each shard
+    /// Show a subscription and its position in each shard
     Describe(Id),
     /// Create a subscription
     Create(Create),
@@ -25,20 +25,20 @@ pub(crate) enum Subscription {
     Delete {
         #[command(flatten)]
         subscription: Id,
-        /// Also if consumers are attached
+        /// Delete the subscription even if consumers are attached
         #[arg(long, short)]
         force: bool,
     },
-    /// The consumers that are attached now
+    /// List the attached consumers
     Consumers(Id),
-    /// Continue at another place; what was acknowledged does not count any more
+    /// Move a subscription to another position, discarding its acknowledgements
     Seek {
         #[command(flatten)]
         subscription: Id,
-        /// earliest, latest, -2h, a time such as 2026-01-31T13:00, or a record id, which leaves other shards where they are
+        /// New position: earliest, latest, -2h, a time such as 2026-01-31T13:00, or a record id (affects only its shard)
         #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = read::offset)]
         to: Offset,
-        /// Also if consumers are attached: they come back at the new place
+        /// Seek even if consumers are attached; they reconnect at the new position
         #[arg(long, short)]
         force: bool,
     },
@@ -46,7 +46,7 @@ pub(crate) enum Subscription {
 
 #[derive(Debug, Args)]
 pub(crate) struct Id {
-    /// Its id
+    /// Id of the subscription
     id: String,
 }
 
@@ -54,25 +54,25 @@ pub(crate) struct Id {
 pub(crate) struct Create {
     #[command(flatten)]
     subscription: Id,
-    /// The stream
+    /// Stream to subscribe to
     #[arg(long)]
     stream: String,
-    /// A record that is not acknowledged for so long, such as 10m or a number of seconds, is delivered again
+    /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
     #[arg(long, value_name = "TIME", default_value = "60", value_parser = span::seconds)]
     ack_timeout: u32,
-    /// Most records that wait for their acknowledgement
+    /// Maximum number of unacknowledged records
     #[arg(long, value_name = "NUMBER", default_value_t = 10_000)]
     max_unacked_records: u32,
-    /// Where it begins
+    /// Start position
     #[arg(long, value_parser = ["earliest", "latest"], default_value = "latest")]
     offset: String,
-    /// What a consumer has when it leaves goes to others at once instead of after the ack timeout
+    /// Redeliver a disconnected consumer's records immediately instead of after the ack timeout
     #[arg(long)]
     redeliver_on_disconnect: bool,
-    /// Existing stream for records that were delivered too often
+    /// Existing stream for records that reach --max-deliveries
     #[arg(long, value_name = "STREAM", requires = "max_deliveries")]
     dead_letter_stream: Option<String>,
-    /// Deliveries of a record before it goes there
+    /// Number of deliveries before a record moves to the dead-letter stream
     #[arg(long, value_name = "NUMBER", requires = "dead_letter_stream")]
     max_deliveries: Option<u32>,
 }
@@ -90,7 +90,7 @@ impl Subscription {
                     ("ack_timeout_secs", create.ack_timeout.into()),
                     ("max_unacked_records", create.max_unacked_records.into()),
                     ("offset", create.offset.as_str().into()),
-                    // Servers that cannot do these refuse them: they are only sent when they are asked for.
+                    // Send these options only if they are set, because servers that do not support them reject them.
                     ("redeliver_on_disconnect", create.redeliver_on_disconnect.then_some(true).into()),
                     ("dead_letter_stream", create.dead_letter_stream.clone().into()),
                     ("max_deliveries", create.max_deliveries.into()),

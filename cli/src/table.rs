@@ -1,9 +1,9 @@
-//! Tables as published tools draw them.
+//! Draws tables in the style of the upstream tools.
 
 use crate::text::plain;
 use comfy_table::{Cell, Color, ContentArrangement, Row, Table, TableComponent, presets};
 
-/// States that need a look, and those that mean trouble.
+/// Colours for warning and error states.
 const STATES: [(&str, Color); 8] = [
     ("running", Color::Green),
     ("ok", Color::Green),
@@ -15,10 +15,10 @@ const STATES: [(&str, Color); 8] = [
     ("problem", Color::Red),
 ];
 
-/// Longest text of a cell in characters. A configuration can have a million.
+/// Maximum length of a cell in characters. A configuration can have a million.
 const MAX_CELL_CHARS: usize = 1000;
 
-/// The text, or its beginning and how long it is.
+/// Truncates long text and appends its full length.
 pub(crate) fn shortened(text: String) -> String {
     let Some(beginning) = text.char_indices().nth(MAX_CELL_CHARS).and_then(|(end, _)| text.get(..end)) else {
         return text;
@@ -26,7 +26,7 @@ pub(crate) fn shortened(text: String) -> String {
     format!("{beginning}… ({} characters; --json shows all)", text.chars().count())
 }
 
-/// A row whose states have colours; only a terminal gets them.
+/// Colours the states in a row. Colours appear only on a terminal.
 fn coloured(row: &Row) -> Row {
     Row::from(row.cell_iter().map(|cell| {
         let text = shortened(plain(&cell.content()));
@@ -37,7 +37,7 @@ fn coloured(row: &Row) -> Row {
     }))
 }
 
-/// Long cells are broken where a terminal is too narrow; programs get whole lines, and so do terminals that say their width is 0.
+/// Wraps long cells to the terminal width. Output to a pipe, or to a terminal that reports width 0, is not wrapped.
 fn arrangement(width: Option<u16>) -> ContentArrangement {
     match width {
         None | Some(0) => ContentArrangement::Disabled,
@@ -45,7 +45,7 @@ fn arrangement(width: Option<u16>) -> ContentArrangement {
     }
 }
 
-/// An empty table with the lines that all have.
+/// An empty table with the standard borders.
 pub(crate) fn framed() -> Table {
     let mut table = Table::new();
     table
@@ -55,7 +55,7 @@ pub(crate) fn framed() -> Table {
     table
 }
 
-/// Draws rows below headers, with control characters spelt out.
+/// Draws a table, escaping control characters.
 pub(crate) fn table<R: Into<Row>>(headers: impl Into<Row>, rows: impl IntoIterator<Item = R>) -> String {
     let mut table = framed();
     table.set_content_arrangement(arrangement(table.width()));

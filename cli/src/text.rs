@@ -1,9 +1,9 @@
-//! Text of others, for a terminal.
+//! Escapes untrusted text for display on a terminal.
 
 use std::error::Error as StdError;
 use std::fmt::Write as _;
 
-/// Text without what a terminal would obey: control characters other than line ends and tabs are spelt out.
+/// Escapes control characters other than line endings and tabs.
 pub(crate) fn plain(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
@@ -16,7 +16,7 @@ pub(crate) fn plain(text: &str) -> String {
     shown
 }
 
-/// The same JSON value without control characters. JSON writers escape those below U+0020, and leave DEL and the C1 controls.
+/// Escapes DEL and the C1 controls in JSON. JSON writers only escape characters below U+0020.
 pub(crate) fn plain_json(json: &str) -> String {
     let mut shown = String::with_capacity(json.len());
     for character in json.chars() {
@@ -29,7 +29,7 @@ pub(crate) fn plain_json(json: &str) -> String {
     shown
 }
 
-/// What one of the causes of an error adds: of an error of the client its message, as the line before names the call.
+/// Formats one cause of an error. For a client error this is only its message, because the outer error names the call.
 pub(crate) fn cause(error: &(dyn StdError + 'static)) -> String {
     match error.downcast_ref::<hstreamdb::Error>() {
         Some(error) => error.message().to_owned(),

@@ -1,4 +1,4 @@
-//! What a person is told while records wait for the server.
+//! Tells the user why appends are stalled.
 
 use crate::interrupt::Interrupt;
 use crate::progress::Progress;
@@ -9,19 +9,19 @@ use std::future::pending;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Pause between two looks at what waits.
+/// Interval between checks of the pending records.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time without a stored record after which the reason is told.
+/// Time without progress after which the reason is printed.
 const STALL_THRESHOLD: Duration = Duration::from_secs(3);
-/// Records that wait for so long are given up.
+/// Records fail after waiting this long.
 pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Time after an interrupt in which most commands end.
+/// Time after an interrupt within which most commands finish.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
-/// Time without an answer after which an interrupted command gives up.
+/// Time without a response after which an interrupted command gives up.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Tells why nothing is stored. After an interrupt it tells how many records wait, and gives them up if none of them is stored for some
-/// seconds: their receipts then say what became of them. To be dropped when all are resolved.
+/// Reports stalled appends. After an interrupt, it prints the number of pending records and abandons them if there is no progress
+/// for [`INTERRUPT_TIMEOUT`]. Their receipts then carry the outcome. Drop the future once all records are resolved.
 pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrupt: Interrupt) -> Infallible {
     tokio::select! {
         biased;
@@ -48,14 +48,14 @@ pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrup
             ));
         }
         if since.elapsed() >= INTERRUPT_TIMEOUT {
-            // The receipts tell all that the report would.
+            // The receipts carry the same information as the close report.
             let _ = producer.close(Duration::ZERO).await;
             return pending().await;
         }
     }
 }
 
-/// Tells once for each time that records are stuck.
+/// Prints the reason once per stall.
 async fn explain(producer: &Producer, progress: &Progress) -> Infallible {
     let mut stuck: Option<(Instant, bool)> = None;
     loop {
@@ -70,7 +70,7 @@ async fn explain(producer: &Producer, progress: &Progress) -> Infallible {
             *reported = true;
             let left = DELIVERY_TIMEOUT.saturating_sub(since.elapsed()).as_secs();
             let waiting = records(waiting);
-            // It is sent again, so there is nothing to check.
+            // The batch is being retried, so the user has nothing to check.
             let reason = plain(&error.with_may_have_been_applied(false).to_string());
             progress.print_line(&format!("{reason}; {waiting} waiting, trying again for {left} s"));
         }

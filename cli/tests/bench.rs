@@ -1,4 +1,4 @@
-//! `hstream bench` measures and leaves nothing behind.
+//! Tests that `hstream bench` reports results and cleans up its streams.
 
 mod cluster;
 

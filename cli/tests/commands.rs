@@ -1,4 +1,4 @@
-//! The binary against real servers.
+//! Tests of the `hstream` binary against real servers.
 
 use hstream_testkit::{ServerOptions, ServerProcess, free_port};
 use std::io::{BufRead as _, BufReader};

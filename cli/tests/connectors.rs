@@ -1,4 +1,4 @@
-//! `hstream connector` with programs of a few lines.
+//! Tests of `hstream connector` with small shell scripts as connector programs.
 
 mod cluster;
 
@@ -6,7 +6,7 @@ use cluster::Cluster;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// A source with one stream, which finds as many records as its configuration has in `found`: none or one.
+/// A source with one stream, which emits zero or one record according to its `found` setting.
 const SOURCE: &str = r#"#!/bin/sh
 case $1 in
 spec) echo '{"type":"SPEC","spec":{"connectionSpecification":{"type":"object","properties":{"found":{"type":"string"}}}}}';;
@@ -16,8 +16,8 @@ read) grep -q one "$3" && echo '{"type":"RECORD","record":{"stream":"users","emi
 esac
 "#;
 
-/// A destination that confirms at the end of its input, and needs longer for that than clients wait for other answers. DIR/started is
-/// there once it runs.
+/// A destination that confirms at the end of its input, more slowly than the clients' usual timeout. It creates DIR/started when
+/// it starts.
 const SINK: &str = r#"#!/bin/sh
 case $1 in
 spec) echo '{"type":"SPEC","spec":{"connectionSpecification":{"type":"object","properties":{"host":{"type":"string"}}},"supported_destination_sync_modes":["append"]}}';;
@@ -103,7 +103,7 @@ fn settings_are_changed_as_they_are_given_to_a_new_connector() {
         config,
     ]);
     let alter = |words: &[&str]| cluster.run(&[&["connector", "alter-config", "x"], words].concat());
-    // It would go to the program, which does not know it.
+    // The setting would be passed to the program, which does not know it.
     for (code, _, stderr) in [
         alter(&["--config", interval]),
         cluster.run(&["connector", "create", "y", "--source", "people", "--config", interval]),
@@ -118,7 +118,7 @@ fn settings_are_changed_as_they_are_given_to_a_new_connector() {
     let (code, _, stderr) = alter(&[]);
     assert!(code == Some(1) && stderr.contains("--interval"), "{stderr}");
 
-    // As the calls of clients take it.
+    // The format that client calls accept.
     cluster.printed(&[
         "connector",
         "create",

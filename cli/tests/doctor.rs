@@ -1,4 +1,4 @@
-//! `hstream doctor` names the step at which a connection fails. Only servers and free ports of the tests are asked.
+//! Tests that `hstream doctor` identifies the failing step. They contact only their own servers and unused ports.
 
 mod cluster;
 
@@ -6,7 +6,7 @@ use cluster::Cluster;
 use hstream_testkit::free_port;
 use serde_json::Value;
 
-/// What is wrong, by step, with the advice.
+/// The failed steps and their advice.
 fn problems(cluster: &Cluster, words: &[&str]) -> Vec<(String, String)> {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hstream"));
     command.args(["doctor", "--json"]).args(words).env_remove("HSTREAM_TOKEN").env_remove("HSTREAM_CONTEXT");
@@ -32,7 +32,7 @@ fn is_one(problems: &[(String, String)], step: &str, says: &str) {
 
 #[test]
 fn each_cause_is_told_from_the_others() {
-    // A label of more than 63 letters has no address, and no name server is asked for it.
+    // A label longer than 63 characters fails to resolve without a DNS query.
     let unknown = "a".repeat(70);
     let http = free_port().to_string();
     let cluster = Cluster::start_with(&["--http-port", &http], &[]);
@@ -69,7 +69,7 @@ fn certificates_are_explained() {
     let cluster = Cluster::start_with(&flags, &[]);
     let secure = cluster.url.replace("hstream://", "hstreams://");
     assert_eq!(problems(&cluster, &["--service-url", &secure, "--tls-ca", &certificate]), []);
-    // Without hstreams:// the authorities ask for TLS.
+    // `--tls-ca` enables TLS even without hstreams://.
     let (host, port) = cluster.url.rsplit_once('/').unwrap().1.split_once(':').unwrap();
     for address in [&["--host", host, "--port", port][..], &["--port", port]] {
         assert_eq!(problems(&cluster, &[address, &["--tls-ca", &certificate]].concat()), []);

@@ -1,10 +1,10 @@
-//! Files as programs and spreadsheets write them: what `append` makes of them.
+//! Tests of `append` with files in the formats that programs and spreadsheets produce.
 
 mod cluster;
 
 use cluster::Cluster;
 
-/// What `append` says of a file, and what the stream holds after that.
+/// Appends a file and returns the exit code, the stream's records and stderr.
 fn appended(name: &str, bytes: impl AsRef<[u8]>, more: &[&str]) -> (Option<i32>, String, String) {
     thread_local!(static CLUSTER: Cluster = Cluster::start(&[]));
     CLUSTER.with(|cluster| {
@@ -60,7 +60,7 @@ fn a_line_of_json_that_was_cut_off_costs_one_record_and_a_list_its_rest() {
     assert_eq!((code, records.as_str()), (Some(1), "{\"a\":1}\n"));
     assert!(stderr.contains("line 4: a JSON value begins there that does not end"), "{stderr}");
 
-    // All begin on the same line, which would append the others again.
+    // All values start on one line, so `--lines` would append the valid ones again.
     let (code, records, stderr) = appended("o.ndjson", "[{\"a\":1},5,{\"a\":2}]", &[]);
     assert_eq!((code, records.as_str()), (Some(1), "{\"a\":1}\n{\"a\":2}\n"));
     assert!(stderr.contains("line 1: not stored: it is no JSON object"), "{stderr}");
@@ -97,7 +97,7 @@ fn what_is_not_text_is_refused_with_advice() {
     let (code, stdout, stderr) = cluster.with_input(&["append", "s"], b"\x1f\x8b\x08\0a\nb\n");
     assert_eq!((code, stdout.as_str()), (Some(1), "0 records stored\n"));
     assert!(stderr.contains("zcat | hstream append STREAM") && !stderr.contains("--lines"), "{stderr}");
-    // Whose lines are bytes says so.
+    // `--format lines` accepts binary input.
     let (code, ..) = cluster.with_input(&["append", "s", "-f", "lines"], b"\x1f\x8b\x08\0a\nb\n");
     assert_eq!(code, Some(0));
     assert_eq!(cluster.command(&["read", "s"]).output().unwrap().stdout, b"\x1f\x8b\x08\0a\nb\n");
@@ -116,7 +116,7 @@ fn lines_end_as_on_any_system() {
             assert_eq!(appended("o.txt", &text, &[]).1, "a\nb\n", "{text:?}");
         }
     }
-    // A bar that was drawn again and again is one line.
+    // A progress bar redrawn with CR is one line.
     assert_eq!(appended("o.txt", "10%\r100%\ndone\r\n", &[]).1, "10%\r100%\ndone\n");
 }
 
@@ -174,7 +174,7 @@ fn a_title_above_the_names_of_the_columns_is_not_taken_for_them() {
             assert_eq!((code, records.as_str(), stderr.as_str()), (Some(0), table, ""), "{text:?}");
         }
     }
-    // The user knows better.
+    // `--header` overrides the detection.
     let (code, records, _) = appended("o.csv", "id,\n1,a\n", &["--header", "1"]);
     assert_eq!((code, records.as_str()), (Some(0), "{\"column2\":\"a\",\"id\":\"1\"}\n"));
 }

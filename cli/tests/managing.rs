@@ -1,4 +1,4 @@
-//! Commands that manage, for people and for programs.
+//! Tests of the management commands, with text and JSON output.
 
 mod cluster;
 
@@ -91,7 +91,7 @@ fn a_context_stands_for_an_address_and_its_token() {
     assert_eq!(hstream(&["stream", "list", "--context", "test"]).0, Some(0));
     let (_, listed, _) = hstream(&["context", "list"]);
     assert!(listed.contains(&cluster.url) && !listed.contains("c2VjcmV0"), "{listed}");
-    // An address on the command line gets no token out of the file.
+    // An address on the command line must not receive the context's token.
     let (code, _, stderr) = hstream(&["stream", "list", "--service-url", &cluster.url]);
     assert!(code == Some(1) && stderr.contains("not authenticated"), "{stderr}");
     let (code, _, stderr) = hstream(&["stream", "list", "--context", "prod"]);

@@ -1,4 +1,4 @@
-//! The examples of the manual work as typed.
+//! Runs the examples in `docs/command-line.md` as written.
 
 use hstream_testkit::{ServerOptions, ServerProcess};
 use std::process::Command;

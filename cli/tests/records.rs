@@ -1,4 +1,4 @@
-//! Records in and out: `append`, `read` and `tail` against real servers.
+//! Tests of `append`, `read` and `tail` against real servers.
 
 mod cluster;
 
@@ -198,7 +198,7 @@ fn an_interrupted_append_says_how_far_it_came() {
     assert!(stderr.contains("--lines 3- appends what is missing"), "{stderr}");
 }
 
-/// What a command prints on a terminal; Python has one in its library.
+/// Runs a command on a pseudo-terminal, using Python's standard library, and returns its output.
 fn on_a_terminal(cluster: &Cluster, words: &[&str]) -> String {
     let terminal = "import pty, sys; pty.spawn(sys.argv[1:])";
     let mut command = std::process::Command::new("python3");

@@ -1,4 +1,4 @@
-//! `hstream sql` against real servers.
+//! Tests of `hstream sql` against real servers.
 
 mod cluster;
 

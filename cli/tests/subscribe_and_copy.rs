@@ -1,4 +1,4 @@
-//! `subscribe` and `copy` against real servers.
+//! Tests of `subscribe` and `copy` against real servers.
 
 mod cluster;
 
@@ -29,7 +29,7 @@ fn what_was_written_is_acknowledged_and_the_rest_goes_to_others() {
     assert!(code == Some(1) && stderr.contains("nothing"), "{stderr}");
 }
 
-/// What a pipe holds when its reader ends was not received.
+/// Records left in a pipe when its reader exits are not acknowledged.
 #[test]
 #[cfg(target_os = "linux")]
 fn what_the_reader_of_a_pipe_did_not_take_comes_next() {
@@ -54,7 +54,7 @@ fn what_the_reader_of_a_pipe_did_not_take_comes_next() {
         assert_eq!(into(reader), (Some(0), received.to_owned(), String::new()), "{reader}");
     }
     assert_eq!(cluster.printed(&["subscribe", "q", "-n", "2"]), "9\n10\n");
-    // Who wants speed loses them.
+    // `--ack written` loses them.
     let mut child = cluster.spawn(&["subscribe", "q", "--ack", "written"]);
     let mut line = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();

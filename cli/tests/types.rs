@@ -1,4 +1,4 @@
-//! Types of CSV columns in `append`, against real servers.
+//! Tests of CSV column types in `append`, against real servers.
 
 mod cluster;
 

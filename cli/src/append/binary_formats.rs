@@ -1,21 +1,21 @@
-//! Inputs that are not text, such as compressed files and spreadsheets.
+//! Detects binary inputs, such as compressed files and spreadsheets.
 
 use super::record_mapping::Format;
 use std::path::Path;
 
-/// Bytes of an input that tell what it is.
+/// Number of leading bytes needed to identify a format.
 pub(super) const SIGNATURE_BYTES: usize = 16;
 
-/// What to do with a file of some kind.
+/// The advice for a binary format.
 #[derive(Clone, Copy)]
 enum Remedy {
-    /// This program prints it.
+    /// Decompress the file with this program.
     Unpack(&'static str),
-    /// It is a table that other programs save as text.
+    /// Export the table as text from another program.
     Save(&'static str),
 }
 
-/// What files begin with. No text has these control characters.
+/// Magic bytes of known formats. They do not occur at the start of text.
 const SIGNATURES: [(&[u8], Remedy); 10] = [
     (b"\x1f\x8b\x08", Remedy::Unpack("zcat")),
     (b"\x28\xb5\x2f\xfd", Remedy::Unpack("zstdcat")),
@@ -29,7 +29,7 @@ const SIGNATURES: [(&[u8], Remedy); 10] = [
     (b"SQLite format 3\0", Remedy::Save("an SQLite database")),
 ];
 
-/// Why an input that begins like this makes no records, and what to do instead; `None` if it may be text.
+/// Returns an error message with advice if the input starts like a binary file, or `None` if it may be text.
 pub(super) fn refusal(start: &[u8], name: Option<&Path>) -> Option<String> {
     let (_, remedy) = SIGNATURES.iter().find(|(magic, _)| start.starts_with(magic))?;
     Some(match remedy {

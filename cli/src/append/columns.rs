@@ -1,4 +1,4 @@
-//! The columns of a table, and the record of a row.
+//! The columns of a CSV table, and the conversion of rows to records.
 
 use super::object;
 use super::record_mapping::{Key, RecordMapping, undecodable};
@@ -11,14 +11,14 @@ use hstreamdb_proto::written::number;
 use serde_json::{Map, Value};
 use std::collections::HashSet;
 
-/// Names of numeric columns that a hint lists.
+/// Maximum number of numeric columns listed in a hint.
 const MAX_HINT_NAMES: usize = 5;
 
 pub(super) struct Columns {
-    /// That names them.
+    /// Line number of the header.
     line: u64,
     columns: Vec<Column>,
-    /// Place of the column that holds the key.
+    /// Index of the key column.
     key: Option<usize>,
     delimiter: u8,
     decoded: Option<&'static Encoding>,
@@ -27,7 +27,7 @@ pub(super) struct Columns {
 
 impl Columns {
     /// # Errors
-    /// Why no row makes a record.
+    /// The header has duplicate names or lacks a requested column.
     pub fn new(
         line: u64,
         row: &ByteRecord,
@@ -64,7 +64,7 @@ impl Columns {
         Ok(Columns { line, columns, key, delimiter, decoded, observed_rows: 0 })
     }
 
-    /// Adds a row to the profiles of the columns. Rows that make no record say nothing about types.
+    /// Adds a row to the column profiles. Invalid rows are ignored.
     pub fn observe(&mut self, line: u64, row: &ByteRecord) {
         self.observed_rows += 1;
         if row.len() != self.columns.len() {
@@ -95,7 +95,7 @@ impl Columns {
     }
 
     /// # Errors
-    /// Why the row makes no record, as the end of a sentence about its line.
+    /// The row is invalid. The message completes a sentence that starts with the line number.
     pub fn record(
         &mut self,
         line: u64,
@@ -133,7 +133,7 @@ impl Columns {
     }
 }
 
-/// The texts of a row, without the CR of its line end and without the marks that guard formulas.
+/// The cells of a row, without a trailing CR and without formula guards.
 fn cells<'a>(
     row: &'a ByteRecord,
     decoded: Option<&'static Encoding>,

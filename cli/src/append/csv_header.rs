@@ -1,18 +1,18 @@
-//! The first rows of a table: what stands between its columns, and whether the names of the columns are where they are expected.
+//! Inspects the first rows of a CSV table to detect the delimiter and locate the header.
 
 use csv::{ByteRecord, Position, ReaderBuilder, Terminator};
 use std::io::Read as _;
 
-/// What may stand between columns, if the first line has to tell.
+/// Candidate delimiters for the first line.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
-/// Those of a table below a first line without any. A bar more often stands between the values of one cell.
+/// Candidates if the first line has no delimiter. `|` is excluded because it more often separates values within a cell.
 const FALLBACK_DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
 
-/// Rows that are looked at. Titles and notes above a table are fewer.
+/// Number of rows to inspect, enough to get past titles and notes above a table.
 const MAX_INSPECTED_ROWS: usize = 20;
 
-/// The character that the first line has most of, outside of quotes. `None` if it has none of them.
+/// The most frequent unquoted delimiter in the first line, or `None` if there is none.
 pub(super) fn delimiter(start: &[u8]) -> Option<u8> {
     let mut quoted = false;
     let mut counts = [0; DELIMITERS.len()];
@@ -32,11 +32,11 @@ pub(super) fn delimiter(start: &[u8]) -> Option<u8> {
     most.filter(|(count, _)| **count > 0).map(|(_, delimiter)| delimiter)
 }
 
-/// Looks for a title above the names of the columns. `start` begins in this line; its lines end with LF. Without a
-/// delimiter the usual ones are tried.
+/// Checks for a title above the header. `start` begins at `line` and has LF line endings. Without a delimiter, the common ones
+/// are tried.
 ///
 /// # Errors
-/// If the first row has fewer columns than the table below it, with the options that decide.
+/// The first row has fewer columns than the table below it. The message suggests `--header` values.
 pub(super) fn check(start: &[u8], line: u64, delimiter: Option<u8>) -> Result<(), String> {
     let tried = delimiter.as_ref().map_or(&FALLBACK_DELIMITERS[..], std::slice::from_ref);
     let found = tried.iter().find_map(|tried| Some((*tried, names_below(&rows(start, line, *tried))?)));
@@ -49,13 +49,13 @@ pub(super) fn check(start: &[u8], line: u64, delimiter: Option<u8>) -> Result<()
     ))
 }
 
-/// Whether a blank follows each delimiter of the names, as in tables that people type. It is not a part of the cells then.
+/// Whether a space follows every delimiter in the header, as in hand-written tables. Such spaces are not part of the cells.
 pub(super) fn is_spaced(start: &[u8], delimiter: u8) -> bool {
     let names = rows(start, 1, delimiter).into_iter().next();
     names.is_some_and(|(_, names)| names.len() > 1 && names.iter().skip(1).all(|name| name.starts_with(b" ")))
 }
 
-/// The rows that hold something, with the lines in which they begin.
+/// The non-empty rows with their starting line numbers.
 fn rows(start: &[u8], line: u64, delimiter: u8) -> Vec<(u64, ByteRecord)> {
     let mut reader = ReaderBuilder::new()
         .has_headers(false)
@@ -73,31 +73,31 @@ fn rows(start: &[u8], line: u64, delimiter: u8) -> Vec<(u64, ByteRecord)> {
     rows
 }
 
-/// The line in which a row begins that ends in front of this position.
+/// The starting line of the row that ends at this position.
 pub(super) fn line_of(row: &ByteRecord, end: &Position) -> u64 {
     let inside = memchr::memchr_iter(b'\n', row.as_slice()).count() as u64;
     end.line().saturating_sub(1 + inside)
 }
 
-/// Whether no cell of a row holds anything.
+/// Whether all cells of a row are empty.
 pub(super) fn is_empty(row: &ByteRecord) -> bool {
     row.iter().all(|cell| cell.trim_ascii().is_empty())
 }
 
-/// The first row and the one that seems to have the names instead: the line and the number of columns of each.
+/// The line number and column count of the first row and of the row that appears to be the real header.
 fn names_below(rows: &[(u64, ByteRecord)]) -> Option<[(u64, usize); 2]> {
     let ((line, first), others) = rows.split_first()?;
     let is_filled = |cell: &[u8]| !cell.trim_ascii().is_empty();
     let filled = |row: &ByteRecord| row.iter().filter(|cell| is_filled(cell)).count();
-    // Spreadsheets give a title as many cells as the table has.
+    // Spreadsheets pad a title row to the width of the table.
     if first.len() > 1 && filled(first) == 1 && first.get(0).is_some_and(is_filled) {
         let (below, names) = others.iter().find(|(_, row)| row.iter().skip(1).any(is_filled))?;
         return Some([(*line, 1), (*below, filled(names))]);
     }
-    // Other programs write it as it is. Then the table is what has the same number of columns down to the last row.
+    // Other programs do not pad it. The table is then the trailing run of rows with equal width.
     let width = others.last().map(|(_, row)| row.len()).filter(|width| *width > first.len())?;
     let table: Vec<_> = others.iter().rev().take_while(|(_, row)| row.len() == width).collect();
-    // In a sentence a blank follows the comma.
+    // A space after the comma suggests prose.
     let is_text = |row: &ByteRecord| row.iter().skip(1).any(|cell| cell.starts_with(b" "));
     let (below, _) =
         table.last().filter(|_| table.len() > 1 && !table.iter().any(|(_, row)| is_text(row)))?;

@@ -1,4 +1,4 @@
-//! Files and stdin as people have them, read in a thread of its own.
+//! Reads and decodes files and stdin on a dedicated thread.
 
 use super::columns::Columns;
 use super::outbox::{Chunk, Outbox};
@@ -17,9 +17,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tokio::sync::mpsc;
 
-/// Bytes that are read at a time.
+/// Size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
-/// Pieces that wait for the producer.
+/// Maximum number of chunks queued for the producer.
 const MAX_QUEUED_CHUNKS: usize = 16;
 
 /// A file, or stdin.
@@ -27,13 +27,13 @@ const MAX_QUEUED_CHUNKS: usize = 16;
 pub(super) struct Input {
     pub name: String,
     path: Option<PathBuf>,
-    /// Bytes, if it has an end that is known.
+    /// Size in bytes, if known.
     pub size: Option<u64>,
 }
 
 impl Input {
     /// # Errors
-    /// If it cannot be read, or is a file that is not text.
+    /// The input cannot be read, or is a binary file.
     pub fn find(path: &Path, recipe: &RecordMapping) -> Result<Input> {
         if path.as_os_str() == "-" {
             return Ok(Input { name: "stdin".to_owned(), path: None, size: size_of_stdin() });
@@ -46,7 +46,7 @@ impl Input {
         }
         let input = Input { name, path: Some(path.to_owned()), size: about.is_file().then_some(about.len()) };
         if about.is_file() {
-            // Before anything is appended; a pipe can be read only once.
+            // Check files before anything is appended. A pipe is checked later, because it can be read only once.
             let mut start = BufReader::with_capacity(binary_formats::SIGNATURE_BYTES, input.open()?);
             let start = beginning(&mut start).with_context(|| format!("cannot read {}", input.name))?;
             input.check(&start, recipe).with_context(|| input.name.clone())?;
@@ -54,7 +54,7 @@ impl Input {
         Ok(input)
     }
 
-    /// With `--format lines` the bytes of any file are stored.
+    /// Rejects binary input, unless `--format lines` was given.
     fn check(&self, start: &[u8], recipe: &RecordMapping) -> Result<(), InvalidInput> {
         match binary_formats::refusal(start, self.path.as_deref()) {
             Some(reason) if recipe.format != Some(Format::Lines) => Err(InvalidInput(reason)),
@@ -62,7 +62,7 @@ impl Input {
         }
     }
 
-    /// Whether a person types it.
+    /// Whether the input is a terminal.
     pub fn is_typed(&self) -> bool {
         self.path.is_none() && io::stdin().is_terminal()
     }
@@ -91,7 +91,7 @@ impl Input {
         }
     }
 
-    /// Profiles the columns of a whole file or of the beginning of a pipe, and gives the input from its beginning. Errors in the table are
+    /// Profiles the columns of a whole file or of the start of a pipe, and returns the rewound input. Errors in the table are
     /// left to the second pass, which stores the rows before them.
     fn open_profiled(&self, recipe: &RecordMapping) -> Result<(Box<dyn Read + Send>, Option<Columns>)> {
         let profile = |input: &mut dyn Read| {
@@ -133,14 +133,14 @@ impl Input {
         self.check(&start, recipe)?;
         let found = detect(&start);
         let (mark, encoding) = match found {
-            // UTF-16 without a mark is a guess.
+            // UTF-16 without a byte-order mark is only a guess, so `--encoding` takes precedence.
             Some((_, 0)) if recipe.encoding.is_some() => (0, recipe.encoding),
             Some((encoding, mark)) => (mark, Some(encoding)),
             None => (0, recipe.encoding),
         };
         start.drain(..mark.min(start.len()));
         let bytes = io::Cursor::new(start).chain(bytes);
-        // What is UTF-8 is looked at where text is needed: a line may hold any bytes.
+        // UTF-8 is validated later, only where text is required: a raw line may contain any bytes.
         let decoded = encoding.filter(|encoding| *encoding != UTF_8);
         let text: Box<dyn BufRead> = match decoded {
             None => Box::new(bytes),
@@ -164,7 +164,7 @@ fn parse(
     recipe: &RecordMapping,
     outbox: &RefCell<Outbox>,
 ) -> Result<()> {
-    // The first line shows how lines end. A pipe may bring it in pieces.
+    // The first line determines the line ending. A pipe may deliver it in several reads.
     let mut first = Vec::new();
     text.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut first)?;
     let end = LineEnd::detect(&first);
@@ -177,8 +177,7 @@ fn parse(
     }
 }
 
-/// The first bytes, as many as tell what the input is; fewer if the first line or the input has fewer. A pipe may bring them one by
-/// one.
+/// Reads enough bytes to identify the format, stopping early at the end of the first line or of the input.
 fn beginning(bytes: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
     // In UTF-16 the end of a line takes two bytes.
@@ -191,7 +190,7 @@ fn beginning(bytes: &mut impl BufRead) -> io::Result<Vec<u8>> {
     Ok(start)
 }
 
-/// The bytes of an input. Before it is asked for more, what was found so far goes to the producer.
+/// A reader that flushes the records parsed so far to the producer before each read.
 struct Source {
     input: Box<dyn Read>,
     outbox: Rc<RefCell<Outbox>>,
@@ -206,10 +205,10 @@ impl Read for Source {
     }
 }
 
-/// Reads one input after another. The thread may stay behind in a read of stdin, which nothing can interrupt.
+/// Reads the inputs in order on a new thread. The thread may outlive the command, because a read of stdin cannot be interrupted.
 ///
 /// # Errors
-/// If the system has no thread left.
+/// The thread cannot be spawned.
 pub(super) fn read(inputs: Vec<Input>, recipe: RecordMapping) -> Result<mpsc::Receiver<Chunk>> {
     let (pieces, receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
     std::thread::Builder::new().name("input".to_owned()).spawn(move || {

@@ -1,4 +1,4 @@
-//! JSON as programs write it: a value on each line, values over several lines, and lists of objects.
+//! Parses JSON input: one value per line, multi-line values, and arrays of objects.
 
 use super::object;
 use super::outbox::Outbox;
@@ -14,13 +14,12 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::io::{self, BufRead};
 
-/// Makes a record of each value, and of each object in a list.
+/// Creates a record for each value, and for each object in a top-level array.
 ///
-/// A line that is not JSON costs one record. A value over several lines, or a list, that is not JSON ends the input: what follows may
-/// be a part of it.
+/// An invalid line loses one record. An invalid multi-line value or array ends the input, because its end cannot be found.
 ///
 /// # Errors
-/// If the input cannot be read on. A value that makes no record goes to the outbox with the reason.
+/// Reading cannot continue. Values that cannot become records are reported to the outbox instead.
 pub(super) fn parse(
     input: impl BufRead,
     end: LineEnd,
@@ -31,7 +30,7 @@ pub(super) fn parse(
 ) -> Result<()> {
     let making = RecordBuilder { format, decoded, recipe, outbox };
     let mut text = Text { input, again: io::Cursor::default(), end: end.byte(), line: 1 };
-    // Whether values begin on lines of their own and end there; the first value tells.
+    // Whether the input has one value per line. The first value decides.
     let mut by_line = None;
     let mut value = Vec::new();
     loop {
@@ -60,7 +59,7 @@ pub(super) fn parse(
         } else if is_opened || by_line == Some(false) {
             bail!("line {line}: a JSON value begins there that does not end");
         } else {
-            // One line that was cut off, and others behind it.
+            // A truncated line, followed by more lines.
             by_line = Some(true);
             text.read_again(value.split_off(begun), next_line);
             making.push_line(line, end.strip(&value));
@@ -72,12 +71,12 @@ fn too_long() -> String {
     format!("is longer than {} MiB, more than a record can be", MAX_LINE_BYTES >> 20)
 }
 
-/// Whether no further line can be a part of this text: it is JSON, or not the beginning of JSON.
+/// Whether the text is complete JSON or cannot be the start of JSON, so that no further line can belong to it.
 fn is_complete(text: &[u8]) -> bool {
     !serde_json::from_slice::<&RawValue>(text).is_err_and(|error| error.is_eof())
 }
 
-/// What becomes of values.
+/// Converts JSON values to records.
 struct RecordBuilder<'a> {
     format: Format,
     decoded: Option<&'static Encoding>,
@@ -93,7 +92,7 @@ impl RecordBuilder<'_> {
         }
     }
 
-    /// The values of a text; most often it is a single one.
+    /// Adds the values in a text. There is usually exactly one.
     fn push_line(&self, line: u64, text: &[u8]) {
         if !self.outbox.borrow().wants(line) {
             return;
@@ -117,7 +116,7 @@ impl RecordBuilder<'_> {
         if let Some(reason) = undecodable(text, self.decoded) {
             return Err(reason);
         }
-        // Lines out of a list keep its commas.
+        // Lines copied from an array keep their trailing commas.
         let text = text.trim_end().strip_suffix(',').unwrap_or(text);
         let invalid = |error: serde_json::Error| {
             let (at, column) = (error.line(), error.column());
@@ -137,7 +136,7 @@ impl RecordBuilder<'_> {
         object::record(&value, &on_one_line(text), self.recipe.raw, &self.recipe.key)
     }
 
-    /// The objects of a list that is open.
+    /// Parses the objects of an array whose opening bracket has been read.
     fn list(&self, text: &mut Text<impl BufRead>, opened: u64) -> Result<()> {
         let mut value = Vec::new();
         let mut is_behind_value = false;
@@ -170,7 +169,7 @@ impl RecordBuilder<'_> {
     }
 }
 
-/// JSON without its line ends and the blanks around them.
+/// Removes line breaks and the surrounding whitespace from JSON.
 fn on_one_line(text: &str) -> Cow<'_, str> {
     if !text.contains(['\n', '\r']) {
         return text.into();
@@ -182,11 +181,11 @@ fn on_one_line(text: &str) -> Cow<'_, str> {
         nesting.read(*byte);
         !(is_between && byte.is_ascii_whitespace())
     });
-    // Only ASCII was taken out.
+    // Only ASCII bytes were removed, so the result is still UTF-8.
     String::from_utf8(line).map_or(text.into(), Cow::Owned)
 }
 
-/// How deep in JSON a place is.
+/// Tracks the nesting depth while scanning JSON.
 #[derive(Debug, Default)]
 struct Nesting {
     depth: u64,
@@ -195,7 +194,7 @@ struct Nesting {
 }
 
 impl Nesting {
-    /// Gives whether an object, a list or a string on the top ends with this byte.
+    /// Scans one byte. Returns whether it ends a top-level object, array or string.
     fn read(&mut self, byte: u8) -> bool {
         if self.is_escaped {
             self.is_escaped = false;
@@ -218,13 +217,13 @@ impl Nesting {
     }
 }
 
-/// An input whose lines are counted.
+/// A reader that counts lines.
 struct Text<R> {
     input: R,
-    /// Lines that were read and are read once more.
+    /// Lines that were pushed back to be read again.
     again: io::Cursor<Vec<u8>>,
     end: u8,
-    /// Of the next byte.
+    /// Line number of the next byte.
     line: u64,
 }
 
@@ -251,7 +250,7 @@ impl<R: BufRead> Text<R> {
         self.line = line;
     }
 
-    /// The next byte that is not blank. `indent` gets the blanks before it on its line.
+    /// Skips whitespace and peeks at the next byte. `indent` receives the whitespace before it on its line.
     fn skip_blanks(&mut self, indent: &mut Vec<u8>) -> io::Result<Option<u8>> {
         loop {
             let Some(next) = self.next_bytes()?.first().copied() else { return Ok(None) };
@@ -268,7 +267,7 @@ impl<R: BufRead> Text<R> {
         }
     }
 
-    /// Reads a bracket and the blanks behind it. Gives whether a list of objects, or an empty one, begins with it.
+    /// Reads a bracket and the following whitespace. Returns whether it starts an array of objects or an empty array.
     fn opens_list(&mut self, value: &mut Vec<u8>) -> io::Result<bool> {
         value.push(b'[');
         self.consume(1);
@@ -284,7 +283,7 @@ impl<R: BufRead> Text<R> {
         }
     }
 
-    /// Adds the rest of the line with its end. `false` if that is too long to be kept; then it is passed over.
+    /// Appends the rest of the line, including its ending. Skips the line and returns `false` if it is too long.
     fn read_line(&mut self, value: &mut Vec<u8>) -> io::Result<bool> {
         let most = value.len() as u64 + MAX_LINE_BYTES;
         loop {
@@ -306,7 +305,7 @@ impl<R: BufRead> Text<R> {
         }
     }
 
-    /// Adds lines until the value ends that has begun. `false` if it does not.
+    /// Appends lines until the current value ends. Returns `false` if it does not end.
     fn read_rest(&mut self, value: &mut Vec<u8>) -> io::Result<bool> {
         let mut nesting = Nesting::default();
         let mut seen = 0;
@@ -314,7 +313,7 @@ impl<R: BufRead> Text<R> {
             for byte in value.get(seen..).unwrap_or_default() {
                 nesting.read(*byte);
             }
-            // JSON has no line ends in its strings.
+            // JSON strings cannot contain line breaks.
             if nesting.in_string {
                 return Ok(false);
             }
@@ -331,7 +330,7 @@ impl<R: BufRead> Text<R> {
         }
     }
 
-    /// Reads a value of a list. `false` if it is too long to be kept.
+    /// Reads one array element. Returns `false` if it is too long.
     fn read_value(&mut self, value: &mut Vec<u8>) -> io::Result<bool> {
         let mut nesting = Nesting::default();
         let mut is_kept = true;
@@ -342,7 +341,7 @@ impl<R: BufRead> Text<R> {
             let mut read = 0;
             let mut is_end = bytes.is_empty();
             for byte in bytes {
-                // Numbers and words end before what follows them.
+                // Numbers and literals have no closing character, so they end before the next token.
                 let is_behind = nesting.depth == 0 && !nesting.in_string;
                 if is_behind && (matches!(byte, b',' | b']' | b'}') || byte.is_ascii_whitespace()) {
                     is_end = true;

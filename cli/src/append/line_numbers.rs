@@ -1,17 +1,17 @@
-//! Lines of an input, as people write them: `7,12-40,1000-`.
+//! Sets of line numbers, written as `7,12-40,1000-`.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Ranges that are kept; more only happens if most of a large input is refused.
+/// Maximum number of ranges. It is only reached if most of a large input is rejected.
 const MAX_RANGES: usize = 10_000;
 
 /// A set of lines, counted from 1.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LineNumbers {
-    /// First and last line, ascending and apart from each other after [`sort`](Self::sort).
+    /// Inclusive ranges. They are ascending and disjoint after [`sort`](Self::sort).
     ranges: Vec<(u64, u64)>,
-    /// Some were not kept.
+    /// Whether the set is incomplete.
     is_cut: bool,
 }
 
@@ -21,12 +21,12 @@ impl LineNumbers {
         behind.checked_sub(1).and_then(|at| self.ranges.get(at)).is_some_and(|(_, last)| line <= *last)
     }
 
-    /// Whether lines are missing in it, for lack of room or after [`cut`](Self::cut).
+    /// Whether the set is incomplete, because it overflowed or [`cut`](Self::cut) was called.
     pub fn is_cut(&self) -> bool {
         self.is_cut
     }
 
-    /// From now on it does not tell all lines.
+    /// Marks the set as incomplete.
     pub fn cut(&mut self) {
         self.is_cut = true;
     }
@@ -35,7 +35,7 @@ impl LineNumbers {
         self.add_range(line, line);
     }
 
-    /// Everything from this line on.
+    /// Adds this line and all later lines.
     pub fn add_from(&mut self, first: u64) {
         self.add_range(first, u64::MAX);
     }
@@ -53,7 +53,7 @@ impl LineNumbers {
         }
     }
 
-    /// Those that `others` have, too. Both are in order.
+    /// The intersection with `others`. Both sets must be sorted.
     pub fn within(&self, others: &LineNumbers) -> LineNumbers {
         let mut common = LineNumbers { is_cut: self.is_cut, ..LineNumbers::default() };
         for (first, last) in &self.ranges {
@@ -65,7 +65,7 @@ impl LineNumbers {
         common
     }
 
-    /// Brings lines that were added in any order into theirs.
+    /// Sorts and merges the ranges.
     pub fn sort(&mut self) {
         let mut ranges = std::mem::take(&mut self.ranges);
         ranges.sort_unstable();

@@ -1,4 +1,4 @@
-//! Inputs with a record on every line.
+//! Parses inputs with one record per line.
 
 use super::object;
 use super::outbox::Outbox;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, Read as _};
 
 /// # Errors
-/// If the input cannot be read on. A line that makes no record goes to the outbox with the reason.
+/// Reading cannot continue. Lines that cannot become records are reported to the outbox instead.
 pub(super) fn parse(
     mut input: impl BufRead,
     end: LineEnd,
@@ -69,7 +69,7 @@ pub(super) fn parse(
     Ok(())
 }
 
-/// The key in front of the separator, and what is behind it.
+/// Splits a line into its key and its payload.
 fn split<'a>(line: &'a [u8], key: &'a Key) -> Result<(&'a str, &'a [u8]), String> {
     let separator = match key {
         Key::Same(key) => return Ok((key, line)),
@@ -117,12 +117,12 @@ fn record(
     Ok(if key.is_empty() { record } else { record.with_key(key) })
 }
 
-/// What is wrong with a line of JSON; its line number would be 1.
+/// Formats a JSON error without the line number, which is always 1.
 fn describe_json_error(error: &serde_json::Error) -> String {
     error.to_string().replace(" at line 1 column ", " at column ")
 }
 
-/// A record as `hstream read -o json` writes it. Its id and its time belong to where it was read.
+/// A record in the format of `hstream read -o json`. Its id and time are ignored.
 #[derive(Deserialize)]
 struct Stored {
     #[serde(default)]

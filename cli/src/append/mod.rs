@@ -1,4 +1,4 @@
-//! `hstream append`.
+//! `hstream append`: appends records from files or stdin.
 
 mod binary_formats;
 mod columns;
@@ -41,27 +41,27 @@ use tally::Tally;
 use tokio::sync::{mpsc, watch};
 use types::{NamedTypes, Typing};
 
-/// Bytes that wait for the server. Memory stays below about twice that.
+/// Maximum unacknowledged bytes. Memory use stays below about twice this.
 const IN_FLIGHT_BYTES: usize = 64 << 20;
-/// Pieces of input that wait for the server.
+/// Maximum unacknowledged chunks.
 const IN_FLIGHT: usize = 64;
 
 #[derive(Debug, Args)]
 pub(crate) struct Append {
-    /// The stream
+    /// Stream to append to
     stream: String,
-    /// What to read, one after another; - is stdin [default: stdin]
+    /// Files to read, in order; - is stdin [default: stdin]
     files: Vec<PathBuf>,
-    /// What the input holds [default: as the names of files tell, otherwise lines]
+    /// Input format [default: by file extension, otherwise lines]
     #[arg(long, short, value_enum)]
     format: Option<Format>,
     /// Partition key of all records
     #[arg(long, short, conflicts_with_all = ["key_from", "separator"])]
     key: Option<String>,
-    /// Field or column that holds the partition key; a.b is b in a
+    /// Field or column that holds the partition key; a.b selects a nested field
     #[arg(long, value_name = "FIELD", conflicts_with = "separator")]
     key_from: Option<String>,
-    /// Text between the partition key and the record in every line, as in key@record; \t is a tab
+    /// Separator between the partition key and the record on each line, as in key@record; \t is a tab
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     separator: Option<String>,
     /// Store JSON text as it is instead of as an HRecord, whose numbers are doubles
@@ -73,36 +73,36 @@ pub(crate) struct Append {
     /// CSV: types of columns, as in amount=number,zip=text,paid=boolean [default: text, or inferred with --typed]
     #[arg(long, value_name = "COLUMN=TYPE,...")]
     types: Vec<NamedTypes>,
-    /// CSV: decimal mark of numbers, for --typed and --types [default: as the cells of each column show]
+    /// CSV: decimal mark of numbers, for --typed and --types [default: detected per column]
     #[arg(long, value_name = "MARK", value_enum)]
     decimal: Option<DecimalMark>,
-    /// CSV: what stands between columns [default: what the first line has most of]
+    /// CSV: column delimiter [default: the most frequent one in the first line]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
-    /// CSV: line with the names of the columns; those above it are passed over [default: the first that is not empty]
+    /// CSV: line number of the header; earlier lines are skipped [default: the first non-empty line]
     #[arg(long, value_name = "LINE", value_parser = clap::value_parser!(u64).range(1..))]
     header: Option<u64>,
-    /// Encoding of the input, such as windows-1252 [default: UTF-8, or UTF-16 if it begins like that]
+    /// Encoding of the input, such as windows-1252 [default: UTF-8, or UTF-16 if detected]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     encoding: Option<&'static Encoding>,
-    /// Append only these lines, as in 7,12-40,1000-; a run that could not store all says which are missing
+    /// Append only these lines, as in 7,12-40,1000-; an incomplete run prints the value to use
     #[arg(long, value_name = "LINES")]
     lines: Option<LineNumbers>,
-    /// Compress what is sent and stored
+    /// Compression for sending and storing records
     #[arg(long, value_name = "NAME", value_parser = ["none", "gzip", "zstd"], default_value = "none")]
     compression: String,
     /// Lines that are JSON objects become HRecords.
     #[arg(skip)]
     objects: bool,
-    /// Pause between two tries, and tries altogether.
+    /// Retry delay and total number of attempts.
     #[arg(skip)]
     retry: Option<(Duration, u32)>,
 }
 
-/// Text that stands between two others; shells have no simple way to write a tab.
+/// Parses a separator. `\t` stands for a tab, which is awkward to type in a shell.
 ///
 /// # Errors
-/// If there is none.
+/// The separator is empty.
 pub(crate) fn separator(text: &str) -> Result<String, &'static str> {
     match text {
         "" => Err("a text is expected, or \\t for a tab"),
@@ -123,7 +123,7 @@ fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
 }
 
 impl Append {
-    /// As published tools append: a key may stand before the separator, and JSON objects are told from other text.
+    /// Appends like the upstream tools: a key may precede the separator, and JSON objects are detected.
     pub(crate) fn of_lines(stream: &str, separator: &str, retry_seconds: u32, retry_limit: u32) -> Append {
         Append {
             stream: stream.to_owned(),
@@ -183,7 +183,7 @@ impl Append {
         let progress = Progress::new(size, typed);
         let (tally, interrupted) = append(&producer, input::read(inputs, recipe)?, &progress).await;
         progress.clear();
-        // What was typed cannot be read again.
+        // Typed input cannot be read again.
         self.report(tally, interrupted, files.len() == 1 && !typed, show)
     }
 
@@ -214,7 +214,7 @@ impl Append {
             key,
             raw: self.raw,
             objects: self.objects,
-            // Scripts get no advice on stderr for a command that does what it says.
+            // Only suggest types on a terminal, so that scripts get no unsolicited output on stderr.
             suggests_types: !has_types && std::io::stderr().is_terminal(),
             typing: Typing {
                 infers: self.typed,
@@ -290,7 +290,7 @@ impl Append {
         if let Some(next) = next {
             text = format!("{text}; nothing was appended from {} on", next.display());
         }
-        // The reason is on the line before.
+        // The reason has already been printed.
         let is_reason_enough = tally.failure.is_some() && tally.missing == 0 && tally.unclear == 0;
         if !is_reason_enough || has_advice || next.is_some() {
             eprintln!("hstream: {}", plain(&text));
@@ -299,7 +299,7 @@ impl Append {
     }
 }
 
-/// Appends what comes until the input ends, the user interrupts, or nothing more can be stored. Gives whether the user did.
+/// Appends until the input ends, the user interrupts, or a fatal error occurs. Returns whether the user interrupted.
 async fn append(
     producer: &Producer,
     mut pieces: mpsc::Receiver<Chunk>,

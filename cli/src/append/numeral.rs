@@ -17,7 +17,7 @@ pub(crate) enum DecimalMark {
 }
 
 impl DecimalMark {
-    /// The mark itself, and the thousands separator that goes with it.
+    /// The decimal mark and its matching thousands separator.
     fn characters(self) -> (char, char) {
         match self {
             DecimalMark::Point => ('.', ','),
@@ -37,28 +37,28 @@ impl DecimalMark {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Numeral<'a> {
     pub is_negative: bool,
-    /// A plus, or a minus as in accounting: `(5)` or `5-`.
+    /// Whether it has a plus sign, or an accounting minus such as `(5)` or `5-`.
     pub has_rare_sign: bool,
-    /// With its thousands separators.
+    /// The integer part, including thousands separators.
     pub whole: &'a str,
     pub separator: Option<char>,
     pub fraction: &'a str,
-    /// With its letter, as in `e-5`.
+    /// The exponent including its letter, as in `e-5`.
     pub exponent: &'a str,
 }
 
 /// The meaning of a cell as a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reading<'a> {
-    /// It is a number with this mark only, or the same number with both if there is none.
+    /// A number and the mark that it requires. `None` if both marks give the same number.
     Number(Numeral<'a>, Option<DecimalMark>),
-    /// Each mark gives another number, as for `1.234`.
+    /// The value depends on the mark, as for `1.234`.
     Ambiguous,
     Text,
 }
 
 impl<'a> Reading<'a> {
-    /// With a known `mark` no cell is ambiguous.
+    /// Parses a cell. The result is never ambiguous if `mark` is given.
     pub fn of(cell: &'a str, mark: Option<DecimalMark>) -> Self {
         let with = |mark| Numeral::parse(cell, mark).map(|numeral| Reading::Number(numeral, Some(mark)));
         if !cell.contains(['.', ',']) {
@@ -108,7 +108,7 @@ impl<'a> Numeral<'a> {
         Some(Numeral { is_negative, has_rare_sign, whole, separator, fraction, exponent })
     }
 
-    /// `None` if a double would change a whole number, or the number is out of its range.
+    /// The value, or `None` if it is out of range or is an integer that a double would round.
     pub fn value(&self) -> Option<Number> {
         let mut text =
             String::with_capacity(self.whole.len() + self.fraction.len() + self.exponent.len() + 3);

@@ -1,14 +1,14 @@
-//! JSON objects as records.
+//! Converts JSON objects to records.
 
 use super::record_mapping::Key;
 use hstreamdb::{HRecord, Record};
 use hstreamdb_proto::written::number;
 use serde_json::Value;
 
-/// A record of an object that was written as this text, which it keeps if `is_raw`.
+/// Builds a record from a parsed object. If `is_raw`, the payload is the original text.
 ///
 /// # Errors
-/// Why there is none, as the end of a sentence about the line.
+/// The value is not usable. The message completes a sentence that starts with the line number.
 pub(super) fn record(object: &Value, text: &str, is_raw: bool, key: &Key) -> Result<Record, String> {
     if !object.is_object() {
         return Err("is no JSON object".to_owned());
@@ -26,7 +26,7 @@ pub(super) fn record(object: &Value, text: &str, is_raw: bool, key: &Key) -> Res
 }
 
 /// # Errors
-/// If the object holds what an HRecord does not. The text is looked at because reading JSON rounds long numbers.
+/// An HRecord cannot represent the object. The check uses the text, because parsing has already rounded long numbers.
 pub(super) fn hrecord(object: &Value, text: &str) -> Result<HRecord, String> {
     if let Some(rounded) = number::rounded(text) {
         return Err(format!("holds {rounded}, which an HRecord would round; write it as text, or use --raw"));
@@ -34,7 +34,7 @@ pub(super) fn hrecord(object: &Value, text: &str) -> Result<HRecord, String> {
     HRecord::from_serialize(object).map_err(|error| format!("makes no HRecord: {}", error.message()))
 }
 
-/// The value of a field as a key; `a.b` is `b` in `a`, unless there is a field of that very name.
+/// Returns a field's value as a key. `a.b` selects a nested field, unless a field has exactly that name.
 fn field(object: &Value, name: &str) -> Result<String, String> {
     let nested = || name.split('.').try_fold(object, |inside, name| inside.get(name));
     match object.get(name).or_else(nested) {

@@ -1,4 +1,4 @@
-//! Records on their way from the input to the producer.
+//! Passes parsed records from the input thread to the producer.
 
 use super::line_numbers::LineNumbers;
 use hstreamdb::{Record, RecordBatch};
@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// What one read of an input brought.
+/// The records and errors from one read of an input.
 #[derive(Debug, Default)]
 pub(super) struct Chunk {
     /// Name of the input.
@@ -14,29 +14,29 @@ pub(super) struct Chunk {
     pub records: RecordBatch,
     /// The line on which each record begins.
     pub lines: Vec<u64>,
-    /// Lines that make no record, and why.
+    /// Rejected lines and their reasons.
     pub refused: Vec<(u64, String)>,
     /// Remarks about the types of columns.
     pub notes: Vec<String>,
-    /// Bytes of the input behind all that.
+    /// Number of input bytes that this chunk covers.
     pub bytes: u64,
-    /// Records whose keys stood in front of them.
+    /// Number of records that had a key before the separator.
     pub keyed: u64,
-    /// Lines do not tell which records are missing: several begin on one of them, or the input cannot be used at all.
+    /// Line numbers cannot identify the missing records, because several start on one line or the whole input is unusable.
     pub has_no_lines: bool,
-    /// Why nothing follows from this input.
+    /// The error that ended this input.
     pub end: Option<String>,
 }
 
-/// Gathers records and hands them over when the input is asked for more: so nothing waits while the input has nothing, and a fast
-/// input makes large batches.
+/// Collects records and sends them before the next read. No record waits on an idle input, and a fast input produces large
+/// batches.
 #[derive(Debug)]
 pub(super) struct Outbox {
     pieces: mpsc::Sender<Chunk>,
     piece: Chunk,
     /// Lines to append; `None` for all.
     wanted: Option<LineNumbers>,
-    /// Where the last record began.
+    /// Starting line of the last record.
     last_line: u64,
 }
 
@@ -61,18 +61,18 @@ impl Outbox {
         }
     }
 
-    /// A record of bytes, copied once.
+    /// Adds a raw record, copying its payload once.
     pub fn push_bytes(&mut self, line: u64, key: &str, payload: &[u8]) {
         self.piece.records.push(key, payload);
         self.piece.lines.push(line);
     }
 
-    /// Remarks that go to stderr.
+    /// Notes to print on stderr.
     pub fn notes(&mut self) -> &mut Vec<String> {
         &mut self.piece.notes
     }
 
-    /// The last record had its key in front of it.
+    /// Counts a record that had a key before the separator.
     pub fn count_key(&mut self) {
         self.piece.keyed += 1;
     }
@@ -81,10 +81,10 @@ impl Outbox {
         self.piece.bytes += bytes as u64;
     }
 
-    /// Hands over what was gathered; waits while the producer has enough.
+    /// Sends the collected records. Blocks while the queue is full.
     ///
     /// # Errors
-    /// If the producer takes no more.
+    /// The producer has stopped.
     pub fn send(&mut self) -> io::Result<()> {
         let Chunk { lines, refused, notes, end, .. } = &self.piece;
         if lines.is_empty() && refused.is_empty() && notes.is_empty() && end.is_none() {
@@ -99,11 +99,12 @@ impl Outbox {
         self.pieces.blocking_send(piece).map_err(|_| io::Error::other("the producer takes no more"))
     }
 
-    /// Hands over the rest, and why the input ended before its end, if it did. `is_useless`: appending the rest would fail, too.
+    /// Sends the remaining records and the error that ended the input, if any. `is_useless` means that appending the rest would
+    /// fail too.
     pub fn finish(&mut self, failure: Option<String>, is_useless: bool) {
         self.piece.end = failure;
         self.piece.has_no_lines |= is_useless;
-        // Without a receiver the command is over.
+        // A closed channel means that the command has ended.
         let _ = self.send();
     }
 }

@@ -1,4 +1,4 @@
-//! Collects what the cells of one CSV column look like, in constant memory.
+//! Collects statistics about the cells of one CSV column, in constant memory.
 
 use super::numeral::{DecimalMark, Numeral, Reading};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,12 +6,12 @@ use std::fmt;
 
 /// Placeholders that databases, spreadsheets and statistics programs write for a missing value.
 const MISSING: [&str; 8] = ["null", "\\N", "NA", "N/A", "#N/A", "NaN", "None", "-"];
-/// Last words of column names for which `1.10` is not `1.1`.
+/// Column name suffixes that indicate codes, for which `1.10` differs from `1.1`.
 const CODE_NAMES: [&str; 7] = ["version", "release", "code", "id", "sku", "section", "chapter"];
-/// Characters of a cell that a message shows.
+/// Maximum number of characters of a cell in a message.
 const MAX_EXAMPLE_CHARS: usize = 40;
 
-/// A cell for a message.
+/// An example cell for a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Example {
     pub line: u64,
@@ -110,7 +110,7 @@ pub(super) struct Profile {
     pub booleans: u64,
     /// Placeholders for missing values.
     pub missing: u64,
-    /// Digits that a number would change, such as `01067`.
+    /// Digit strings that would change if stored as a number, such as `01067`.
     pub codes: Cells,
     pub texts: Cells,
     /// The texts that are a number with a currency or percent sign.
@@ -120,17 +120,17 @@ pub(super) struct Profile {
     pub commas: Cells,
     /// Numbers that depend on the decimal mark.
     pub ambiguous: Cells,
-    /// A number is not whole.
+    /// Whether any number has a fraction.
     pub has_fractions: bool,
-    /// The first cell of each doubtful spelling.
+    /// The first cell of each ambiguous spelling.
     spellings: BTreeMap<Spelling, Example>,
     /// Whole parts that occur with one digit after the point.
     short_fractions: BTreeSet<u16>,
-    /// A cell has a fraction or is negative.
+    /// Whether any cell has a fraction or is negative.
     has_fraction_or_sign: bool,
-    /// A cell is in scientific notation, such as `1.5E3` or `1e-5`.
+    /// Whether any cell is in scientific notation, such as `1.5E3` or `1e-5`.
     has_exponent: bool,
-    /// A cell cannot be a version, such as `1.05` or `-2`.
+    /// Whether any cell cannot be a version, such as `1.05` or `-2`.
     has_quantity: bool,
     has_code_name: bool,
 }
@@ -142,7 +142,7 @@ impl Profile {
         Profile { has_code_name, ..Profile::default() }
     }
 
-    /// Counts a trimmed cell that is not empty. `mark` is the one that the user has named.
+    /// Counts a trimmed, non-empty cell. `mark` is the value of `--decimal`.
     pub fn add(&mut self, line: u64, cell: &str, mark: Option<DecimalMark>) {
         match Reading::of(cell, mark) {
             Reading::Number(numeral, _) if is_always_code(&numeral) || numeral.value().is_none() => {
@@ -198,7 +198,7 @@ impl Profile {
         match spelling {
             Spelling::BareExponent => !self.has_exponent,
             Spelling::Decorated => !self.has_fraction_or_sign,
-            // Programs write amounts with a fixed number of digits or without trailing zeros, so 1.9 beside 1.10 are versions.
+            // Programs write amounts with fixed precision or without trailing zeros, so a mix of 1.9 and 1.10 indicates versions.
             Spelling::TrailingZero(major) => {
                 self.has_code_name || (!self.has_quantity && self.short_fractions.contains(&major))
             }

@@ -1,56 +1,55 @@
-//! The quotes of a table. A parser of CSV forgives a quote that is not closed and takes the rows behind it for a part of the cell.
+//! Validates CSV quoting. The CSV parser tolerates an unclosed quote and would merge all later rows into one cell.
 
 use super::record_mapping::MAX_LINE_BYTES;
 use hstreamdb_proto::written::lines::LineEnd;
 use std::io::{self, Read};
 
-/// Where in a row a byte stands.
+/// The scanner's state within a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ParseState {
     /// At the beginning of a cell.
     Start,
-    /// In a cell without quotes, or behind the quotes of one.
+    /// In an unquoted cell, or after a cell's closing quote.
     Plain,
-    /// In the quotes of a cell that begin in this line.
+    /// Inside quotes that opened on line `opened`.
     Quoted { opened: u64 },
-    /// Behind a quote that ends a cell, unless another one follows.
+    /// After a quote, which closes the cell unless another quote follows.
     Closed { opened: u64 },
-    /// Behind the quotes of a cell and a blank.
+    /// After a closing quote and a space.
     Behind { opened: u64 },
 }
 
-/// The bytes of a table whose rows all end with LF. It ends with an error in front of a row with a quote that is not closed, and of
-/// one that is too long.
+/// A reader that normalises row endings to LF. It fails before a row that has an unclosed quote or is too long.
 #[derive(Debug)]
 pub(super) struct Rows<R> {
     input: R,
     delimiter: u8,
-    /// A blank behind a delimiter belongs to it.
+    /// Whether a space after a delimiter is part of the delimiter.
     is_spaced: bool,
     end: LineEnd,
     state: ParseState,
-    /// Of the next byte.
+    /// Line number of the next byte.
     line: u64,
-    /// In which the row begins that is being read.
+    /// Starting line of the current row.
     row: u64,
-    /// Bytes of that row so far.
+    /// Bytes read of the current row.
     length: u64,
     failure: Option<String>,
 }
 
 impl<R: Read> Rows<R> {
-    /// The first line has this number.
+    /// Creates a reader whose first line has the number `line`.
     pub fn new(input: R, delimiter: u8, end: LineEnd, line: u64) -> Self {
         let state = ParseState::Start;
         Rows { input, delimiter, is_spaced: false, end, state, line, row: line, length: 0, failure: None }
     }
 
-    /// Leaves out the blanks between a delimiter and its cell if `is_spaced`.
+    /// Removes spaces after delimiters if `is_spaced`.
     pub fn spaced(self, is_spaced: bool) -> Self {
         Rows { is_spaced, ..self }
     }
 
-    /// Reads on in a row. `Ok(true)` if it ends with this byte.
+    /// Scans one byte. Returns `Ok(true)` if it ends the row.
     fn follow(&mut self, byte: &mut u8) -> Result<bool, u64> {
         if self.end == LineEnd::Cr && *byte == b'\r' && !matches!(self.state, ParseState::Quoted { .. }) {
             *byte = b'\n';
@@ -67,7 +66,7 @@ impl<R: Read> Rows<R> {
             (ParseState::Closed { opened } | ParseState::Behind { opened }, b' ' | b'\r') => {
                 ParseState::Behind { opened }
             }
-            // Text behind a cell of several lines: its second quote opens another cell.
+            // Text after a multi-line cell means that its closing quote really opened another cell.
             (ParseState::Closed { opened } | ParseState::Behind { opened }, _) if opened < self.line => {
                 return Err(opened);
             }
@@ -78,7 +77,7 @@ impl<R: Read> Rows<R> {
 }
 
 impl<R: Read> Rows<R> {
-    /// Passes bytes on that were read. Gives how many are left of them, and how many of those are whole rows.
+    /// Filters the bytes in place. Returns how many remain, and how many of those form complete rows.
     fn pass(&mut self, buffer: &mut [u8], read: usize) -> (usize, usize) {
         let (mut left, mut whole_rows) = (0, 0);
         for at in 0..read {
@@ -120,7 +119,7 @@ impl<R: Read> Read for Rows<R> {
                 if let ParseState::Quoted { opened } = self.state {
                     return Err(io::Error::other(not_closed(opened)));
                 }
-                // The last row, too, ends with LF.
+                // Terminate the last row with LF as well.
                 return Ok(match buffer.first_mut().filter(|_| self.length > 0) {
                     None => 0,
                     Some(first) => {
@@ -136,7 +135,7 @@ impl<R: Read> Read for Rows<R> {
                     self.failure = Some(failure);
                     return Ok(whole_rows);
                 }
-                // Nothing would mean the end.
+                // Returning 0 would signal the end of the input.
                 None if left == 0 => {}
                 None => return Ok(left),
             }
@@ -152,7 +151,7 @@ fn not_closed(line: u64) -> String {
 mod tests {
     use super::*;
 
-    /// What comes through, and how it ends.
+    /// Returns the filtered text and the error, if any.
     fn read(text: &str, end: LineEnd, block: usize) -> (String, Option<String>) {
         let mut rows = Rows::new(text.as_bytes(), b',', end, 1);
         let mut all = Vec::new();

@@ -1,4 +1,4 @@
-//! How inputs become records.
+//! Options that control how input is converted to records.
 
 use super::line_numbers::LineNumbers;
 use super::types::Typing;
@@ -7,34 +7,34 @@ use encoding_rs::Encoding;
 use std::fmt;
 use std::path::Path;
 
-/// Longest line or row. No server takes a larger record.
+/// Maximum size of a line or row. No server accepts a larger record.
 pub(super) const MAX_LINE_BYTES: u64 = 8 << 20;
 
-/// What an input holds.
+/// An input format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// Every line is a record
+    /// One record per line
     Lines,
-    /// JSON objects, on a line each, over several lines or in a list
+    /// JSON objects: one per line, spanning several lines, or in an array
     #[value(alias = "jsonl", alias = "json")]
     Ndjson,
     /// JSON values that are stored as their text.
     #[value(skip)]
     Json,
-    /// A first line with the names of the columns, then a record in every row
+    /// A header line, then one record per row
     Csv,
-    /// What `hstream read -o json` has written: keys and attributes come back
+    /// The output of `hstream read -o json`, including keys and attributes
     Records,
 }
 
 impl RecordMapping {
-    /// What an input with this name holds.
+    /// Determines the format of the input with this path.
     pub fn format_of(&self, path: Option<&Path>) -> Format {
         let named = path.and_then(Format::of);
         match (self.format.or(named), &self.key) {
-            // Lines and texts have no fields.
+            // `--key-from` needs fields, which lines and JSON text lack.
             (None | Some(Format::Json), Key::Field(_)) => Format::Ndjson,
-            // Behind a key a line is not JSON.
+            // A line that starts with a key is not JSON.
             (None | Some(Format::Json), Key::Before(_)) => Format::Lines,
             (format, _) => format.unwrap_or(Format::Lines),
         }
@@ -42,7 +42,7 @@ impl RecordMapping {
 }
 
 impl Format {
-    /// What the name of a file tells.
+    /// Determines the format from the file extension.
     pub fn of(path: &Path) -> Option<Format> {
         match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
             "csv" | "tsv" => Some(Format::Csv),
@@ -56,35 +56,35 @@ impl Format {
 /// Where a record's partition key comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Key {
-    /// All records have this one.
+    /// The same key for all records.
     Same(String),
     /// A field of the object, or a column.
     Field(String),
-    /// What stands in the line before this text.
+    /// The text before this separator on each line.
     Before(String),
 }
 
-/// How records are made.
+/// Describes how input is converted to records.
 #[derive(Debug, Clone)]
 pub(super) struct RecordMapping {
-    /// `None`: as the name of the input says.
+    /// `None` selects the format by file extension.
     pub format: Option<Format>,
     pub key: Key,
     /// Objects stay JSON text.
     pub raw: bool,
-    /// Lines that are JSON objects become such.
+    /// Lines that are JSON objects become HRecords.
     pub objects: bool,
     pub typing: Typing,
-    /// A note names the columns of a table that hold numbers and are stored as text.
+    /// Whether to print a hint about numeric columns that are stored as text.
     pub suggests_types: bool,
     pub delimiter: Option<u8>,
-    /// Line with the names of the columns.
+    /// Line number of the header.
     pub header: Option<u64>,
     pub encoding: Option<&'static Encoding>,
     pub wanted: Option<LineNumbers>,
 }
 
-/// An input that makes no records, now or later.
+/// An input error that a retry cannot fix.
 #[derive(Debug)]
 pub(super) struct InvalidInput(pub String);
 
@@ -96,7 +96,7 @@ impl fmt::Display for InvalidInput {
 
 impl std::error::Error for InvalidInput {}
 
-/// Why a text that was decoded is not used: its bytes were none of the encoding.
+/// Returns an error message if the decoded text contains bytes that are invalid in its encoding.
 pub(super) fn undecodable(text: &str, decoded: Option<&'static Encoding>) -> Option<String> {
     let encoding = decoded.filter(|_| text.contains(char::REPLACEMENT_CHARACTER))?;
     Some(format!("is no {} text", encoding.name()))

@@ -1,4 +1,4 @@
-//! Inputs with a table: CSV, or what spreadsheets call so.
+//! Parses CSV input, including spreadsheet dialects.
 
 use super::columns::Columns;
 use super::csv_header;
@@ -12,10 +12,10 @@ use hstreamdb_proto::written::lines::LineEnd;
 use std::cell::RefCell;
 use std::io::{BufRead, Cursor, Read as _};
 
-/// Bytes behind the first line that may show where the names of the columns are.
+/// Number of bytes after the first line that are inspected to locate the header.
 const MAX_INSPECTED_BYTES: usize = 64 << 10;
 
-/// Rows that show whether an input without types has numbers.
+/// Number of rows inspected for the hint about numeric columns.
 const MAX_HINT_ROWS: u64 = 1000;
 
 /// The first pass over a table: profiles its columns in `columns`.
@@ -39,11 +39,11 @@ pub(super) fn profile(
     })
 }
 
-/// Makes a record of each row. `profiled` is the result of [`profile`] for the same input.
+/// Creates a record for each row. `profiled` is the result of [`profile`] for the same input.
 ///
 /// # Errors
-/// If the input cannot be read on, a quote is not closed, the first line names no columns, or the numbers of a column are ambiguous. A
-/// row that makes no record goes to the outbox with the reason.
+/// Reading cannot continue, a quote is not closed, the header is invalid, or a column's numbers are ambiguous. Rows that cannot
+/// become records are reported to the outbox instead.
 pub(super) fn parse(
     input: impl BufRead,
     decoded: Option<&'static Encoding>,
@@ -74,17 +74,17 @@ pub(super) fn parse(
     Ok(())
 }
 
-/// Calls `visit` with the line, the cells and the delimiter of each row that has a value, beginning with the names.
+/// Calls `visit` with the line number, cells and delimiter of each non-empty row, starting with the header.
 fn each_row(
     mut input: impl BufRead,
     recipe: &RecordMapping,
     mut visit: impl FnMut(u64, &ByteRecord, u8) -> Result<()>,
 ) -> Result<()> {
-    // Of a pipe or a decoder one read may bring less than a line.
+    // One read of a pipe or decoder may return less than a line.
     let mut first = Vec::new();
     input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut first)?;
     let end = line_end(&first);
-    // Some spreadsheets want it said in a line of its own.
+    // Some spreadsheets declare the delimiter in a `sep=` line.
     let said = first.strip_prefix(b"sep=").and_then(|said| said.first().copied());
     let said = said.filter(|said| !matches!(said, b'\r' | b'\n'));
     let mut line = recipe.header.unwrap_or(1).max(if first.starts_with(b"sep=") { 2 } else { 1 });
@@ -113,7 +113,7 @@ fn each_row(
     }
     let delimiter = delimiter.unwrap_or(b',');
     let input = names.as_slice().chain(input);
-    // Rows end at line feeds only, so that their lines can be counted; what else ends a row is cut off below.
+    // Only LF terminates a row, so that line numbers stay correct. A trailing CR is removed later.
     let mut reader = ReaderBuilder::new()
         .has_headers(false)
         .flexible(true)
@@ -123,7 +123,7 @@ fn each_row(
     let before = line - 1;
     let mut row = ByteRecord::new();
     while reader.read_byte_record(&mut row)? {
-        // Spreadsheets write rows without a value, too.
+        // Spreadsheets also export empty rows.
         if !csv_header::is_empty(&row) {
             visit(csv_header::line_of(&row, reader.position()) + before, &row, delimiter)?;
         }
@@ -131,7 +131,7 @@ fn each_row(
     Ok(())
 }
 
-/// How rows end, as far as the text up to the first LF tells. That may stand in the quotes of a later row.
+/// Detects the line ending from the text up to the first LF, which may be inside a quoted cell of a later row.
 fn line_end(start: &[u8]) -> LineEnd {
     let mut quoted = false;
     let mut end = LineEnd::Lf;
@@ -160,7 +160,7 @@ mod tests {
     use serde_json::{Map, Value};
     use tokio::sync::mpsc;
 
-    /// What the rows of a table become.
+    /// Parses a table into a chunk.
     fn parsed(table: &[u8], delimiter: u8) -> Chunk {
         let recipe = RecordMapping {
             format: None,
@@ -181,7 +181,7 @@ mod tests {
         received.try_recv().unwrap_or_default()
     }
 
-    /// Cells with everything that has a meaning in a table.
+    /// Generates cells that contain CSV's special characters.
     fn cell() -> impl Strategy<Value = String> {
         let characters = vec!['a', 'ü', '7', ' ', ',', ';', '\t', '|', '"', '\'', '\n', '\\', '='];
         vec(select(characters), 0..6).prop_map(String::from_iter)

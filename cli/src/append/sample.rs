@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 /// Size of a full sample: twice the longest row.
 const MAX_BYTES: usize = 16 << 20;
-/// Longest time for which a row of a slow pipe is held back.
+/// Maximum time for which rows from a slow pipe are delayed.
 const MAX_WAIT: Duration = Duration::from_secs(1);
-/// Bytes that are read at a time.
+/// Size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
 
-/// An input that a thread reads, because a read of a pipe has no timeout. As a [`Read`] it gives the sample and then the rest.
+/// An input that is read on a thread, because reading a pipe has no timeout. As a [`Read`], it yields the sample and then the
+/// rest.
 pub(super) struct Sampled {
     blocks: Receiver<io::Result<Vec<u8>>>,
     buffer: Cursor<Vec<u8>>,
@@ -22,7 +23,7 @@ pub(super) struct Sampled {
 
 impl Sampled {
     /// # Errors
-    /// If the system has no thread left.
+    /// The thread cannot be spawned.
     pub fn start(mut input: impl Read + Send + 'static) -> io::Result<Self> {
         let (sender, blocks) = sync_channel(4);
         std::thread::Builder::new().name("pipe".to_owned()).spawn(move || {
@@ -42,7 +43,8 @@ impl Sampled {
         Ok(Sampled { blocks, buffer: Cursor::default(), failure: None, has_ended: false })
     }
 
-    /// Waits for more input, and adds what comes within [`MAX_WAIT`] to the sample. Gives whether the sample can grow further.
+    /// Waits for more input, and adds whatever arrives within [`MAX_WAIT`] to the sample. Returns whether the sample can still
+    /// grow.
     pub fn grow(&mut self) -> bool {
         let mut next = self.blocks.recv().map_err(RecvTimeoutError::from);
         let deadline = Instant::now() + MAX_WAIT;
@@ -61,7 +63,8 @@ impl Sampled {
         }
     }
 
-    /// The sample. Unless it is the whole input it ends with `WouldBlock`, so that a part of a row is not taken for a row.
+    /// Reads the sample. Unless it is the whole input, it ends with `WouldBlock`, so that a partial row is not mistaken for a
+    /// complete one.
     pub fn sample(&self) -> impl Read {
         self.buffer.get_ref().as_slice().chain(SampleEnd { has_ended: self.has_ended })
     }

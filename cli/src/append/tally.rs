@@ -1,4 +1,4 @@
-//! What became of the lines of an input.
+//! Tracks which input lines were stored.
 
 use super::line_numbers::LineNumbers;
 use super::outbox::Chunk;
@@ -7,32 +7,32 @@ use hstreamdb::{AppendOutcome, Error, ErrorKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Counts, and tells at once why lines are not stored, so that memory does not grow with their number.
+/// Counts outcomes. Errors are printed immediately, so memory use does not grow with their number.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub stored: u64,
     /// Records that may or may not be stored.
     pub unclear: u64,
-    /// Their lines.
+    /// Line numbers of those records.
     pub unclear_lines: LineNumbers,
     /// Lines that are certainly not stored.
     pub missing: u64,
-    /// Which these are, of an input that is the only one.
+    /// Line numbers of the missing lines. Only meaningful for a single input.
     pub missing_lines: LineNumbers,
-    /// The last line that the producer has got.
+    /// The last line passed to the producer.
     pub last_line: u64,
-    /// Records whose keys stood in front of them.
+    /// Number of records that had a key before the separator.
     pub keyed: u64,
-    /// The input makes no records in some place, and would not the next time.
+    /// Whether the input has errors that a retry would hit again.
     pub is_input_wrong: bool,
     /// Why the rest of the input was not read.
     pub failure: Option<String>,
-    /// The input in which that was found.
+    /// The input in which the failure occurred.
     pub failed_input: Option<Arc<str>>,
 }
 
 impl Tally {
-    /// The records of a piece are resolved. Gives whether those of the next one have a chance.
+    /// Accounts for the outcome of a chunk. Returns whether later chunks can still succeed.
     pub fn settle(&mut self, piece: &Chunk, outcome: &AppendOutcome, progress: &Progress) -> bool {
         self.stored += outcome.ids.iter().flatten().count() as u64;
         self.keyed += piece.keyed;
@@ -62,7 +62,7 @@ impl Tally {
                 let told = reasons.entry((unclear, error.to_string())).or_default();
                 lines.iter().for_each(|line| told.add(*line));
             } else {
-                // It ends the run, and everything on its way fails with it: the reason is told once, the lines at the end.
+                // This error ends the run and fails all in-flight records. Print the reason once, and the lines at the end.
                 hopeful = false;
                 if self.failure.is_none() {
                     progress.print_line(&error.to_string());
@@ -95,7 +95,7 @@ impl Tally {
     }
 }
 
-/// Whether other records may be stored although this one is not.
+/// Whether the error is specific to this record, so that others may still be stored.
 fn is_about_the_record(error: &Error) -> bool {
     error.kind() == ErrorKind::InvalidArgument
 }
@@ -117,7 +117,7 @@ mod tests {
             errors,
         };
         assert!(tally.settle(&piece(1..7), &outcome(5, vec![(5..6, refused)]), &progress));
-        // Two shards of which one had got its records.
+        // Two shards, only one of which stored its records.
         let errors =
             vec![(0..1, unclear.clone()), (1..2, lost.clone()), (2..4, unclear), (4..6, lost.clone())];
         assert!(!tally.settle(&piece(7..13), &outcome(0, errors), &progress));

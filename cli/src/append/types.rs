@@ -40,7 +40,7 @@ impl FromStr for NamedTypes {
     }
 }
 
-/// The options that decide about types.
+/// The options that determine column types.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Typing {
     /// Columns without a named type get an inferred one instead of text.
@@ -56,7 +56,7 @@ impl Typing {
     }
 }
 
-/// What the rest of the table says about a column whose cells do not show their decimal mark.
+/// Evidence from the rest of the table, for a column whose cells do not reveal their decimal mark.
 #[derive(Debug, Clone, Copy, Default)]
 struct Fallback {
     /// The mark of the other columns.
@@ -73,9 +73,9 @@ pub(super) struct Column {
     /// `None` until a cell with a value was seen.
     kind: Option<Type>,
     is_inferred: bool,
-    /// An empty cell is null.
+    /// Whether empty cells become null.
     has_nulls: bool,
-    /// `None` until the user or a cell has shown it.
+    /// `None` until the user or a cell determines it.
     mark: Option<DecimalMark>,
     fallback: Fallback,
     profile: Profile,
@@ -159,7 +159,7 @@ impl Column {
         }
     }
 
-    /// The option that names this column's type, quoted for a shell.
+    /// The `--types` option for this column, quoted for a shell.
     fn option(&self, kind: &str) -> String {
         let is_word =
             self.name.chars().all(|character| character.is_alphanumeric() || "_-.".contains(character));
@@ -171,7 +171,7 @@ impl Column {
     /// The value of a cell. The first placeholder that becomes null adds a note.
     ///
     /// # Errors
-    /// Why the cell does not fit, as the end of a sentence about its line.
+    /// The cell does not match the type. The message completes a sentence that starts with the line number.
     pub fn value(&mut self, line: u64, cell: &str, notes: &mut Vec<String>) -> Result<Value, String> {
         let trimmed = cell.trim();
         if self.kind.is_none() && !trimmed.is_empty() {
@@ -225,12 +225,12 @@ impl Column {
         }
     }
 
-    /// Takes the decimal mark for an ambiguous cell from the rest of the table. Gives whether there is one.
+    /// Takes the decimal mark for an ambiguous cell from the rest of the table. Returns whether one was found.
     fn assume_mark(&mut self, cell: &Example, notes: &mut Vec<String>) -> bool {
         let Fallback { usual_mark, assumes_point, is_comma_separated } = self.fallback;
         let has_point = cell.cell.contains('.');
         let mark = usual_mark.or((assumes_point && has_point).then_some(DecimalMark::Point));
-        // A column that is named a number may show both marks.
+        // A column declared as a number may contain both marks.
         self.mark = mark.filter(|_| self.profile.commas.count == 0);
         if let Some(mark) = self.mark.filter(|_| !(is_comma_separated && has_point)) {
             let (name, mark) = (&self.name, mark.name());
@@ -254,7 +254,7 @@ impl Column {
     }
 }
 
-/// Decides the types and decimal marks after the cells were observed. Gives notes for the user.
+/// Determines the types and decimal marks from the profiles. Returns notes for the user.
 ///
 /// # Errors
 /// If the numbers of a column depend on a decimal mark that the input does not show.

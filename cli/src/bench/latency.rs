@@ -1,4 +1,4 @@
-//! `hstream bench latency`.
+//! `hstream bench latency`: measures append latency at a fixed rate.
 
 use super::load::{Load, seconds};
 use super::meter::{Measured, Meter};
@@ -21,13 +21,13 @@ pub(crate) struct Latency {
     /// Records per second
     #[arg(long, visible_alias = "rate", value_name = "NUMBER", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     send_frequency: u32,
-    /// Seconds to measure; 0 and less until Ctrl-C
+    /// Seconds to measure; 0 or less runs until Ctrl-C
     #[arg(long, value_name = "SECONDS", default_value_t = 10, allow_hyphen_values = true)]
     bench_time: i64,
-    /// Seconds before that, which do not count
+    /// Seconds of warm-up, which are not measured
     #[arg(long, value_name = "SECONDS", default_value_t = 1)]
     warmup: u64,
-    /// Seconds between two lines about the rate
+    /// Seconds between progress reports
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     report_interval: u64,
 }
@@ -56,7 +56,7 @@ impl Latency {
                 let record = template.clone().with_key(self.load.key(number));
                 let (producer, meter) = (producer.clone(), Arc::clone(&meter));
                 let bytes = self.load.record_size as u64;
-                // The next one does not wait for it: its latency counts from when it was due, whatever happened before.
+                // Do not wait for the append. Latency counts from the scheduled time, which avoids coordinated omission.
                 tokio::spawn(async move {
                     let stored = match producer.append(record).await {
                         Ok(receipt) => receipt.await.is_ok(),

@@ -1,4 +1,4 @@
-//! Records that are appended to measure.
+//! Generates benchmark records.
 
 use super::meter::Meter;
 use anyhow::Result;
@@ -8,27 +8,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Records that are handed over at a time.
+/// Number of records per append call.
 const RECORDS_PER_APPEND: usize = 100;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct Load {
-    /// Bytes of each record
+    /// Size of each record in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 1024)]
     pub record_size: usize,
-    /// Whether they are bytes or HRecords
+    /// Record type: raw bytes or HRecords
     #[arg(long, value_name = "TYPE", value_parser = ["raw", "hrecord"], default_value = "raw")]
     pub record_type: String,
-    /// Partition keys that records are shared among
+    /// Number of partition keys
     #[arg(long, alias = "partition-keys", value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     pub ordering_keys: u32,
-    /// Compress batches
+    /// Batch compression
     #[arg(long, value_name = "NAME", value_parser = ["none", "gzip", "zstd"], default_value = "none")]
     pub compression: String,
 }
 
 impl Load {
-    /// What is appended: without a pattern, so that compression cannot make it vanish.
+    /// Builds a record with pseudo-random content, so that compression cannot eliminate it.
     pub fn record(&self) -> Result<Record> {
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         let mut next = || {
@@ -46,7 +46,7 @@ impl Load {
         Ok(Record::hrecord(&HRecord::from_serialize(&BTreeMap::from([("text", text)]))?))
     }
 
-    /// The next records, with keys in turn.
+    /// Builds the next batch, assigning keys round-robin.
     pub fn batch(&self, record: &mut Record, first: u64) -> RecordBatch {
         let mut batch =
             RecordBatch::with_capacity(RECORDS_PER_APPEND, RECORDS_PER_APPEND * record.payload.len());
@@ -85,12 +85,12 @@ impl Load {
     }
 }
 
-/// How long so many records take at a rate; nothing without one.
+/// The time that this many records take at `rate`. Zero if the rate is unlimited.
 pub(super) fn pause(records: usize, rate: u64) -> Duration {
     if rate == 0 { Duration::ZERO } else { Duration::from_secs_f64(records as f64 / rate as f64) }
 }
 
-/// A time in seconds as published tools take it: 0 and less is without end.
+/// Converts seconds as upstream tools do: 0 or less means unlimited.
 pub(super) fn seconds(seconds: i64) -> Duration {
     u64::try_from(seconds).ok().filter(|seconds| *seconds > 0).map_or(Duration::MAX, Duration::from_secs)
 }

@@ -1,4 +1,4 @@
-//! Counting and saying what was counted.
+//! Measures and reports throughput and latency.
 
 use crate::interrupt::Interrupt;
 use crate::show::Show;
@@ -9,10 +9,10 @@ use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Longest latency that is told apart, in microseconds.
+/// Upper bound of the latency histogram, in microseconds.
 const MAX_LATENCY_MICROS: u64 = 600_000_000;
 
-/// Records that were stored or received.
+/// Counts stored or received records.
 #[derive(Debug)]
 pub(super) struct Meter(Mutex<Counts>);
 
@@ -42,13 +42,13 @@ impl Meter {
         act(&mut self.0.lock())
     }
 
-    /// So many records, which took as long.
+    /// Counts records that all had the same latency.
     pub fn add(&self, records: u64, bytes: u64, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).clamp(1, MAX_LATENCY_MICROS);
         self.with(|counts| {
             counts.records += records;
             counts.bytes += bytes;
-            // In range, so it is taken.
+            // The value is in range, so this cannot fail.
             let _ = counts.latencies.record_n(micros, records);
         });
     }
@@ -57,7 +57,7 @@ impl Meter {
         self.with(|counts| counts.failed += records);
     }
 
-    /// Forgets what was counted: the measurement begins now.
+    /// Resets the counters and starts the measurement.
     fn restart(&self) {
         self.with(|counts| {
             (counts.records, counts.bytes, counts.failed, counts.since) = (0, 0, 0, Instant::now());
@@ -65,7 +65,7 @@ impl Meter {
         });
     }
 
-    /// Leaves out the warm-up, then says every `interval` how it goes, until `time` is over, `done` resolves or the user has seen enough.
+    /// Skips the warm-up, then reports every `interval` until `time` has elapsed, `done` resolves or the user interrupts.
     pub async fn watch(
         &self,
         warmup: Duration,
@@ -100,7 +100,7 @@ impl Meter {
         }
     }
 
-    /// Everything since the warm-up.
+    /// The totals since the warm-up.
     pub fn result(&self) -> Measured {
         self.with(|counts| {
             let seconds = counts.since.elapsed().as_secs_f64().max(1e-9);
@@ -123,7 +123,7 @@ impl Meter {
     }
 }
 
-/// A measurement that is over, for programs and for people.
+/// The result of a measurement, as JSON and as text.
 #[derive(Debug)]
 pub(super) struct Measured {
     json: Json,

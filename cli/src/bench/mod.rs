@@ -1,4 +1,4 @@
-//! `hstream bench`: what a cluster does, measured from here. Flags have the names of the published bench tools.
+//! `hstream bench`: benchmarks a cluster from this machine. Flag names match the upstream benchmark tools.
 
 mod latency;
 mod load;
@@ -15,11 +15,11 @@ use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bench {
-    /// Append as fast as it goes, or at a rate
+    /// Measure append throughput, unthrottled or at a fixed rate
     Write(writing::Writing),
-    /// Append records, then take them through a subscription as fast as it goes
+    /// Append records, then measure how fast a subscription consumes them
     Read(reading::Reading),
-    /// Append single records at a fixed rate, and say how long each took; a late one counts from when it was due
+    /// Measure the latency of single appends at a fixed rate, counted from each record's scheduled time
     Latency(latency::Latency),
 }
 

@@ -1,4 +1,4 @@
-//! `hstream bench read`.
+//! `hstream bench read`: measures subscription throughput.
 
 use super::load::{Load, seconds};
 use super::meter::{Measured, Meter};
@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long acknowledgements may take at the end.
+/// Timeout for the final acknowledgements.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
@@ -20,19 +20,19 @@ pub(crate) struct Reading {
     streams: Streams,
     #[command(flatten)]
     load: Load,
-    /// Bytes that are written before
+    /// Bytes to write before reading
     #[arg(long, value_name = "BYTES", default_value_t = 100 << 20)]
     total_write_size: u64,
-    /// Bytes of a batch that is written
+    /// Size of each written batch in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 512 << 10)]
     batch_size: u64,
-    /// Most seconds to measure; 0 and less until all is read
+    /// Maximum seconds to measure; 0 or less runs until everything is read
     #[arg(long, value_name = "SECONDS", default_value_t = 0, allow_hyphen_values = true)]
     bench_time: i64,
-    /// Seconds before that, which do not count
+    /// Seconds of warm-up, which are not measured
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     warmup: u64,
-    /// Seconds between two lines about the rate
+    /// Seconds between progress reports
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     report_interval: u64,
 }
@@ -43,7 +43,7 @@ impl Reading {
         let mut measured = Err(anyhow::anyhow!("there is no stream"));
         for name in &names {
             measured = self.measure(client, name).await;
-            // The stream takes it along otherwise.
+            // If this fails, deleting the stream removes the subscription.
             let _ = client.delete_subscription(name, true).await;
         }
         delete(client, &names).await;
@@ -78,7 +78,7 @@ impl Reading {
         Ok(measured)
     }
 
-    /// Gives how many records were written.
+    /// Fills the stream and returns the number of records.
     async fn write(&self, client: &Client, stream: &str) -> Result<u64> {
         let mut record = self.load.record()?;
         let unseen = Arc::new(Meter::new()?);
@@ -89,7 +89,7 @@ impl Reading {
         while written < wanted {
             let batch = self.load.batch(&mut record, written);
             written += batch.len() as u64;
-            // The flush tells the first failure.
+            // The flush reports the first failure.
             drop(producer.append_many(batch).await?);
         }
         producer.flush().await?;

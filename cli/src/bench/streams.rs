@@ -5,25 +5,25 @@ use clap::Args;
 use hstreamdb::{Client, DeleteStreamOptions, StreamOptions};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Streams that are made for a measurement and deleted after it.
+/// Options for the temporary streams of a benchmark.
 #[derive(Debug, Args)]
 pub(super) struct Streams {
-    /// What their names begin with
+    /// Prefix of the stream names
     #[arg(long, value_name = "NAME", default_value = "bench_")]
     stream_name_prefix: String,
-    /// Copies of every record [default: as many as the server is set to]
+    /// Replication factor [default: the server's setting]
     #[arg(long, value_name = "NUMBER")]
     stream_replication_factor: Option<u32>,
-    /// Seconds for which records are kept
+    /// Retention period in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 1800)]
     stream_backlog_duration: u32,
-    /// Shards of each
+    /// Number of shards per stream
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     shard_count: u32,
 }
 
 impl Streams {
-    /// Makes so many streams of names that no other run has.
+    /// Creates `count` streams with names unique to this run.
     pub async fn create(&self, client: &Client, count: u32) -> Result<Vec<String>> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let mut options = StreamOptions::new()
@@ -45,7 +45,7 @@ impl Streams {
     }
 }
 
-/// Deletes what a measurement has made; a stream that stays is named.
+/// Deletes the streams, and reports any that cannot be deleted.
 pub(super) async fn delete(client: &Client, names: &[String]) {
     for name in names {
         if let Err(error) = client.delete_stream(name, DeleteStreamOptions::new().force(true)).await {

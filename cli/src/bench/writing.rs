@@ -1,4 +1,4 @@
-//! `hstream bench write`.
+//! `hstream bench write`: measures append throughput.
 
 use super::load::{Load, pause, seconds};
 use super::meter::{Measured, Meter};
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// How long what is on its way may take at the end.
+/// Timeout for in-flight records at the end.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
@@ -23,31 +23,31 @@ pub(crate) struct Writing {
     streams: Streams,
     #[command(flatten)]
     load: Load,
-    /// Streams to write to
+    /// Number of streams to write to
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     stream_count: u32,
-    /// Tasks that append at the same time
+    /// Number of concurrent append tasks
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     thread_count: u32,
-    /// Bytes after which a batch is sent [default: the client's]
+    /// Batch size limit in bytes [default: the client's setting]
     #[arg(long, value_name = "BYTES")]
     batch_bytes_limit: Option<u64>,
-    /// Milliseconds after which a batch is sent [default: when the one before is stored]
+    /// Maximum batch age in milliseconds [default: send when the previous batch is stored]
     #[arg(long, value_name = "MILLISECONDS")]
     batch_age_limit: Option<u64>,
-    /// Bytes of each stream that may wait for their acknowledgement [default: the client's]
+    /// Maximum unacknowledged bytes per stream [default: the client's setting]
     #[arg(long, value_name = "BYTES")]
     total_bytes_limit: Option<u64>,
-    /// Records per second altogether; 0 is without limit
+    /// Total records per second; 0 is unlimited
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     rate_limit: u64,
-    /// Seconds to measure; 0 and less until Ctrl-C
+    /// Seconds to measure; 0 or less runs until Ctrl-C
     #[arg(long, value_name = "SECONDS", default_value_t = 10, allow_hyphen_values = true)]
     bench_time: i64,
-    /// Seconds before that, which do not count
+    /// Seconds of warm-up, which are not measured
     #[arg(long, value_name = "SECONDS", default_value_t = 1)]
     warmup: u64,
-    /// Seconds between two lines about the rate
+    /// Seconds between progress reports
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     report_interval: u64,
 }
@@ -76,7 +76,7 @@ impl Writing {
         let record = self.load.record()?;
         let mut tasks = JoinSet::new();
         for task in 0..self.thread_count as usize {
-            // Every task has streams of its own, as far as there are enough.
+            // Each task gets its own streams if there are enough.
             let count = self.thread_count as usize;
             let own = producers
                 .iter()
@@ -97,7 +97,7 @@ impl Writing {
     }
 }
 
-/// Appends without an end, no faster than `rate` records per second.
+/// Appends indefinitely, at up to `rate` records per second.
 async fn append(load: Load, producers: Vec<Producer>, mut record: Record, rate: u64) {
     let mut due = Instant::now();
     let mut sent = 0;
@@ -106,7 +106,7 @@ async fn append(load: Load, producers: Vec<Producer>, mut record: Record, rate: 
         sent += batch.len() as u64;
         due += pause(batch.len(), rate);
         sleep_until(due).await;
-        // The producer's batches are counted, those that fail, too.
+        // The producer's callback counts all batches, including failed ones.
         if producer.append_many(batch).await.is_err() {
             return;
         }

@@ -1,4 +1,4 @@
-//! What a connector is told: the configuration of its program, and ours around it.
+//! Builds a connector's configuration: the program's own configuration, wrapped in server settings.
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Args;
@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-/// A configuration is no data: what is larger was named by mistake.
+/// Size limit of a configuration file. A larger file was probably given by mistake.
 const MAX_CONFIG_BYTES: u64 = 16 << 20;
 
-/// Settings of the server for sources, with the options that give them.
+/// Server settings for sources, with the flags that set them.
 const SOURCE_SETTINGS: [(&str, &str); 9] = [
     ("streams", "--streams users,orders"),
     ("prefix", "--prefix shop_"),
@@ -25,7 +25,7 @@ const SOURCE_SETTINGS: [(&str, &str); 9] = [
     ("cursor", "--set cursor=updated_at"),
     ("error_stream", "--set error_stream=failures"),
 ];
-/// The same for sinks. A configuration without options for them may name the `stream` itself, as published servers take it.
+/// Server settings for sinks. Without these flags, the configuration may contain `stream` itself, as with upstream servers.
 const SINK_SETTINGS: [(&str, &str); 7] = [
     ("streams", "--streams users,orders"),
     ("from", "--set from=latest"),
@@ -38,19 +38,19 @@ const SINK_SETTINGS: [(&str, &str); 7] = [
 
 #[derive(Debug, Args)]
 pub(crate) struct Configuration {
-    /// What its program wants to know (see `hstream connector spec`), as a JSON object
+    /// Configuration of the connector program as a JSON object (see `hstream connector spec`)
     #[arg(long, alias = "config-json", value_name = "JSON", conflicts_with = "config_path")]
     config: Option<String>,
-    /// The same in a file; - is stdin
+    /// File with that configuration; - is stdin
     #[arg(long, value_name = "FILE")]
     config_path: Option<PathBuf>,
 }
 
 impl Configuration {
-    /// The text of the object, as it was written; `None` if neither option was given.
+    /// Returns the configuration text unchanged, or `None` if neither option was given.
     ///
     /// # Errors
-    /// The file that cannot be read; the line and column at which JSON ends.
+    /// The file cannot be read, or does not contain a JSON object.
     pub(crate) fn read(&self) -> Result<Option<String>> {
         let (text, place) = match (&self.config, &self.config_path) {
             (Some(text), _) => (text.clone(), "--config".to_owned()),
@@ -65,7 +65,7 @@ impl Configuration {
     }
 }
 
-/// The text of a file that an editor or a spreadsheet saved in any encoding that says its name.
+/// Reads a text file in UTF-8, or in the encoding of its byte-order mark.
 fn text_in(path: &Path) -> Result<String> {
     let mut bytes = Vec::new();
     let read = |from: &mut dyn std::io::Read, bytes: &mut Vec<u8>| {
@@ -85,21 +85,21 @@ fn text_in(path: &Path) -> Result<String> {
 
 #[derive(Debug, Args)]
 pub(crate) struct Settings {
-    /// Streams: of a source those to read, as it calls them (default all); of a sink the one to write out
+    /// For a source, the upstream streams to read [default: all]; for a sink, the stream to export
     #[arg(long, visible_alias = "stream", value_name = "NAME,...", value_delimiter = ',')]
     streams: Vec<String>,
-    /// What the names of a source's streams begin with here
+    /// Prefix for the names of the streams that a source writes to
     #[arg(long)]
     prefix: Option<String>,
-    /// Run a source again this long after its end, as 60s or 1h [default: once]
+    /// Delay before running a source again, such as 60s or 1h [default: run once]
     #[arg(long, value_name = "TIME")]
     interval: Option<String>,
-    /// Any further setting, as error_stream=failures or shards=4; see docs/connectors.md
+    /// Any other setting, such as error_stream=failures or shards=4; see docs/connectors.md
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
     others: Vec<(String, Value)>,
 }
 
-/// A value is JSON if it can be read as such, otherwise text.
+/// Parses `NAME=VALUE`. The value is JSON if it parses as JSON, and a string otherwise.
 fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| Value::String(value.to_owned()));
@@ -107,11 +107,11 @@ fn setting(text: &str) -> Result<(String, Value), String> {
 }
 
 impl Settings {
-    /// Everything that is sent: settings around the program's configuration, whose text stays as it is. What a file says around
-    /// its own `config` stays, too, unless an option says otherwise. A sink's `stream` may stand in the program's configuration.
+    /// Wraps the program's configuration in the settings, leaving its text unchanged. Settings that a file has next to its own
+    /// `config` are kept unless a flag overrides them. A sink's `stream` may be inside the program's configuration.
     ///
     /// # Errors
-    /// If there is no room for settings.
+    /// The configuration is not a JSON object.
     pub(crate) fn around(&self, kind: &ConnectorKind, config: Option<String>) -> Result<String> {
         let given = self.given();
         let config = config.unwrap_or_else(|| "{}".to_owned());
@@ -136,15 +136,15 @@ impl Settings {
         Ok(serde_json::to_string(&whole)?)
     }
 
-    /// Whether no option gives any.
+    /// Whether no setting was given.
     pub(crate) fn are_none(&self) -> bool {
         self.given().is_empty()
     }
 
-    /// Settings of the server that seem to stand among the members of the program's configuration, with the options for them.
+    /// Finds server settings that appear among the fields of the program's configuration, with their flags.
     ///
     /// # Errors
-    /// If the configuration is no JSON object.
+    /// The configuration is not a JSON object.
     pub(crate) fn misplaced(&self, kind: &ConnectorKind, config: &str) -> Result<Vec<Misplaced>> {
         let members = fields(config)?;
         if is_whole(&members) {
@@ -177,12 +177,12 @@ fn fields(config: &str) -> Result<Fields> {
     serde_json::from_str(config).context("a configuration is a JSON object")
 }
 
-/// Whether it has settings around the program's configuration.
+/// Whether the configuration is already wrapped in settings.
 fn is_whole(members: &Fields) -> bool {
     members.get("config").is_some_and(|inner| inner.get().trim_start().starts_with('{'))
 }
 
-/// A member with the name of a setting.
+/// A configuration field that has the name of a server setting.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Misplaced {
     name: &'static str,
@@ -190,7 +190,7 @@ pub(crate) struct Misplaced {
 }
 
 /// # Errors
-/// If the program does not describe one of these members: then the setting was meant, and the program would ignore it.
+/// The program's schema lacks one of these fields. The user then meant the server setting, which the program would ignore.
 pub(crate) fn check_fields(misplaced: &[Misplaced], spec: &str) -> Result<()> {
     let spec: Value = serde_json::from_str(spec).unwrap_or_default();
     let alternatives =

@@ -1,4 +1,4 @@
-//! Reading a connector's log.
+//! `hstream connector logs`: prints and follows a connector's log.
 
 use crate::text::plain;
 use anyhow::Result;
@@ -7,20 +7,20 @@ use hstreamdb::Client;
 use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
 
-/// Lines that are asked for at a time.
+/// Number of lines per request.
 const PAGE_LINES: u32 = 1000;
-/// Pause before the next look at the end of the log.
+/// Interval between polls for new lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(crate) struct Lines {
-    /// Go on with what is written from now on
+    /// Keep printing new lines
     #[arg(long, short)]
     follow: bool,
     /// First line, counted from 1
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     begin: u32,
-    /// Most lines [default: all]
+    /// Maximum number of lines [default: all]
     #[arg(long, value_name = "NUMBER")]
     count: Option<u32>,
 }
@@ -49,7 +49,7 @@ impl Lines {
             let mut out = std::io::stdout().lock();
             let written = writeln!(out, "{}", plain(text.trim_end_matches('\n'))).and_then(|()| out.flush());
             match written {
-                // The reader has seen enough, as `head` has.
+                // The reader, such as `head`, has closed the pipe.
                 Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
                 written => written?,
             }
@@ -60,14 +60,14 @@ impl Lines {
     }
 }
 
-/// The first line that is left, if older ones were asked for: then that is all the page says.
+/// Parses the number of the oldest retained line from the notice that a server returns for discarded lines.
 fn oldest(page: &str) -> Option<u32> {
     let said = page.trim_end().strip_prefix("[lines ")?.strip_suffix(']')?;
     let (_, oldest) = said.split_once(" are gone, the oldest line is ")?;
     oldest.parse().ok()
 }
 
-/// Whether the first line of a log says that it is another log than before. One that has lost its oldest lines is the same.
+/// Whether the first line shows that this is a different log. A log that has only lost its oldest lines is the same log.
 fn is_another(first: &str, now: &str) -> bool {
     !first.is_empty() && !now.is_empty() && oldest(now).is_none() && first != now
 }

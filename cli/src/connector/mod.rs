@@ -1,4 +1,4 @@
-//! `hstream connector`.
+//! `hstream connector`: manages connectors.
 
 mod config;
 mod logs;
@@ -16,39 +16,39 @@ use hstreamdb::{Client, ConnectorInfo, ConnectorKind, Error, ErrorKind, bindings
 use serde_json::Value as Json;
 use std::process::ExitCode;
 
-/// The server's error code when a program refuses its configuration.
+/// The server's error code when a program rejects its configuration.
 const CHECK_FAILED: i32 = 604;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Connector {
-    /// What the program for a system wants to know, as JSON Schema
+    /// Print the JSON Schema of a connector's configuration
     Spec {
-        /// Which way it moves records
+        /// Kind of connector
         kind: Kind,
-        /// Name of the system, as the servers' registry has it
+        /// Name of the external system in the server's registry
         target: String,
-        /// A table for reading instead
+        /// Print a table instead of JSON
         #[arg(long)]
         table: bool,
     },
     /// Create a connector and start it
     Create(Create),
-    /// All connectors
+    /// List connectors
     List,
-    /// One connector: state, reason of a failure, progress, configuration
+    /// Show a connector's state, failure reason, progress and configuration
     Describe(ConnectorName),
-    /// What a connector and its program have said
+    /// Print the log of a connector and its program
     Logs {
         #[command(flatten)]
         connector: ConnectorName,
         #[command(flatten)]
         lines: logs::Lines,
     },
-    /// Stop a connector; it keeps its place
+    /// Stop a connector and keep its position
     Pause(ConnectorName),
-    /// Start a connector again where it stopped
+    /// Restart a connector from its saved position
     Resume(ConnectorName),
-    /// Change its configuration and settings: what is given replaces what has the same name, and null takes it away
+    /// Change a connector's configuration and settings; given fields replace existing ones, and null removes a field
     AlterConfig {
         #[command(flatten)]
         connector: ConnectorName,
@@ -57,11 +57,11 @@ pub(crate) enum Connector {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Stop and delete a connector; records that it has stored stay
+    /// Stop and delete a connector; the records that it wrote are kept
     Delete(ConnectorName),
 }
 
-/// Which way records go.
+/// The direction of a connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
     /// From another system into streams
@@ -81,13 +81,13 @@ impl From<Kind> for ConnectorKind {
 
 #[derive(Debug, Args)]
 pub(crate) struct ConnectorName {
-    /// Its name
+    /// Name of the connector
     name: String,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// Its name: letters, digits, - and _, beginning with a letter
+    /// Name of the connector: letters, digits, - and _, starting with a letter
     name: String,
     #[command(flatten)]
     target: Target,
@@ -95,7 +95,7 @@ pub(crate) struct Create {
     configuration: Configuration,
     #[command(flatten)]
     settings: Settings,
-    /// Return at once; otherwise when the first records have arrived, there are none, or a minute is over
+    /// Return immediately, instead of waiting up to a minute for the first records or for the connector to go idle
     #[arg(long)]
     no_wait: bool,
 }
@@ -200,7 +200,7 @@ impl Create {
     }
 }
 
-/// Refuses settings of the server among the members that its program gets. The program is asked only if there may be some.
+/// Rejects server settings inside the program's configuration. The schema is fetched only if there are candidates.
 async fn check_fields(
     client: &Client,
     kind: &ConnectorKind,
@@ -215,7 +215,7 @@ async fn check_fields(
     config::check_fields(&misplaced, &client.connector_spec(kind.clone(), target).await?)
 }
 
-/// What a program says about its configuration is a sentence of its own.
+/// Presents a program's rejection of its configuration as the error message.
 fn refusal(error: Error) -> anyhow::Error {
     let said = error
         .extra()
@@ -263,7 +263,7 @@ fn describe(connector: &ConnectorInfo) -> String {
     table(["Connector", ""], said.map(|(name, value)| [(*name).to_owned(), plain(value)]))
 }
 
-/// A value as people read it: numbers without an idle fraction, text without quotes.
+/// Formats a value for display: whole numbers without a fraction, strings without quotes.
 fn text_of(value: &Json) -> String {
     match value {
         Json::String(text) => text.clone(),

@@ -1,4 +1,4 @@
-//! What a person sees while a connector begins.
+//! Shows the progress of a newly created connector.
 
 use crate::show::Show;
 use crate::text::plain;
@@ -9,14 +9,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause between two looks.
+/// Interval between status polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Longest wait for the first records.
 const FIRST_RECORDS_TIMEOUT: Duration = Duration::from_secs(60);
-/// So many looks in a row have to show that there is nothing to do: a sink says so for a moment before it reads.
+/// Consecutive idle polls required, because a sink briefly reports that it is idle before it starts reading.
 const IDLE_POLLS: u32 = 4;
 
-/// Shows one line in place of the last one, if a person can see it.
+/// Replaces the status line, if stderr is a terminal.
 pub(crate) fn print_line(text: &str) {
     let mut out = std::io::stderr().lock();
     if out.is_terminal() {
@@ -25,15 +25,15 @@ pub(crate) fn print_line(text: &str) {
     }
 }
 
-/// Takes the line away.
+/// Clears the status line.
 pub(crate) fn clear() {
     print_line("");
 }
 
-/// Shows how a connector does until records have arrived, there are none, or it has failed; a minute at most.
+/// Shows progress until the connector delivers records, goes idle or fails, for at most a minute.
 ///
 /// # Errors
-/// Why the connector has failed, with what to do; those of the calls.
+/// The connector or a call failed.
 pub(crate) async fn until_first_records(
     client: &Client,
     mut connector: ConnectorInfo,
@@ -74,13 +74,13 @@ pub(crate) async fn until_first_records(
     }
 }
 
-/// Whether a connector that has delivered nothing rests: a source after its run, or a sink without new records. The protocol has no field
-/// for that, only the line that people read.
+/// Whether a connector is idle: a source after its run, or a sink without new records. The protocol has no field for this, so the
+/// status text is matched.
 fn is_idle(said: &str) -> bool {
     said.contains("next run at ") || said.contains("there are no new records")
 }
 
-/// Records that it has delivered for good.
+/// Number of records that the connector has committed.
 fn records(connector: &ConnectorInfo) -> u64 {
     connector.offsets.iter().filter_map(|row| row.get("records")?.as_u64()).sum()
 }

@@ -1,14 +1,14 @@
-//! What a program wants to know, for people.
+//! Formats a connector's configuration schema for display.
 
 use crate::table::table;
 use crate::text::{plain, plain_json};
 use anyhow::{Context as _, Result};
 use serde_json::{Map, Value};
 
-/// Objects in objects that are shown; deeper ones are in the JSON Schema.
+/// Maximum nesting depth shown in the table.
 const MAX_DEPTH: usize = 4;
 
-/// The schema with line breaks.
+/// Pretty-prints the schema.
 pub(crate) fn indented(text: &str) -> String {
     let parsed = serde_json::from_str::<Value>(text);
     parsed
@@ -16,10 +16,10 @@ pub(crate) fn indented(text: &str) -> String {
         .map_or_else(|_| plain(text), |json| plain_json(&json))
 }
 
-/// A row for each member of the configuration.
+/// Draws a table with one row per configuration field.
 ///
 /// # Errors
-/// If the server's answer is no JSON Schema of an object.
+/// The server's response is not the JSON Schema of an object.
 pub(crate) fn as_table(text: &str) -> Result<String> {
     let schema: Value = serde_json::from_str(text).context("the server's answer is no JSON")?;
     let mut rows = Vec::new();
@@ -27,7 +27,7 @@ pub(crate) fn as_table(text: &str) -> Result<String> {
     Ok(table(["Name", "Type", "Required", "Default", "Meaning"], rows))
 }
 
-/// `choice` is the alternative that these members belong to, of which a configuration has one.
+/// Adds a row for each field. `choice` names the schema alternative that the fields belong to.
 fn fields(schema: &Value, before: &str, choice: Option<&str>, depth: usize, rows: &mut Vec<[String; 5]>) {
     let Some(properties) = schema.get("properties").and_then(Value::as_object) else {
         return;
@@ -49,7 +49,7 @@ fn fields(schema: &Value, before: &str, choice: Option<&str>, depth: usize, rows
             (_, description) => description.to_owned(),
         };
         let default = property.get("default").map(Value::to_string).unwrap_or_default();
-        // What never changes tells which alternative is meant.
+        // A constant field selects the alternative, so it is required.
         let is_needed =
             required.contains(&name.as_str()) || (choice.is_some() && property.get("const").is_some());
         let needed = match (is_needed, choice) {
@@ -74,7 +74,7 @@ fn fields(schema: &Value, before: &str, choice: Option<&str>, depth: usize, rows
     }
 }
 
-/// As the program wants them shown, otherwise as they come.
+/// Sorts the properties in the program's display order, if it specifies one.
 fn ordered(properties: &Map<String, Value>) -> Vec<(&String, &Value)> {
     let mut ordered: Vec<_> = properties.iter().collect();
     ordered.sort_by_key(|(_, property)| property.get("order").and_then(Value::as_i64).unwrap_or(i64::MAX));

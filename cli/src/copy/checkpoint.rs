@@ -1,4 +1,4 @@
-//! How far a copy is, in a file.
+//! Saves the position of a copy in a file.
 
 use anyhow::{Context as _, Result};
 use hstreamdb::{ReadFrom, RecordId, StreamPosition};
@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How often it is written. A copy that is killed repeats what it copied since then.
+/// Interval between saves. A killed copy repeats the records since the last save.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) struct Checkpoint {
 
 impl Checkpoint {
     /// # Errors
-    /// If the file is there and holds something else.
+    /// The file exists but does not contain a position.
     pub fn open(file: Option<PathBuf>) -> Result<Self> {
         let text = match file.as_ref().map(fs::read_to_string) {
             Some(Err(error)) if error.kind() == ErrorKind::NotFound => None,
@@ -31,7 +31,7 @@ impl Checkpoint {
         Ok(Checkpoint { file, position, saved: Instant::now() })
     }
 
-    /// Where an earlier run ended.
+    /// The position at which an earlier run ended.
     pub fn read(&self) -> Option<ReadFrom> {
         self.position.as_ref().map(ReadFrom::from)
     }
@@ -40,7 +40,7 @@ impl Checkpoint {
         self.position = Some(position);
     }
 
-    /// Everything up to this record is stored.
+    /// Records that everything up to this record is stored.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -51,7 +51,7 @@ impl Checkpoint {
         if self.saved.elapsed() >= SAVE_INTERVAL { self.save() } else { Ok(()) }
     }
 
-    /// The file holds one place or the other whenever the program ends.
+    /// Saves the position atomically.
     ///
     /// # Errors
     /// If the file cannot be written.

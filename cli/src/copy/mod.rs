@@ -1,4 +1,4 @@
-//! `hstream copy`.
+//! `hstream copy`: copies a stream within a cluster or to another cluster.
 
 mod checkpoint;
 
@@ -20,29 +20,29 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::sync::mpsc;
 
-/// Bytes that wait for the other cluster.
+/// Maximum bytes that the destination has not acknowledged.
 const IN_FLIGHT_BYTES: usize = 64 << 20;
-/// Batches that wait for it.
+/// Maximum batches that the destination has not acknowledged.
 const IN_FLIGHT: usize = 64;
 
 #[derive(Debug, Args)]
 pub(crate) struct Copy {
-    /// The stream to read
+    /// Source stream
     from_stream: String,
-    /// The stream to append to
+    /// Destination stream
     to_stream: String,
     #[command(flatten)]
     destination: Destination,
-    /// Create the other stream like this one if it is not there
+    /// Create the destination stream with the source's settings if it does not exist
     #[arg(long)]
     create: bool,
-    /// File that keeps how far the copy is: the next run with it goes on there
+    /// Checkpoint file; a later run with the same file resumes from it
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
-    /// Where to begin, if the file does not say so: earliest, latest, -10m or a time
+    /// Start position if there is no checkpoint: earliest, latest, -10m or a time
     #[arg(long, value_name = "PLACE", default_value = "earliest", allow_hyphen_values = true, value_parser = read::from)]
     from: ReadFrom,
-    /// Go on with what is appended from now on, until Ctrl-C
+    /// Keep copying new records until Ctrl-C
     #[arg(long, short)]
     follow: bool,
 }
@@ -64,7 +64,7 @@ impl Copy {
             .from(checkpoint.read().unwrap_or_else(|| self.from.clone()));
         let reader = if self.follow { reader } else { reader.until(Offset::Latest) };
         let reader = reader.open().await?;
-        // Shards of which nothing comes keep their beginning.
+        // Shards that deliver no records keep their start position.
         checkpoint.begin(reader.position());
         let producer = target.producer(&self.to_stream).flow_control_bytes(IN_FLIGHT_BYTES);
         let producer = producer.delivery_timeout(waiting::DELIVERY_TIMEOUT).build().await?;
@@ -92,7 +92,7 @@ impl Copy {
         let mut options = StreamOptions::new()
             .backlog_duration_secs(stream.backlog_duration_secs)
             .shard_count(stream.shard_count);
-        // One copy is what streams have for which nobody has chosen.
+        // A replication factor of 1 is the default, so leave the choice to the destination.
         if stream.replication_factor > 1 {
             options = options.replication_factor(stream.replication_factor);
         }
@@ -103,11 +103,11 @@ impl Copy {
     }
 }
 
-/// A batch on its way, and its last record.
+/// An in-flight batch and its last record.
 type Sent = (ManyReceipt, usize, Option<RecordId>, u64);
 
-/// Copies until the reader ends or the user interrupts; gives how many records, and whether it was interrupted. The first record that
-/// cannot be stored ends it, so that none of its key gets before it.
+/// Copies until the reader ends or the user interrupts. Returns the number of records and whether it was interrupted. The first
+/// failed record stops the copy, which preserves the order within its key.
 async fn copy(
     reader: &Reader,
     producer: &Producer,
@@ -122,7 +122,7 @@ async fn copy(
             let batch = tokio::select! {
                 biased;
                 () = interrupt.asked() => return Ok(true),
-                // The other half has met an error.
+                // The half that awaits receipts has failed.
                 () = handed_over.closed() => return Ok(false),
                 batch = reader.next_batch() => batch?,
             };
@@ -158,7 +158,7 @@ async fn copy(
     (copied, settled.and(ended))
 }
 
-/// The records as they were appended. Ids and times are those of the other stream.
+/// Rebuilds the records for appending. The destination assigns new ids and times.
 fn records(batch: &ReceivedBatch) -> Result<RecordBatch> {
     let mut records = RecordBatch::with_capacity(batch.len(), batch.encoded_bytes());
     for record in batch.records()? {

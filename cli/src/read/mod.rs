@@ -1,4 +1,4 @@
-//! `hstream read` and `hstream tail`.
+//! `hstream read` and `hstream tail`: print the records of a stream.
 
 mod newest;
 mod position;
@@ -22,16 +22,16 @@ use std::process::ExitCode;
 pub(crate) struct Read {
     #[command(flatten)]
     selection: Selection,
-    /// Where to begin: earliest, latest, -10m, a time such as 2026-01-31T13:00, or a record id
+    /// Start position: earliest, latest, -10m, a time such as 2026-01-31T13:00, or a record id
     #[arg(long, value_name = "PLACE", default_value = "earliest", allow_hyphen_values = true, value_parser = position::from)]
     from: ReadFrom,
-    /// Where to end, written in the same way [default: at the newest record]
+    /// End position, in the same format as --from [default: the newest record]
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = position::offset)]
     until: Option<Offset>,
-    /// Go on with what is appended from now on
+    /// Keep printing new records
     #[arg(long, short, conflicts_with = "until")]
     follow: bool,
-    /// End after so many records
+    /// Stop after this many records
     #[arg(long, short = 'n', value_name = "NUMBER")]
     count: Option<u64>,
     #[command(flatten)]
@@ -42,13 +42,13 @@ pub(crate) struct Read {
 pub(crate) struct Tail {
     #[command(flatten)]
     selection: Selection,
-    /// How many records; with --follow those to begin with
+    /// Number of records; with --follow, the number to print first
     #[arg(long, short = 'n', value_name = "NUMBER", default_value_t = 10)]
     count: usize,
-    /// Begin here instead: -10m, a time such as 2026-01-31T13:00, or a record id
+    /// Start at this position instead: -10m, a time such as 2026-01-31T13:00, or a record id
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = position::from, conflicts_with = "count")]
     from: Option<ReadFrom>,
-    /// Go on with what is appended from now on
+    /// Keep printing new records
     #[arg(long, short)]
     follow: bool,
     #[command(flatten)]
@@ -95,15 +95,15 @@ fn offset_of(from: &ReadFrom) -> Option<Offset> {
     }
 }
 
-/// Prints everything that a reader gives, as `hstream read` does.
+/// Prints all records of a reader, as `hstream read` does.
 ///
 /// # Errors
-/// Those of the reader, and if stdout takes no more.
+/// Reading or writing to stdout failed.
 pub(crate) async fn print_all(reader: &Reader, show: Show) -> Result<ExitCode> {
     print(reader, &Source::default(), Printer::new(&Output::default(), show), None).await
 }
 
-/// Prints what a reader gives until it ends, the user interrupts, `count` records are out or stdout is closed.
+/// Prints records until the reader ends, the user interrupts, `count` is reached or stdout is closed.
 async fn print(
     reader: &Reader,
     source: &Source,
@@ -119,7 +119,7 @@ async fn print(
         let batch = match reader.try_next_batch() {
             Some(batch) => batch,
             None => {
-                // Nothing more has arrived: the reader of stdout gets all there is.
+                // No more records are ready, so flush before waiting.
                 printer.flush()?;
                 let next = tokio::select! {
                     biased;

@@ -1,21 +1,21 @@
-//! The newest records of a stream.
+//! Finds the newest records of a stream.
 
 use super::source::Source;
 use anyhow::Result;
 use hstreamdb::{Client, Offset, ReadFrom, ReceivedRecord, StreamPosition};
 use std::time::{Duration, SystemTime};
 
-/// The first time span that is looked at, and how much longer each next one is.
+/// The initial look-back period, and the factor by which it grows.
 const INITIAL_SPAN: Duration = Duration::from_secs(1);
 const SPAN_FACTOR: u32 = 4;
-/// After that everything is read.
+/// Beyond this look-back period, the whole stream is read.
 const MAX_SPAN: Duration = Duration::from_secs(400 * 86_400);
 
-/// The newest `count` records, oldest first, and the position behind them. Streams can only be read forwards: what was appended in
-/// the last second is read, then in the last four, until there is enough.
+/// Returns the newest `count` records, oldest first, and the position after them. Streams can only be read forwards, so this
+/// reads the last second, then the last four, and so on until it has enough.
 ///
 /// # Errors
-/// Those of reading.
+/// Reading failed.
 pub(super) async fn newest(
     client: &Client,
     source: &Source,
@@ -41,11 +41,11 @@ pub(super) async fn newest(
     }
 }
 
-/// Shards come in any order, and are put together by time. Within a shard the order is that of the ids: a record whose time was given
-/// by a clock that was ahead is no newer than the one behind it.
+/// Keeps the newest `count` records, merging shards by time. Id order wins within a shard, so a record stamped by a fast clock
+/// never sorts after its successor.
 fn keep(records: &mut Vec<ReceivedRecord>, count: usize) {
     records.sort_by_key(|record| record.id);
-    // Shard and time of the record behind.
+    // Shard and time of the following record.
     let mut next = (0, i64::MAX);
     let timed = records.drain(..).rev().map(|record| {
         let (shard, time_ms) = (record.id.shard_id, record.publish_time_ms);

@@ -1,19 +1,19 @@
-//! Where reading begins and ends, as people write it.
+//! Parses start and end positions from the command line.
 
 use hstreamdb::{Offset, ReadFrom};
 
-/// Where reading ends.
+/// Parses an end position.
 ///
 /// # Errors
-/// What can be written instead.
+/// The text is invalid. The message lists the accepted forms.
 pub(crate) fn offset(text: &str) -> Result<Offset, String> {
     text.parse().map_err(|error: hstreamdb::Error| error.message().to_owned())
 }
 
-/// Where reading begins: an offset, or the position of an earlier reader.
+/// Parses a start position: an offset, or the position of an earlier reader.
 ///
 /// # Errors
-/// What can be written instead.
+/// The text is invalid. The message lists the accepted forms.
 pub(crate) fn from(text: &str) -> Result<ReadFrom, String> {
     text.parse().map_err(|error: hstreamdb::Error| error.message().to_owned())
 }

@@ -1,4 +1,4 @@
-//! Records on stdout.
+//! Prints records as text, JSON or CSV.
 
 use crate::formula::guarded;
 use crate::show::Show;
@@ -16,43 +16,43 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, IsTerminal as _, Stdout, Write};
 
-/// Bytes that are written at a time.
+/// Size of the output buffer.
 const WRITE_BYTES: usize = 64 << 10;
-/// Columns that are no fields of the record.
+/// Columns for record metadata.
 const METADATA_COLUMNS: [&str; 3] = ["@id", "@time", "@key"];
-/// Fields without a column that are remembered.
+/// Maximum number of omitted field names to remember.
 const MAX_NAMES: usize = 100;
 
-/// How records are written.
+/// An output format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Style {
-    /// What a record holds, one after another on lines of their own
+    /// The payload of each record, one per line
     #[default]
     Text,
-    /// A JSON object for each record on a line of its own, with id, time, key and attributes
+    /// One JSON object per line, with id, time, key and attributes
     Json,
-    /// A row for each record, with the fields of objects as columns
+    /// One row per record, with object fields as columns
     Csv,
 }
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct Output {
-    /// How records are written
+    /// Output format
     #[arg(long, short, value_enum, default_value = "text")]
     output: Style,
-    /// CSV: the columns, out of the fields of objects and @id, @time, @key [default: the fields of the first record]
+    /// CSV: columns to print, from object fields and @id, @time, @key [default: the fields of the first record]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     fields: Vec<String>,
-    /// CSV: text as it is, for programs; otherwise a ' stands before text that a spreadsheet would run as a formula
+    /// CSV: write text unchanged; by default, text that a spreadsheet would run as a formula is prefixed with '
     #[arg(long)]
     raw: bool,
 }
 
-/// Writes records; [`flush`](Self::flush) when a reader should see them.
+/// A buffered record writer. Call [`flush`](Self::flush) to make the records visible.
 pub(crate) struct Printer<W: Write = Stdout> {
     out: Out<W>,
     style: Style,
-    /// A terminal gets no control characters.
+    /// Control characters are escaped on a terminal.
     is_terminal: bool,
 }
 
@@ -66,7 +66,7 @@ struct Columns {
     names: Vec<String>,
     /// Text that looks like a formula is written as it is.
     are_raw: bool,
-    /// They were chosen, not taken from the first record.
+    /// Whether the columns come from `--fields` instead of the first record.
     are_chosen: bool,
     is_terminal: bool,
     has_header: bool,
@@ -74,7 +74,7 @@ struct Columns {
     left_out: BTreeSet<String>,
 }
 
-/// A record in JSON, in this order.
+/// The JSON form of a record, in output order.
 #[derive(Serialize)]
 struct Line<'a> {
     id: String,
@@ -117,7 +117,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// # Errors
-    /// If stdout takes no more, or the record is an object that cannot be read.
+    /// Writing to stdout failed, or the record cannot be decoded.
     pub(crate) fn print(&mut self, record: &ReceivedRecord) -> Result<()> {
         match &mut self.out {
             Out::Rows(out, columns) => columns.print(out, record),
@@ -154,7 +154,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// # Errors
-    /// If stdout takes no more.
+    /// Writing to stdout failed.
     pub(crate) fn flush(&mut self) -> Result<()> {
         written(match &mut self.out {
             Out::Lines(out) => out.flush(),
@@ -162,10 +162,10 @@ impl<W: Write> Printer<W> {
         })
     }
 
-    /// Writes the rest, and says on stderr what found no place.
+    /// Flushes the output and reports omitted fields on stderr.
     ///
     /// # Errors
-    /// If stdout takes no more.
+    /// Writing to stdout failed.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.flush()?;
         if let Out::Rows(_, columns) = &self.out
@@ -237,13 +237,13 @@ impl Columns {
     }
 }
 
-/// When the server stored it; a read by key does not tell.
+/// The append time. Reads by key do not provide it.
 fn time(record: &ReceivedRecord) -> Option<String> {
     let time = DateTime::<Utc>::from_timestamp_millis(record.publish_time_ms)?;
     (record.publish_time_ms != 0).then(|| time.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
-/// What a record holds as JSON, or in base64 if that is neither an object nor text.
+/// The payload as JSON, or as base64 if it is neither an object nor text.
 fn content(record: &ReceivedRecord) -> Result<Result<Value, String>> {
     Ok(match record.kind {
         PayloadKind::HRecord => Ok(Value::Object(record.deserialize()?)),

@@ -1,4 +1,4 @@
-//! Which records of a stream are read.
+//! Selects the records to read by stream, key or shard.
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -6,7 +6,7 @@ use hstreamdb::{Client, Offset, ReadFrom, Reader, ReceivedBatch, ReceivedRecord}
 
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
-    /// The stream
+    /// Stream to read
     stream: String,
     /// Only records with this partition key
     #[arg(long, short)]
@@ -16,7 +16,7 @@ pub(crate) struct Selection {
     shard: Option<u64>,
 }
 
-/// What can be opened for reading.
+/// A resolved selection from which readers can be opened.
 #[derive(Debug, Default)]
 pub(super) struct Source {
     stream: String,
@@ -25,11 +25,11 @@ pub(super) struct Source {
 }
 
 impl Selection {
-    /// Record ids say which shard is meant. Records of a key are read through an index, which ends at the newest one; to go on
-    /// behind that its shard is read.
+    /// Resolves the selection. A record id implies its shard. A key is read through an index that ends at the newest record, so
+    /// following a key reads its shard instead.
     ///
     /// # Errors
-    /// If the stream or the key's shard cannot be looked up, or ids are of several shards.
+    /// The stream or the key's shard cannot be looked up, or the ids belong to different shards.
     pub(super) async fn source(&self, client: &Client, ends: [Option<Offset>; 2]) -> Result<Source> {
         let mut shard = self.shard;
         for offset in ends.into_iter().flatten() {
@@ -49,7 +49,7 @@ impl Selection {
 
 impl Source {
     /// # Errors
-    /// Those of the client.
+    /// The client cannot open the reader.
     pub async fn open(&self, client: &Client, from: ReadFrom, until: Option<Offset>) -> Result<Reader> {
         let reader = match (&self.key, self.shard) {
             (Some(key), _) if until.is_some() => client.key_reader(&self.stream, key),
@@ -63,10 +63,10 @@ impl Source {
         })
     }
 
-    /// The records of a batch that are wanted.
+    /// The selected records of a batch.
     ///
     /// # Errors
-    /// If it cannot be decoded.
+    /// The batch cannot be decoded.
     pub fn records<'a>(
         &'a self,
         batch: &'a ReceivedBatch,

@@ -1,4 +1,5 @@
-//! What servers answer to statements, for people. Every answer is a list of objects with one member, whose name says what it is.
+//! Formats the responses to SQL statements. A response is a list of single-field objects, and the field name identifies the
+//! content.
 
 use super::listing;
 use super::statement::Statement;
@@ -6,10 +7,10 @@ use crate::text::plain;
 use hstreamdb::Row;
 use serde_json::Value as Json;
 
-/// Name of the rows that a view gives.
+/// The field name for the rows of a view.
 const SELECTED: &str = "SELECTVIEW";
 
-/// The rows in an answer to a SELECT.
+/// Extracts the rows from the response to a SELECT.
 pub(super) fn selected(answer: Vec<Row>) -> Vec<Row> {
     let selected = answer.into_iter().map(|row| match row.get(SELECTED) {
         Some(Json::Object(selected)) if row.len() == 1 => selected.clone(),
@@ -18,7 +19,7 @@ pub(super) fn selected(answer: Vec<Row>) -> Vec<Row> {
     selected.collect()
 }
 
-/// The answer to any other statement.
+/// Formats the response to any other statement.
 pub(super) fn text(answer: &[Row], statement: &Statement) -> String {
     if answer.is_empty() {
         return "Done.".to_owned();

@@ -1,14 +1,14 @@
-//! What can stand at the end of a text that is being typed.
+//! Tab completion for the SQL shell.
 
 use super::names::CachedNames;
 use super::token::{Kind, Token, tokens, written};
 use super::words::{FUNCTIONS, KEYWORDS, NEXT_KEYWORDS, STATEMENT_KEYWORDS, WINDOWS};
 
-/// Most proposals. More are of no help, and a terminal would scroll for long.
+/// Maximum number of candidates, which limits scrolling.
 const MAX_CANDIDATES: usize = 1000;
 
-/// Where the last word of a text begins, and what can stand in its place, with a blank behind it if it is the only one. `known` is
-/// called only where names can stand.
+/// Returns the start of the last word and its completions. A single completion ends with a space. `known` is called only where a
+/// name is allowed.
 pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usize, Vec<String>) {
     let pieces: Vec<Token<'_>> = tokens(text).collect();
     let typed = pieces.last().filter(|last| match last.kind {
@@ -16,7 +16,7 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usiz
         Kind::Quoted => last.is_open,
         _ => false,
     });
-    // Inside of a text or a comment nothing is known.
+    // Do not complete inside a string or a comment.
     let is_inside = match pieces.last() {
         Some(last) => last.kind == Kind::LineComment || (last.is_open && last.kind != Kind::Quoted),
         None => false,
@@ -48,7 +48,7 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usiz
             Names::Queries => &known.queries,
             Names::Connectors => &known.connectors,
         });
-        // What the terminal would obey is no proposal.
+        // Never offer names that contain control characters.
         let names = names.filter(|name| name.starts_with(&beginning) && !name.contains(char::is_control));
         proposals.extend(names.map(|name| written(name)));
     }
@@ -69,7 +69,7 @@ enum Names {
     Connectors,
 }
 
-/// Which names stand behind these words; `None` if there can be others, too.
+/// The kinds of names that must follow these tokens, or `None` if other words can follow too.
 fn names_behind(before: &[&Token<'_>]) -> Option<&'static [Names]> {
     use Names::{Connectors, Queries, Streams, Views};
     let (last, before) = before.split_last()?;
@@ -92,7 +92,7 @@ fn words_behind(before: &[&Token<'_>], has_names: bool, beginning: &str) -> Vec<
     if let Some((_, words)) = NEXT_KEYWORDS.iter().find(|(word, _)| last.is(word)) {
         return words.to_vec();
     }
-    // All of them would be too many.
+    // Without a prefix, there would be too many keywords to list.
     match has_names || beginning.is_empty() {
         true => Vec::new(),
         false => KEYWORDS.split_whitespace().chain(FUNCTIONS.split_whitespace()).collect(),

@@ -1,4 +1,4 @@
-//! What is said about a statement that failed.
+//! Reports failed statements.
 
 use super::statement::Statement;
 use crate::show::Show;
@@ -7,11 +7,11 @@ use anyhow::Error;
 use std::fmt::Write as _;
 use unicode_width::UnicodeWidthChar as _;
 
-/// Characters of a line that are shown, and how many of them stand before the place.
+/// Maximum length of an excerpt, and the number of characters shown before the error position.
 const MAX_EXCERPT_CHARS: usize = 100;
 const LEADING_CHARS: usize = 60;
 
-/// Says on stderr why a statement failed. People see its line, with a mark below the place that the server names.
+/// Prints the error on stderr. Text output includes the failing line, with a marker at the position that the server reports.
 pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
     let (text, place) = message(error, statement);
     if show.json {
@@ -30,7 +30,7 @@ pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
     eprintln!("{text}");
 }
 
-/// The error with its place in the input, and that place in the statement if the server names one.
+/// Returns the message with its position in the input, and the position within the statement if the server reports one.
 fn message(error: &Error, statement: &Statement) -> (String, Option<(usize, usize)>) {
     let input = statement.input.as_deref();
     let of_server = error.downcast_ref::<hstreamdb::Error>().into_iter().flat_map(|error| {
@@ -62,7 +62,7 @@ fn split_at_position(text: &str) -> Option<(&str, (usize, usize), &str)> {
     Some((before, (line.parse().ok()?, column.parse().ok()?), behind))
 }
 
-/// A line with a mark below one of its columns. Of a long one the part around that.
+/// Formats a line with a marker under one column. A long line is cut to the part around it.
 fn marked(line: &str, column: usize) -> String {
     let before = column.saturating_sub(1);
     let length = line.chars().count();
@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(marked("a\u{1b}b", 3), "a\\u{1b}b\n       ^");
         assert_eq!(marked("ab", 3), "ab\n  ^");
         assert_eq!(marked("", 0), "\n^");
-        // Servers may name places that are not there.
+        // A server may report a position beyond the end of the line.
         assert!(marked("ab", 1_000).starts_with("ab\n"));
     }
 

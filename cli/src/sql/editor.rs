@@ -1,4 +1,4 @@
-//! Reads what a user types, over as many lines as it takes.
+//! The multi-line editor of the SQL shell.
 
 use super::command::Command;
 use super::completion::complete;
@@ -19,22 +19,22 @@ use std::borrow::Cow;
 use std::io::{Write as _, stdin, stdout};
 
 const PROMPT: &str = "sql> ";
-/// Before further lines on terminals that cannot move their cursor.
+/// Prompt for continuation lines on terminals without cursor movement.
 const CONTINUATION_PROMPT: &str = "  -> ";
 
-/// What a user typed.
+/// The result of reading from the editor.
 pub(super) enum Typed {
     Text(String),
-    /// Ctrl-C: it does not count.
+    /// Ctrl-C: discard the input.
     Cancelled,
     /// Ctrl-D.
     End,
 }
 
-/// The line to type in.
+/// A line editor.
 pub(super) enum Editor {
     Full(Box<rustyline::Editor<EditorHelper, FileHistory>>, History),
-    /// For terminals that cannot move their cursor, such as those inside of editors.
+    /// For terminals without cursor movement, such as those embedded in editors.
     Plain,
 }
 
@@ -53,7 +53,7 @@ impl Editor {
         Ok(Editor::Full(Box::new(editor), history))
     }
 
-    /// Waits until what was typed is complete.
+    /// Reads until the input is complete.
     ///
     /// # Errors
     /// If the terminal cannot be read.
@@ -75,7 +75,7 @@ impl Editor {
 
 fn read_plain(ctrl_c: &mut CtrlC) -> Result<Typed> {
     let mut text = String::new();
-    // What was pressed before does not concern this line.
+    // Ignore an earlier Ctrl-C.
     ctrl_c.was_pressed();
     loop {
         let mut out = stdout().lock();
@@ -84,11 +84,11 @@ fn read_plain(ctrl_c: &mut CtrlC) -> Result<Typed> {
         drop(out);
         let mut line = String::new();
         if stdin().read_line(&mut line).context("cannot read the terminal")? == 0 {
-            // The cursor stands behind the prompt.
+            // The cursor is still on the prompt line.
             print_line("")?;
             return Ok(Typed::End);
         }
-        // The terminal has dropped the line in which it was pressed.
+        // The terminal has discarded the line on which Ctrl-C was pressed.
         if ctrl_c.was_pressed() {
             text.clear();
         }
@@ -99,14 +99,14 @@ fn read_plain(ctrl_c: &mut CtrlC) -> Result<Typed> {
     }
 }
 
-/// Whether a text can run: all of its statements have their semicolons, or it is a word for the shell itself.
+/// Whether the text is ready to run: all its statements are terminated, or it is a shell command.
 fn is_complete(text: &str) -> bool {
     let mut splitter = Splitter::default();
     let is_read = text.lines().all(|line| splitter.push(line).is_ok());
     !is_read || splitter.is_done() || Command::of(text).is_some()
 }
 
-/// Helps while a user types.
+/// Provides completion, hints and validation to the editor.
 pub(super) struct EditorHelper {
     names: Names,
 }
@@ -136,7 +136,7 @@ impl Completer for EditorHelper {
     }
 }
 
-/// Told beside an empty line, for those who expect that Enter ends a statement.
+/// A hint on an empty continuation line, for users who expect Enter to end a statement.
 pub(super) struct EndHint;
 
 impl Hint for EndHint {

@@ -1,4 +1,4 @@
-//! What was typed before, in a file.
+//! Persists the history of the SQL shell.
 
 use crate::text::plain;
 use rustyline::history::FileHistory;
@@ -6,14 +6,14 @@ use rustyline::{Editor, Helper};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// Where the history is kept; `None` if it is kept nowhere.
+/// The path of the history file, or `None` if history is not saved.
 pub(super) struct History(Option<PathBuf>);
 
 impl History {
-    /// Most texts that are kept.
+    /// Maximum number of history entries.
     pub const MAX_ENTRIES: usize = 5000;
 
-    /// Takes over what was typed in earlier shells. One that cannot be read is left alone.
+    /// Loads the history of earlier sessions. An unreadable file is left untouched.
     pub fn load(editor: &mut Editor<impl Helper, FileHistory>) -> Self {
         let Some(path) = path() else { return History(None) };
         let loaded = match path.parent().map(std::fs::create_dir_all) {
@@ -32,7 +32,7 @@ impl History {
         History(Some(path))
     }
 
-    /// Keeps a text at once: other shells and a sudden end lose nothing.
+    /// Saves an entry immediately, so that concurrent shells and crashes lose nothing.
     pub fn add(&mut self, editor: &mut Editor<impl Helper, FileHistory>, text: &str) {
         let added = editor.add_history_entry(text.trim());
         if let (Ok(true), Some(path)) = (added, &self.0)
@@ -45,7 +45,7 @@ impl History {
     }
 }
 
-/// `hstream/sql_history` where the system keeps the state of programs; `None` without a home.
+/// `hstream/sql_history` in the user's state directory. `None` without a home directory.
 fn path() -> Option<PathBuf> {
     let folder = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let state = folder("XDG_STATE_HOME")

@@ -1,4 +1,4 @@
-//! Where statements come from: the command line, files and stdin, read in a thread of its own.
+//! Reads statements from the command line, files and stdin on a dedicated thread.
 
 use super::statement::{Splitter, Statement};
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -10,24 +10,24 @@ use std::io::{self, BufRead, BufReader, Read as _};
 use std::path::PathBuf;
 use tokio::sync::mpsc;
 
-/// Longest line in bytes. Servers take less.
+/// Maximum line length in bytes. The servers' limit is lower.
 const MAX_LINE_BYTES: u64 = 4 << 20;
-/// Statements that wait for the one before.
+/// Maximum number of statements read ahead.
 const MAX_QUEUED_STATEMENTS: usize = 16;
 
-/// What is read.
+/// A source of statements.
 #[derive(Debug)]
 pub(super) enum Input {
-    /// It stood on the command line.
+    /// Text from the command line.
     Given(String),
     /// A file; `-` is stdin.
     File(PathBuf),
 }
 
-/// Reads one input after another. The thread may stay behind in a read of stdin, which nothing can interrupt.
+/// Reads the inputs in order on a new thread. The thread may outlive the command, because a read of stdin cannot be interrupted.
 ///
 /// # Errors
-/// If the system has no thread left.
+/// The thread cannot be spawned.
 pub(super) fn read(inputs: Vec<Input>) -> Result<mpsc::Receiver<Result<Statement>>> {
     let (statements, receiver) = mpsc::channel(MAX_QUEUED_STATEMENTS);
     std::thread::Builder::new().name("input".to_owned()).spawn(move || {
@@ -41,7 +41,7 @@ pub(super) fn read(inputs: Vec<Input>) -> Result<mpsc::Receiver<Result<Statement
 }
 
 impl Input {
-    /// Gives each statement as soon as it ends, until `each` takes no more.
+    /// Passes each statement to `each` as soon as it is complete, until `each` returns `false`.
     fn read(self, each: impl Fn(Statement) -> bool) -> Result<()> {
         match self {
             Input::Given(text) => split(text.as_bytes(), None, each),
@@ -72,7 +72,7 @@ fn split(mut input: impl BufRead, name: Option<&str>, each: impl Fn(Statement) -
         if bytes.len() as u64 == MAX_LINE_BYTES {
             bail!(error_message(&format!("line {} is longer than {} MiB", number + 1, MAX_LINE_BYTES >> 20)));
         }
-        // The first line tells the encoding. Ends of lines in UTF-16 have two bytes, so such a text is read as a whole.
+        // The first line determines the encoding. UTF-16 has two-byte line endings, so it is read as a whole.
         let text = if number == 0 {
             if detect(&bytes).is_some_and(|(encoding, _)| encoding != UTF_8) {
                 input.read_to_end(&mut bytes)?;
@@ -109,7 +109,7 @@ mod tests {
 
     fn statements(bytes: &[u8]) -> Result<Vec<(String, usize)>> {
         let found = RefCell::new(Vec::new());
-        // A pipe may bring single bytes.
+        // A pipe may deliver one byte at a time.
         split(BufReader::with_capacity(1, bytes), Some("a.sql"), |statement| {
             found.borrow_mut().push((statement.text, statement.line));
             true

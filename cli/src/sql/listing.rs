@@ -1,4 +1,4 @@
-//! What SHOW lists.
+//! Formats the results of SHOW as tables.
 
 use crate::show;
 use crate::table::table;
@@ -6,7 +6,7 @@ use crate::text::plain;
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::Value as Json;
 
-/// What a member of the server's objects says. A server may leave out those that are 0.
+/// The format of a field in the server's objects. Servers may omit fields that are 0.
 #[derive(Debug, Clone, Copy)]
 enum Form {
     Plain,
@@ -17,7 +17,7 @@ enum Form {
     State,
 }
 
-/// The title of a column, and the member that it shows.
+/// A column's title, field name and format.
 type Column = (&'static str, &'static str, Form);
 
 /// Streams and connectors have the columns of `hstream stream list` and `hstream connector list`.
@@ -63,7 +63,7 @@ const LISTS: [(&str, &[Column]); 4] = [
     ),
 ];
 
-/// A table of the things that a label announces; `None` if this version does not know it.
+/// Draws the table for a response label. Returns `None` for an unknown label.
 pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
     let (_, columns) = LISTS.iter().find(|(of, _)| *of == label)?;
     let rows = things.iter().map(|thing| {
@@ -75,7 +75,7 @@ pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
     Some(things.iter().filter_map(failure_reason).fold(drawn, |text, line| format!("{text}\n{line}")))
 }
 
-/// The reason why a query does not run, as a line for below the table.
+/// The reason why a query is not running, as a line to print below the table.
 fn failure_reason(query: &Json) -> Option<String> {
     let why = query.get("trouble").filter(|why| !why.is_null())?;
     Some(format!("{}: {}", cell(query.get("id")?, Form::Plain), plain(why.as_str()?)))
@@ -83,7 +83,7 @@ fn failure_reason(query: &Json) -> Option<String> {
 
 fn cell(json: &Json, form: Form) -> String {
     let plain = || show::cell(&json.clone().into());
-    // In the JSON form of protobuf numbers of 64 bits are text.
+    // Protobuf's JSON mapping encodes 64-bit numbers as strings.
     let number = json.as_i64().or_else(|| json.as_str()?.parse().ok());
     match form {
         Form::Plain => plain(),

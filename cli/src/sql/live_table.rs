@@ -1,4 +1,4 @@
-//! A table that is drawn while its rows come.
+//! A table that is drawn incrementally as rows arrive.
 
 use crate::table::{framed, shortened, table};
 use crate::text::plain;
@@ -7,25 +7,25 @@ use hstreamdb::Row;
 use serde_json::Value as Json;
 use unicode_width::UnicodeWidthStr as _;
 
-/// What a column takes beside its content: two blanks and a line.
+/// Width of a column's padding and border.
 const COLUMN_PADDING: usize = 3;
-/// Columns that have to share a terminal are at least so wide. Where they cannot be, each row gets a table of its own.
+/// Minimum column width. If the terminal is too narrow for this, each row is drawn as its own table.
 const MIN_COLUMN_WIDTH: usize = 8;
 
-/// Draws rows below each other. A column grows when a value does not fit; then the header is drawn again.
+/// Draws rows as they arrive. When a value does not fit, its column grows and the header is redrawn.
 #[derive(Debug, Default)]
 pub(super) struct LiveTable {
-    /// Names in the order of the SELECT, without blanks.
+    /// Column names in SELECT order, without spaces.
     selected: Vec<String>,
     columns: Vec<Column>,
-    /// The widths that were drawn last; none before the first row.
+    /// The most recently drawn widths. Empty before the first row.
     widths: Vec<usize>,
 }
 
 #[derive(Debug)]
 struct Column {
     name: String,
-    /// How wide it would be without the others.
+    /// The width without the terminal's limit.
     wanted: usize,
 }
 
@@ -34,7 +34,7 @@ impl LiveTable {
         LiveTable { selected, ..LiveTable::default() }
     }
 
-    /// The lines for more rows on a terminal of this width.
+    /// Renders more rows for a terminal of the given width.
     pub fn rows(&mut self, rows: &[Row], terminal: Option<usize>) -> String {
         if rows.is_empty() {
             return String::new();
@@ -44,7 +44,7 @@ impl LiveTable {
             self.measure(name, width(&text_of(value)), is_first);
         }
         if is_first {
-            // The order of the SELECT; what it does not name stands where its * is, or behind all.
+            // Use SELECT order. Other columns go at the position of `*`, or last.
             let all = self.selected.iter().position(|name| name == "*").unwrap_or(usize::MAX);
             let place = |column: &Column| {
                 let name: String = column.name.split_whitespace().collect();
@@ -62,7 +62,7 @@ impl LiveTable {
         }
     }
 
-    /// The last line.
+    /// The bottom border.
     pub fn end(&self) -> String {
         match self.widths.as_slice() {
             [] => String::new(),
@@ -74,7 +74,7 @@ impl LiveTable {
 
     fn measure(&mut self, name: &str, value: usize, is_first: bool) {
         match self.columns.iter_mut().find(|column| column.name == name) {
-            // Later rows will need more, too: the header shall not come again with each.
+            // Leave room for later rows, so that the header is not redrawn for each one.
             Some(column) if value > column.wanted && !is_first => {
                 column.wanted = value.max(column.wanted * 3 / 2).max(MIN_COLUMN_WIDTH);
             }
@@ -103,7 +103,7 @@ impl LiveTable {
         }
         self.widths = widths;
         let drawn = table.to_string();
-        // More rows may follow, so there is no last line; without a header there is no first one either.
+        // Omit the bottom border, because more rows may follow. Without a header, omit the top border too.
         let lines: Vec<&str> = drawn.lines().skip(usize::from(!has_header)).collect();
         let lines = lines.split_last().map_or(&[][..], |(_, lines)| lines);
         lines.iter().flat_map(|line| [*line, "\n"]).collect()
@@ -115,7 +115,8 @@ impl LiveTable {
     }
 }
 
-/// Shares a terminal among columns: those that want little get it, the others the same. `None` if that is too little.
+/// Divides the terminal width: narrow columns get what they need, and the others share the rest equally. `None` if it is too
+/// narrow.
 fn shared(wanted: &[usize], terminal: Option<usize>) -> Option<Vec<usize>> {
     let Some(terminal) = terminal else { return Some(wanted.to_vec()) };
     let mut left = terminal.checked_sub(COLUMN_PADDING * wanted.len() + 1)?;
@@ -211,7 +212,7 @@ mod tests {
         let drawn = table.rows(&rows(json!([{"a": 1, "b": long, "c": long}])), Some(50));
         assert!(drawn.lines().all(|line| line.width() == 50 || line.width() == 49), "{drawn}");
         assert_eq!(drawn.matches("word").count(), 80);
-        // Values that are as long change nothing.
+        // Values of the same length do not redraw the header.
         assert!(!table.rows(&rows(json!([{"a": 2, "b": long, "c": "x"}])), Some(50)).contains("---"));
         let alone = table.rows(&rows(json!([{"a": 3, "c": "x"}])), Some(20));
         assert!(alone.contains("| a      | 3") && alone.contains("| c      | x"), "{alone}");

@@ -1,4 +1,4 @@
-//! `hstream sql`.
+//! `hstream sql`: runs SQL statements interactively or from scripts.
 
 mod answer;
 mod command;
@@ -32,16 +32,16 @@ use tokio::sync::mpsc::error::TryRecvError;
 
 #[derive(Debug, Args)]
 pub(crate) struct Sql {
-    /// Run these statements and end; can be given several times
+    /// Run these statements and exit; can be repeated
     #[arg(long, short, value_name = "SQL", allow_hyphen_values = true)]
     execute: Vec<String>,
-    /// Run the statements of a file and end; - is stdin
+    /// Run the statements in a file and exit; - is stdin
     #[arg(long, short, value_name = "FILE", conflicts_with = "execute")]
     file: Vec<PathBuf>,
-    /// Go on after a statement that fails; the exit code is 1 all the same
+    /// Continue after a failed statement; the exit code is still 1
     #[arg(long)]
     keep_going: bool,
-    /// End the rows of SELECT … EMIT CHANGES after so many
+    /// Stop SELECT … EMIT CHANGES after this many rows
     #[arg(long, short = 'n', value_name = "NUMBER", alias = "limit")]
     count: Option<u64>,
 }
@@ -73,7 +73,7 @@ impl Sql {
             let Some(statement) = next.transpose()? else { return Ok(code) };
             match session.run(&statement, interrupt.asked()).await {
                 Ok(Outcome::Done) => {}
-                // Rows have no other end, so all is done if they were the last to come.
+                // A push query can only end by interruption, so this is a success if it was the last statement.
                 Ok(Outcome::Ended)
                     if statements.try_recv().is_err_and(|error| error == TryRecvError::Disconnected) =>
                 {

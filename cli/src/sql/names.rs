@@ -1,4 +1,4 @@
-//! Names of what the server has, for completion.
+//! Fetches resource names from the server for completion.
 
 use hstreamdb::Client;
 use std::cell::{Cell, RefCell};
@@ -6,10 +6,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// How long typing waits for the server.
+/// How long completion waits for the server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Names that were there when the server was asked last.
+/// The names from the most recent lookup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct CachedNames {
     pub streams: Vec<String>,
@@ -18,22 +18,22 @@ pub(super) struct CachedNames {
     pub connectors: Vec<String>,
 }
 
-/// Asks for names from outside of the runtime.
+/// Looks up names from outside the async runtime.
 pub(super) struct Names {
     client: Client,
     runtime: Handle,
     known: RefCell<CachedNames>,
-    /// An answer that came too late, or will.
+    /// The receiver of a lookup that timed out.
     late: Cell<Option<Receiver<CachedNames>>>,
 }
 
 impl Names {
-    /// To be called in the runtime.
+    /// Must be called within the runtime.
     pub fn new(client: Client) -> Self {
         Names { client, runtime: Handle::current(), known: RefCell::default(), late: Cell::default() }
     }
 
-    /// The names as the server has them, or the last known ones if it does not answer soon. Then its answer counts the next time.
+    /// Returns the current names, or the cached ones if the server is slow. A late response is used by the next call.
     pub fn get(&self) -> CachedNames {
         let answer = self.late.take().unwrap_or_else(|| self.ask());
         match answer.recv_timeout(LOOKUP_TIMEOUT) {
@@ -54,7 +54,7 @@ impl Names {
                 client.list_queries(),
                 client.list_connectors(),
             );
-            // Servers do not have all of these.
+            // A server may not support all of these calls.
             let _ = known.send(CachedNames {
                 streams: names(streams, |stream| stream.name),
                 views: names(views, |view| view.id),
@@ -66,7 +66,7 @@ impl Names {
     }
 }
 
-/// What push queries have on the server for their time is left out.
+/// Extracts the names, omitting the temporary resources of push queries.
 fn names<T>(listed: hstreamdb::Result<Vec<T>>, name: impl Fn(T) -> String) -> Vec<String> {
     let names = listed.unwrap_or_default().into_iter().map(name);
     names.filter(|name| !name.starts_with("cli_generated_")).collect()

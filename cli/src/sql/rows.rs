@@ -1,4 +1,4 @@
-//! Rows on stdout: a table for people, JSON lines for programs.
+//! Prints query rows as a table or as JSON lines.
 
 use super::live_table::LiveTable;
 use super::statement::Statement;
@@ -9,7 +9,7 @@ use anyhow::Result;
 use hstreamdb::Row;
 use std::io::{IsTerminal as _, Write as _, stdout};
 
-/// Writes the rows of one SELECT as they come.
+/// Prints the rows of one SELECT as they arrive.
 pub(super) enum RowPrinter {
     Lines,
     Table(LiveTable),
@@ -24,7 +24,7 @@ impl RowPrinter {
     }
 
     /// # Errors
-    /// If stdout takes no more.
+    /// Writing to stdout failed.
     pub fn print(&mut self, rows: &[Row]) -> Result<()> {
         let text = match self {
             RowPrinter::Lines => rows.iter().map(|row| json_line(row) + "\n").collect(),
@@ -34,7 +34,7 @@ impl RowPrinter {
     }
 
     /// # Errors
-    /// If stdout takes no more.
+    /// Writing to stdout failed.
     pub fn finish(self) -> Result<()> {
         match self {
             RowPrinter::Lines => Ok(()),
@@ -48,7 +48,7 @@ fn write(text: &str) -> Result<()> {
     written(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 
-/// `None` if the terminal does not say it.
+/// The width of the terminal, if it reports one.
 fn terminal_width() -> Option<usize> {
     comfy_table::Table::new().width().map(usize::from).filter(|width| *width > 0)
 }

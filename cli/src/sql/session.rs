@@ -12,32 +12,32 @@ use std::io::{IsTerminal as _, stdout};
 use std::pin::pin;
 use std::time::Duration;
 
-/// How long the server may take to end a query whose reader has stopped.
+/// Timeout for the server to end a push query after its reader stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where and how statements run.
+/// The client and the options for running statements.
 pub(super) struct Session<'a> {
     pub client: &'a Client,
     pub show: Show,
-    /// The most rows that a push query gives.
+    /// Maximum number of rows from a push query.
     pub count: Option<u64>,
 }
 
-/// How a statement ended that did not fail.
+/// The outcome of a statement that did not fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     Done,
-    /// The user ended the rows of a push query, which has no other end.
+    /// The user stopped a push query, which is its normal end.
     Ended,
-    /// The user did not wait for the answer.
+    /// The user interrupted the wait for the response.
     GivenUp,
 }
 
 impl Session<'_> {
-    /// Runs a statement and prints what it gives, until `stop` resolves.
+    /// Runs a statement and prints its results, until `stop` resolves.
     ///
     /// # Errors
-    /// Those of the server, and if stdout takes no more.
+    /// The statement or writing to stdout failed.
     pub async fn run(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
         if statement.is_push_query() {
             return self.follow(statement, stop).await;
@@ -119,7 +119,7 @@ impl Session<'_> {
     }
 }
 
-/// Terminals show `^C` where the cursor is.
+/// Starts a new line after the `^C` that the terminal echoes.
 fn leave_line() {
     if stdout().is_terminal() {
         eprintln!();

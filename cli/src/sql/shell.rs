@@ -1,4 +1,4 @@
-//! Statements that a user types.
+//! The interactive SQL shell.
 
 use super::command::Command;
 use super::diagnostic;
@@ -23,7 +23,7 @@ Statements end with a semicolon and may have several lines:
 Tab completes words and names. Ctrl-C drops what was typed, or ends what runs.
 exit, \\q and Ctrl-D end the shell.";
 
-/// Reads and runs statements until the user leaves.
+/// Reads and runs statements until the user exits.
 ///
 /// # Errors
 /// If the terminal cannot be used.
@@ -46,7 +46,7 @@ pub(super) async fn run(session: &Session<'_>) -> Result<ExitCode> {
     }
 }
 
-/// Runs the statements of a text up to the first that does not succeed.
+/// Runs the statements in a text, stopping at the first one that does not succeed.
 async fn run_all(session: &Session<'_>, text: &str, ctrl_c: &mut CtrlC) {
     let mut splitter = Splitter::default();
     ctrl_c.was_pressed();

@@ -1,17 +1,17 @@
-//! Statements, and how a text is split into them.
+//! Splits input into statements and inspects them.
 
 use super::token::{Kind, Token, code};
 use std::sync::Arc;
 
-/// Longest text that a statement may have. Servers take less.
+/// Maximum size of a statement. The servers' limit is lower.
 const MAX_BYTES: usize = 4 << 20;
 
 /// One statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Statement {
-    /// Without its semicolon.
+    /// The text without its semicolon.
     pub text: String,
-    /// Where it begins in the input: its line and, in characters, its column. Both count from 1.
+    /// Starting line and column in the input, both from 1. Columns count characters.
     pub line: usize,
     pub column: usize,
     /// The name of the input, if it has one.
@@ -19,12 +19,12 @@ pub(super) struct Statement {
 }
 
 impl Statement {
-    /// As servers read it.
+    /// The text to send to the server.
     pub fn sql(&self) -> String {
         format!("{};", self.text)
     }
 
-    /// Whether its rows go on until the reader stops.
+    /// Whether the statement emits rows until the reader stops.
     pub fn is_push_query(&self) -> bool {
         let words: Vec<Token<'_>> = code(&self.text).collect();
         self.is_select()
@@ -44,7 +44,7 @@ impl Statement {
         names.next()?.name()
     }
 
-    /// The names of the columns that it selects, as far as it says them, without blanks.
+    /// The column names in the select list, without spaces.
     pub fn selected(&self) -> Vec<String> {
         let mut names = Vec::new();
         let mut item: Vec<Token<'_>> = Vec::new();
@@ -70,7 +70,7 @@ impl Statement {
     }
 }
 
-/// What the result of an expression is called: by its AS, as the column that it is, or as it was written.
+/// The name of a select item: its alias, its column name, or its source text.
 fn name_of(item: &[Token<'_>]) -> String {
     match item {
         [.., by, name] if by.is("AS") => name.name(),
@@ -81,19 +81,19 @@ fn name_of(item: &[Token<'_>]) -> String {
     .unwrap_or_else(|| item.iter().map(|token| token.text).collect())
 }
 
-/// Takes the lines of an input and gives the statements in them.
+/// Splits the lines of an input into statements.
 #[derive(Debug, Default)]
 pub(super) struct Splitter {
     input: Option<Arc<str>>,
-    /// What was read of the next statement.
+    /// The text of the current statement so far.
     text: String,
-    /// Where its last piece of code ends.
+    /// End offset of its last token, ignoring whitespace and comments.
     code_end: usize,
-    /// Where it begins.
+    /// Its starting line and column.
     position: (usize, usize),
-    /// The piece that did not end in its line, and where it begins.
+    /// The token that continues from an earlier line, and where it starts.
     open: Option<(Kind, usize)>,
-    /// Lines that were read.
+    /// Number of lines read.
     lines: usize,
 }
 
@@ -102,10 +102,10 @@ impl Splitter {
         Splitter { input, ..Splitter::default() }
     }
 
-    /// Takes a line without its end and gives the statements that end in it.
+    /// Adds a line, without its line ending, and returns the statements that end in it.
     ///
     /// # Errors
-    /// If a statement is longer than any server takes.
+    /// A statement exceeds the size limit.
     pub fn push(&mut self, line: &str) -> Result<Vec<Statement>, String> {
         self.lines += 1;
         let line = format!("{line}\n");
@@ -155,7 +155,7 @@ impl Splitter {
         }
     }
 
-    /// The statement that ends here, if there is one.
+    /// Takes the current statement, unless it is empty.
     fn take(&mut self) -> Option<Statement> {
         let mut text = std::mem::take(&mut self.text);
         text.truncate(std::mem::take(&mut self.code_end));
@@ -163,15 +163,15 @@ impl Splitter {
         (!text.is_empty()).then(|| Statement { text, line, column, input: self.input.clone() })
     }
 
-    /// Whether nothing is left that waits for its end.
+    /// Whether there is no unterminated statement.
     pub fn is_done(&self) -> bool {
         self.text.is_empty() && self.open.is_none()
     }
 
-    /// The last statement, which needs no semicolon.
+    /// Returns the last statement, which needs no semicolon.
     ///
     /// # Errors
-    /// If a quote or a comment has no end: what stands behind it may have been meant to run.
+    /// A quote or a comment is not closed. It may hide statements that were meant to run.
     pub fn finish(mut self) -> Result<Option<Statement>, String> {
         let sign = match self.open {
             Some((Kind::Text, line)) => Some(('\'', line)),

@@ -1,6 +1,6 @@
-//! Texts of SQL as far as the shell has to understand them: what is code, a name, a text or a comment.
+//! A minimal SQL tokeniser for the shell, which distinguishes code, names, strings and comments.
 
-/// What a piece of a text is.
+/// The kind of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Blank,
@@ -17,19 +17,19 @@ pub(super) enum Kind {
     Symbol,
 }
 
-/// A piece of a text.
+/// A token and its position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Token<'a> {
     pub kind: Kind,
     pub text: &'a str,
-    /// Its first byte.
+    /// Its byte offset.
     pub start: usize,
-    /// The text ends before it does.
+    /// Whether the input ends before the token is closed.
     pub is_open: bool,
 }
 
 impl Kind {
-    /// What a text begins with, and the length of the sign that says so.
+    /// Returns the kind of the first token and the length of its opening delimiter.
     pub fn of(text: &str) -> (Kind, usize) {
         match text.chars().next() {
             _ if text.starts_with("--") || text.starts_with("//") => (Kind::LineComment, 2),
@@ -42,7 +42,7 @@ impl Kind {
         }
     }
 
-    /// Where a piece ends in the text behind its sign. `None` if that is not in this text.
+    /// Finds the end of a token in the text after its opening delimiter. `None` if it does not end in this text.
     pub fn end(self, text: &str) -> Option<usize> {
         let until = |stops: fn(char) -> bool| Some(text.find(stops).unwrap_or(text.len()));
         match self {
@@ -56,7 +56,7 @@ impl Kind {
         }
     }
 
-    /// Whether it means nothing.
+    /// Whether the token is whitespace or a comment.
     pub fn is_idle(self) -> bool {
         matches!(self, Kind::Blank | Kind::LineComment | Kind::BlockComment)
     }
@@ -66,7 +66,7 @@ fn is_of_word(character: char) -> bool {
     character.is_alphanumeric() || matches!(character, '_' | '@')
 }
 
-/// The end of a quoted text. A quote inside is written twice.
+/// Finds the end of a quoted token. A doubled quote is an escaped quote.
 fn closing(text: &str, quote: char) -> Option<usize> {
     let mut quotes = text.match_indices(quote).map(|(place, _)| place + 1).peekable();
     while let Some(end) = quotes.next() {
@@ -77,7 +77,7 @@ fn closing(text: &str, quote: char) -> Option<usize> {
     None
 }
 
-/// All pieces of a text.
+/// All tokens of a text.
 pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     let mut start = 0;
     std::iter::from_fn(move || {
@@ -91,7 +91,7 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     })
 }
 
-/// The pieces that mean something.
+/// The tokens of a text, without whitespace and comments.
 pub(super) fn code(text: &str) -> impl Iterator<Item = Token<'_>> {
     tokens(text).filter(|token| !token.kind.is_idle())
 }
@@ -101,7 +101,7 @@ impl Token<'_> {
         self.text.eq_ignore_ascii_case(word)
     }
 
-    /// The name that it is, without its quotes.
+    /// The token as an unquoted name, if it is one.
     pub fn name(&self) -> Option<String> {
         match self.kind {
             Kind::Word => Some(self.text.to_owned()),
@@ -115,7 +115,7 @@ impl Token<'_> {
     }
 }
 
-/// A name as statements have it: in quotes where it would be something else without them.
+/// Quotes a name if necessary.
 pub(super) fn written(name: &str) -> String {
     let is_word = name.chars().all(is_of_word) && !name.starts_with(|first: char| first.is_ascii_digit());
     if is_word && !name.is_empty() { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }

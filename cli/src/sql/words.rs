@@ -1,10 +1,10 @@
-//! Words of the language that the shell completes.
+//! The keywords and function names that the shell completes.
 
-/// What statements begin with.
+/// Keywords that start a statement.
 pub(super) const STATEMENT_KEYWORDS: &[&str] =
     &["SELECT", "SHOW", "CREATE", "INSERT", "DROP", "EXPLAIN", "TERMINATE", "PAUSE", "RESUME"];
 
-/// What follows some words.
+/// Keywords that can follow a given keyword.
 pub(super) const NEXT_KEYWORDS: &[(&str, &[&str])] = &[
     ("SHOW", &["STREAMS", "QUERIES", "VIEWS", "CONNECTORS"]),
     ("CREATE", &["STREAM", "VIEW", "SOURCE", "SINK", "OR"]),
@@ -24,7 +24,7 @@ pub(super) const NEXT_KEYWORDS: &[(&str, &[&str])] = &[
     ("JOIN", WINDOWS),
 ];
 
-/// Keywords inside statements, between blanks.
+/// Keywords inside statements, separated by spaces.
 pub(super) const KEYWORDS: &str = "\
     AND AS BETWEEN BY BYTEA CHANGES CROSS DATE DAY DURATION EARLIEST EMIT EXISTS FALSE FLOAT FROM FULL \
     GROUP HAVING HOUR IF IN INNER INTEGER INTERVAL INTO IS JOIN JSONB LATEST LEFT MINUTE NOT NULL ON OR \
@@ -33,7 +33,7 @@ pub(super) const KEYWORDS: &str = "\
 /// Windows over a stream.
 pub(super) const WINDOWS: &[&str] = &["HOP", "SESSION", "TUMBLE"];
 
-/// Functions of the server, between blanks.
+/// The server's functions, separated by spaces.
 pub(super) const FUNCTIONS: &str = "\
     ABS ACOS ACOSH ARRAY_CONTAIN ARRAY_DISTINCT ARRAY_EXCEPT ARRAY_INTERSECT ARRAY_JOIN ARRAY_LENGTH \
     ARRAY_MAX ARRAY_MIN ARRAY_REMOVE ARRAY_SORT ARRAY_UNION ASIN ASINH ATAN ATANH AVG CAST CEIL CHUNKSOF \

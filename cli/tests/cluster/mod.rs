@@ -1,4 +1,4 @@
-//! A server, and `hstream` asking it.
+//! Test fixture that starts a server and runs `hstream` against it.
 #![allow(dead_code, reason = "not every test program uses all of it")]
 
 use hstream_testkit::{ServerOptions, ServerProcess};
@@ -12,7 +12,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A server with these streams, of so many shards.
+    /// Starts a server and creates streams with the given shard counts.
     pub fn start(streams: &[(&str, u32)]) -> Self {
         Cluster::start_with(&[], streams)
     }
@@ -42,7 +42,7 @@ impl Cluster {
         parts(self.command(words).output().unwrap())
     }
 
-    /// What a command prints that succeeds.
+    /// Runs a command that must succeed, and returns its stdout.
     pub fn printed(&self, words: &[&str]) -> String {
         let (code, stdout, stderr) = self.run(words);
         assert_eq!(code, Some(0), "{words:?}: {stderr}");
@@ -71,7 +71,7 @@ pub fn parts(output: Output) -> (Option<i32>, String, String) {
     (output.status.code(), text(output.stdout), text(output.stderr))
 }
 
-/// Ctrl-C.
+/// Sends SIGINT.
 pub fn interrupt(child: &Child) {
     assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
 }
