@@ -1,4 +1,4 @@
-//! Rows per second of CPU time through a query: `cargo bench -p hstream-sql --bench step`.
+//! Benchmarks query throughput in rows per CPU second: `cargo bench -p hstream-sql --bench step`.
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
@@ -31,7 +31,7 @@ fn batch(records: &[Bytes]) -> [Rows<'_>; 1] {
     [Rows { source: 0, shard: 1, lsn: 1, time_ms: 1, first: 0, records }]
 }
 
-/// What this thread has used of a processor: other programs may use it, too.
+/// CPU time of this thread, which other processes do not affect.
 fn cpu_time() -> Duration {
     let used = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     Duration::from_nanos(used.split(' ').next().and_then(|nanos| nanos.parse().ok()).expect("nanoseconds"))
@@ -44,7 +44,7 @@ fn step(criterion: &mut Criterion) {
         ("half_of_the_rows_and_three_columns", "SELECT line, car, delay FROM rides WHERE delay >= 300;"),
         ("one_row_in_ten_and_a_sum", "SELECT line, delay / 60 AS minutes FROM rides WHERE delay >= 540;"),
         ("a_row_that_fails_in_each_step", "SELECT line, 1 / delay AS x FROM rides;"),
-        // The difference between these two is what groups cost.
+        // The difference between the next two cases is the cost of grouping.
         ("no_row_by_two_columns", "SELECT COUNT(*) FROM rides WHERE car < 0 AND delay < 0;"),
         (
             "a_thousand_groups_by_window",
@@ -76,7 +76,7 @@ fn memory() -> u64 {
     used.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
 }
 
-/// What a million groups with three sums take, and how long they take to come back.
+/// Measures the memory and restore time of a million groups with three sums.
 fn million(criterion: &mut Criterion) {
     let text = "SELECT SUM(a) AS a, SUM(b) AS b, SUM(c) AS c FROM s GROUP BY id;";
     let before = memory();

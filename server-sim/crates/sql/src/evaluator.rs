@@ -15,14 +15,14 @@ const MAX_RESULT_BYTES: usize = 256 << 20;
 /// Rows with one value for each column of a query.
 #[derive(Debug)]
 pub(crate) struct Chunk<'v> {
-    /// Row after row.
+    /// Values in row-major order.
     values: Vec<Value<'v>>,
     columns: usize,
     rows: usize,
 }
 
 impl<'v> Chunk<'v> {
-    /// An empty chunk with room for so many rows.
+    /// Creates an empty chunk with capacity for `rows` rows.
     pub(crate) fn new(columns: usize, rows: usize) -> Self {
         Chunk { values: Vec::with_capacity(columns * rows), columns, rows: 0 }
     }
@@ -63,7 +63,7 @@ pub(crate) struct Evaluator {
 pub(crate) struct Evaluated<'a> {
     /// Their indexes in the chunk.
     pub(crate) rows: Vec<usize>,
-    /// Row after row.
+    /// Values in row-major order.
     results: Vec<Value<'a>>,
     expressions: usize,
 }
@@ -96,7 +96,7 @@ impl Evaluator {
         Evaluator { filter: filter.map(Expression::folded), results }
     }
 
-    /// The number of rows in a chunk with so many columns.
+    /// The number of rows per chunk for the given number of columns.
     pub(crate) fn chunk_rows(&self, columns: usize) -> usize {
         (MAX_CHUNK_VALUES / (columns + self.results.len()).max(1)).clamp(1, MAX_CHUNK_ROWS)
     }

@@ -1,4 +1,4 @@
-//! What a query does, in words.
+//! Produces the plain-text query plan for `EXPLAIN`.
 
 use crate::group_by::{GRACE_MS, KEEP_MS};
 use crate::parser::{Grouping, Item, Select};
@@ -73,7 +73,7 @@ fn grouped(grouping: &Grouping, steps: &mut Vec<String>) {
     }
 }
 
-/// Milliseconds in the largest unit that fits.
+/// Formats milliseconds in the largest unit that divides them.
 fn lasting(ms: i64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
     let (each, unit) =

@@ -1,4 +1,4 @@
-//! Expressions, and their value for one row.
+//! Expression trees and their evaluation for one row.
 
 use crate::functions::{self, Function, MAX_BYTES, Outcome, TOO_LONG, cast::Target};
 use crate::interval::Interval;
@@ -14,17 +14,17 @@ const MAX_FOLDED_BYTES: usize = 64 << 10;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Expression {
     Constant(Value<'static>),
-    /// Place in the list of columns that the query names.
+    /// Index into the query's column list.
     Column(usize),
     Call {
         operation: Operation,
         arguments: Vec<Expression>,
-        /// Levels below, this one included.
+        /// Height of this subtree, including this node.
         depth: usize,
     },
 }
 
-/// What is done with arguments.
+/// An operator or function that is applied to arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Operation {
     /// `AND` of any number of arguments.
@@ -39,7 +39,7 @@ pub(crate) enum Operation {
     Function(&'static Function),
     /// Its argument, or NULL if that fails.
     OrNull,
-    /// The aggregate of this number. Queries over groups have its results as a column.
+    /// The aggregate with this index. Grouped queries read its result as a column.
     Aggregate(usize),
 }
 
@@ -63,10 +63,10 @@ pub(crate) enum Arithmetic {
 }
 
 impl Expression {
-    /// What it gives for a row.
+    /// Evaluates the expression for a row.
     ///
     /// # Errors
-    /// Why it gives nothing.
+    /// A message that describes why the evaluation failed.
     pub(crate) fn evaluate<'a>(&'a self, row: &'a [Value<'_>]) -> Outcome<'a> {
         match self {
             Expression::Constant(value) => Ok(value.borrowed()),
@@ -74,7 +74,7 @@ impl Expression {
             Expression::Call {
                 operation: operation @ (Operation::And | Operation::Or), arguments, ..
             } => {
-                // What stands behind the one that decides is not looked at: `x <> 0 AND 1 / x > 2`.
+                // Short-circuit, so that `x <> 0 AND 1 / x > 2` cannot fail.
                 let decides = *operation == Operation::Or;
                 let mut result = Value::Boolean(!decides);
                 for argument in arguments {
@@ -130,7 +130,7 @@ impl Expression {
         }
     }
 
-    /// An operator with two operands, which is NULL if one of them is. Columns and constants are used where they are.
+    /// Evaluates a binary operator, which is NULL if either operand is. Columns and constants are not copied.
     #[inline]
     fn binary<'a>(
         left: &Expression,
@@ -163,7 +163,7 @@ impl Expression {
         let (mut values, mut bytes) = (SmallVec::<[Value<'a>; 4]>::with_capacity(arguments.len()), 0);
         for argument in arguments {
             let value = argument.evaluate(row)?;
-            // Those of columns and constants are no copies.
+            // Columns and constants are borrowed, so only computed values count.
             if matches!(argument, Expression::Call { .. }) {
                 bytes += value.text_bytes();
             }
@@ -175,8 +175,7 @@ impl Expression {
         operation.apply(&values)
     }
 
-    /// The same expression with each part that names no column replaced by its value. A part that fails stays, and fails for each row
-    /// that reaches it.
+    /// Folds constant subexpressions. A subexpression that fails is kept, and fails for each row that evaluates it.
     pub(crate) fn folded(self) -> Expression {
         let Expression::Call { operation, arguments, depth } = self else { return self };
         let arguments: Vec<Expression> = arguments.into_iter().map(Expression::folded).collect();
@@ -187,7 +186,7 @@ impl Expression {
         value.map_or(call, Expression::Constant)
     }
 
-    /// Marks the columns that it names.
+    /// Marks the columns that the expression references.
     pub(crate) fn mark(&self, columns: &mut [bool]) {
         match self {
             Expression::Constant(_) => {}
@@ -200,7 +199,7 @@ impl Expression {
 }
 
 impl Operation {
-    /// Its result for values. [`Expression::evaluate`] handles comparisons and arithmetic itself.
+    /// Applies the operation to values. [`Expression::evaluate`] handles comparisons and arithmetic itself.
     fn apply<'a>(&self, arguments: &[Value<'a>]) -> Outcome<'a> {
         if let Operation::IsNull = self {
             return Ok(Value::Boolean(matches!(arguments, [Value::Null])));
@@ -218,11 +217,11 @@ impl Operation {
             }
             (Operation::OrNull, [value]) => Ok(value.clone()),
             (Operation::Aggregate(_), _) => Err("an aggregate needs a group".into()),
-            // The parser counts.
+            // The parser has already checked the argument count.
             _ => Err("wrong number of arguments".into()),
         };
         match &result {
-            // Each quotes what the one inside has quoted: such texts double with every level.
+            // Nested calls can escape each other's quotes, which doubles the size at every level.
             Ok(Value::Text(text) | Value::Json(text)) if text.len() > MAX_BYTES => Err(TOO_LONG.into()),
             _ => result,
         }
@@ -269,8 +268,8 @@ impl Arithmetic {
         })
     }
 
-    /// Whole numbers are exact as long as 64 bits hold them, whatever their type: a sensor sends `7` and `7.5`. So `7 / 2` is 3.5, and sums
-    /// that are too large for an INTEGER are FLOATs.
+    /// Whole numbers are exact within 64 bits regardless of their type, because one source may send both `7` and `7.5`. So `7 /
+    /// 2` is 3.5, and a sum that overflows an INTEGER is a FLOAT.
     fn of_numbers<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
         if let (Some(left), Some(right)) = (left.as_integer(), right.as_integer())
             && let Some(result) = self.of_integers(left, right)
@@ -280,7 +279,7 @@ impl Arithmetic {
         Ok(Value::Float(self.of_floats(functions::number(left)?, functions::number(right)?)?))
     }
 
-    /// Nothing if the result is no INTEGER.
+    /// Returns `None` if the result is not an INTEGER.
     fn of_integers(self, left: i64, right: i64) -> Option<i64> {
         match self {
             Arithmetic::Add => left.checked_add(right),

@@ -7,7 +7,7 @@ use std::str::FromStr;
 pub(crate) const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
-/// A span of time: months, days and microseconds are kept apart.
+/// A duration with separate months, days and microseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Interval {
     pub(crate) months: i32,
@@ -16,7 +16,7 @@ pub(crate) struct Interval {
 }
 
 impl Interval {
-    /// So many of a unit: `SECOND`, `MINUTE`, `HOUR`, `DAY`, `WEEK`, `MONTH`, `YEAR`.
+    /// Creates an interval of `count` units: `SECOND`, `MINUTE`, `HOUR`, `DAY`, `WEEK`, `MONTH` or `YEAR`.
     pub(crate) fn of(count: i64, unit: &str) -> Option<Interval> {
         let days = |each: i64| count.checked_mul(each)?.try_into().ok();
         let micros = |each: i64| count.checked_mul(each * SECOND);
@@ -33,7 +33,7 @@ impl Interval {
         })
     }
 
-    /// Its length with months of 30 days.
+    /// The length, counting a month as 30 days.
     pub(crate) fn length_micros(self) -> i128 {
         (i128::from(self.months) * 30 + i128::from(self.days)) * i128::from(DAY) + i128::from(self.micros)
     }
@@ -56,13 +56,13 @@ impl PartialOrd for Interval {
 
 impl Ord for Interval {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        // Equal lengths are told apart, as `==` does.
+        // Break ties between equal lengths, to stay consistent with `==`.
         let key = |interval: &Interval| (interval.length_micros(), interval.months, interval.days);
         key(self).cmp(&key(other))
     }
 }
 
-/// As ISO 8601 has it, such as `P1Y2M3DT4H5M6.5S`.
+/// Formats the interval in ISO 8601, such as `P1Y2M3DT4H5M6.5S`.
 impl fmt::Display for Interval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let part = |f: &mut fmt::Formatter<'_>, count: i64, unit: &str| match count {

@@ -1,15 +1,15 @@
-//! SQL for the server's queries: texts and rows in, results out. It knows no store and no server.
+//! The server's SQL engine. It parses statements and turns rows into results, independently of storage and the server.
 //!
-//! The dialect is that of the published server, with standard SQL where that had rules of its own:
+//! The dialect is that of the upstream server, but follows standard SQL where upstream deviates from it:
 //!
-//! - A comparison with NULL is NULL, so `x = NULL` holds for no row; `x IS NULL` is the question. `FALSE AND NULL` is FALSE, and
-//!   `TRUE OR NULL` is TRUE. A cast of NULL is NULL.
-//! - Whole numbers have 64 bits. Results that are larger are FLOATs, and do not wrap around.
-//! - A record has four columns besides its members: `@key`, `@id`, `@time` and `@attributes`. `… AS @key` sets the key of a result, which is
-//!   that of its row otherwise. A member of such a name is called `"@key"`.
-//! - `COUNT(x)` counts what is not NULL. `MIN` and `MAX` take all that has an order, and `AVG` and `TOPK` work.
-//! - A result of a group has the values of `GROUP BY` as its key, with commas between them. A group that `HAVING` does not let through any more
-//!   gives none.
+//! - A comparison with NULL is NULL, so `x = NULL` matches no row. Use `x IS NULL`. `FALSE AND NULL` is FALSE, and `TRUE OR NULL`
+//!   is TRUE. A cast of NULL is NULL.
+//! - Integers have 64 bits. A result that overflows becomes a FLOAT instead of wrapping around.
+//! - A record has four columns besides its fields: `@key`, `@id`, `@time` and `@attributes`. `… AS @key` sets the key of a
+//!   result, which defaults to the key of its row. To refer to a field with such a name, quote it: `"@key"`.
+//! - `COUNT(x)` counts non-NULL values. `MIN` and `MAX` accept any ordered type. `AVG` and `TOPK` are implemented.
+//! - The key of a group's result is its comma-separated `GROUP BY` values. A group that no longer satisfies `HAVING` emits
+//!   nothing.
 //!
 //! `parser`, `functions` and `projection` list the smaller differences.
 
@@ -39,7 +39,7 @@ use hstream_query::engine::{Engine, Operator, Query, SqlError, Statement};
 use parser::Select;
 use projection::Projection;
 
-/// The engine for SQL.
+/// The SQL implementation of [`Engine`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Sql;
 
@@ -65,7 +65,7 @@ impl Engine for Sql {
     }
 }
 
-/// What a query says, if all of it can run.
+/// Parses a query and rejects features that cannot run yet.
 fn runnable(query: &Query) -> Result<Select, SqlError> {
     let select = parser::select(query)?;
     match select.unsupported {

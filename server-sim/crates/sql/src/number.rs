@@ -1,9 +1,9 @@
-//! Which numbers are INTEGERs, and which are FLOATs.
+//! Conversions between INTEGER and FLOAT.
 
-/// Integers up to this size are floats, too.
+/// Integers up to this magnitude are exact as floats.
 pub(crate) const MAX_EXACT: u64 = 1 << 53;
 
-/// The integer that a number is.
+/// Converts a float to an integer if no precision is lost.
 pub(crate) fn whole(number: f64) -> Option<i64> {
     const RANGE: std::ops::Range<f64> = -9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0;
     // `fract` is a call into the C library on processors without SSE 4.1.
@@ -16,7 +16,7 @@ pub(crate) fn integer(number: f64) -> Result<i64, String> {
     whole(number).ok_or_else(|| format!("{number:?} is too large for an INTEGER"))
 }
 
-/// A result that a FLOAT can have: finite, and 0 for -0.
+/// Returns `None` unless the result is finite, and normalises -0 to 0.
 pub(crate) fn finite(result: f64) -> Option<f64> {
     result.is_finite().then_some(result + 0.0)
 }

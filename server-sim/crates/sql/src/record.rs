@@ -1,4 +1,4 @@
-//! Records as the log holds them: rows read out of them, and results written.
+//! Decodes stored records into rows, and encodes results as records.
 
 use crate::struct_codec::{self, Field};
 use crate::value::{Value, quoted};
@@ -10,17 +10,17 @@ use hstreamdb_proto::api::RecordId;
 use std::hash::{BuildHasher as _, Hasher as _};
 use std::ops::Range;
 
-/// What an expression can name of a record. Unquoted names of members do not begin with `@`.
+/// A column that an expression can reference. Unquoted field names cannot start with `@`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Column {
     Member(String),
-    /// `@key`: the partition key, a text.
+    /// `@key`: the partition key, as a string.
     Key,
-    /// `@id`: the record id, a text.
+    /// `@id`: the record id, as a string.
     Id,
     /// `@time`: when the record was appended.
     Time,
-    /// `@attributes`: an object of texts.
+    /// `@attributes`: an object with string values.
     Attributes,
 }
 
@@ -39,7 +39,7 @@ impl Column {
 /// Shard, batch and index of a record.
 pub(crate) type RecordPosition = (u64, u64, u32);
 
-/// Among so many names one is found sooner without a hash.
+/// Up to this many names, a linear search is faster than hashing.
 const MAX_LINEAR_SEARCH_NAMES: usize = 6;
 const DAMAGED: &str = "the record is damaged";
 
@@ -47,7 +47,7 @@ const DAMAGED: &str = "the record is damaged";
 #[derive(Debug)]
 pub(crate) struct Records<'a> {
     rows: Vec<Row<'a>>,
-    /// Members of records whose payload is JSON text.
+    /// Payloads converted from JSON text to the Struct encoding.
     converted: Vec<u8>,
 }
 
@@ -66,8 +66,8 @@ enum Members<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Finds the rows in some batches. They have at least the members that are wanted, or all of them if nothing is said. `left_out` is told of
-    /// records that are no rows.
+    /// Extracts the rows from batches. Each row has at least the wanted fields, or all fields if none are specified. Records that
+    /// are not JSON objects are reported to `left_out`.
     pub(crate) fn read(
         batches: &'a [Rows<'a>],
         wanted: Option<&Columns>,
@@ -100,7 +100,7 @@ impl<'a> Records<'a> {
         self.rows[row].batch.time_ms
     }
 
-    /// About the size of a row.
+    /// Approximate size of a row in bytes.
     pub(crate) fn bytes(&self, row: usize) -> usize {
         self.fields(row).len()
     }
@@ -114,7 +114,7 @@ impl<'a> Records<'a> {
             .unwrap_or_default()
     }
 
-    /// Every member of a row: its name and its value, still encoded. `None` where it is damaged.
+    /// Iterates over a row's field names and encoded values. Yields `None` for corrupt data.
     pub(crate) fn members(&self, row: usize) -> impl Iterator<Item = Option<(&str, &[u8])>> {
         struct_codec::members(self.fields(row))
     }
@@ -130,7 +130,7 @@ impl<'a> Records<'a> {
     /// Reads the columns of a row that a query names, into `values`.
     ///
     /// # Errors
-    /// What of the row is damaged.
+    /// The row is corrupt.
     pub(crate) fn columns<'v>(
         &'v self,
         row: usize,
@@ -142,7 +142,7 @@ impl<'a> Records<'a> {
         self.fill_columns(row, columns, values)
     }
 
-    /// The same into a slice that has a NULL for each column.
+    /// Like [`Records::columns`], but fills a slice that is initialised with NULLs.
     pub(crate) fn fill_columns<'v>(
         &'v self,
         row: usize,
@@ -163,7 +163,7 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    /// What a record has besides its members.
+    /// The value of a metadata column, such as `@key`.
     fn other(&self, row: usize, column: &Column) -> Value<'_> {
         let Row { batch, index, header, .. } = &self.rows[row];
         match column {
@@ -194,7 +194,7 @@ impl<'a> Records<'a> {
 #[derive(Debug)]
 pub(crate) struct Columns {
     members: HashTable<(String, usize)>,
-    /// The same, unless there are too many to be compared one by one.
+    /// The same names as a list, if there are few enough for a linear search.
     few: Option<Vec<(String, usize)>>,
     hasher: DefaultHashBuilder,
     others: Vec<(Column, usize)>,
@@ -202,7 +202,7 @@ pub(crate) struct Columns {
 }
 
 impl Columns {
-    /// Those of `columns` that are wanted.
+    /// Selects the wanted columns.
     pub(crate) fn new(columns: &[Column], wanted: &[bool]) -> Columns {
         let (mut members, mut others, hasher) = (HashTable::new(), Vec::new(), DefaultHashBuilder::default());
         for (place, column) in columns.iter().enumerate().filter(|(place, _)| wanted[*place]) {
@@ -223,10 +223,10 @@ impl Columns {
         self.members.is_empty() && self.others.is_empty()
     }
 
-    /// Name and place of a member, if it is wanted.
+    /// The name and column index of a field, if it is wanted.
     #[inline(always)]
     fn member(&self, name: &[u8]) -> Option<&(String, usize)> {
-        // Names are short: a call of `memcmp` takes longer than this.
+        // Names are short, so this loop is faster than calling `memcmp`.
         let is_it = |(known, _): &(String, usize)| {
             known.len() == name.len() && known.bytes().zip(name).all(|(one, other)| one == *other)
         };
@@ -244,13 +244,13 @@ fn hash(hasher: &DefaultHashBuilder, name: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Reads the value of a member.
+/// Decodes the value of a field.
 #[inline(always)]
 pub(crate) fn read_member<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
     struct_codec::read(value).ok_or_else(|| format!("{name} is damaged"))
 }
 
-/// The header of a record, and its members if it is an object. Those of JSON text that are wanted are converted.
+/// Returns a record's header, and its fields if it is an object. Converts the wanted fields of a JSON text payload.
 fn members_of<'a>(
     record: &'a [u8],
     converted: &mut Vec<u8>,
@@ -309,7 +309,7 @@ pub(crate) fn key_of(value: &Value<'_>) -> String {
     }
 }
 
-/// Writes a record under the JSON flag, whose members `write` adds.
+/// Writes a record with the JSON flag. `write` adds the fields.
 pub(crate) fn write<R>(out: &mut Vec<u8>, key: &str, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     struct_codec::nested(out, 1, |out| {
         if !key.is_empty() {
@@ -319,7 +319,7 @@ pub(crate) fn write<R>(out: &mut Vec<u8>, key: &str, write: impl FnOnce(&mut Vec
     struct_codec::nested(out, 2, write)
 }
 
-/// A record under the JSON flag.
+/// Builds a record with the JSON flag from fields.
 ///
 /// # Errors
 /// A value is nested too deep.
@@ -331,7 +331,7 @@ pub(crate) fn of_members(key: &str, members: &[(String, Value<'_>)]) -> Result<O
     Ok(Output { key: key.to_owned(), record: record.into() })
 }
 
-/// A record under the JSON flag, of an object in JSON.
+/// Builds a record with the JSON flag from a JSON object.
 ///
 /// # Errors
 /// It is nested too deep.
@@ -341,12 +341,12 @@ pub(crate) fn of_object(json: &str) -> Result<Output, serde_json::Error> {
     Ok(Output { key: String::new(), record: record.into() })
 }
 
-/// The members of a record under the JSON flag, as a Struct.
+/// The encoded Struct payload of a record with the JSON flag.
 pub(crate) fn payload(record: &Bytes) -> Bytes {
     take_apart(record).map_or_else(Bytes::new, |(_, payload)| record.slice_ref(payload))
 }
 
-/// A record under the RAW flag.
+/// Builds a record with the RAW flag.
 pub(crate) fn raw(payload: &[u8]) -> Output {
     let mut record = Vec::new();
     struct_codec::nested(&mut record, 1, |out| out.extend_from_slice(&[1 << 3, 1]));

@@ -1,4 +1,4 @@
-//! What a step gives: records, and rows that gave none.
+//! Collects the result records and row errors of a step.
 
 use crate::record::{self, RecordPosition};
 use crate::struct_codec;
@@ -6,9 +6,9 @@ use crate::value::Value;
 use bytes::Bytes;
 use hstream_query::engine::{Output, RowError, SqlError, Step};
 
-/// Largest result: what a server takes unless it is told otherwise, with some room for its batch.
+/// Maximum size of a result: the server's default record limit, minus room for the batch overhead.
 const MAX_RESULT_BYTES: usize = (1 << 20) - 1024;
-/// Most bytes of results that one step gives.
+/// Maximum total size of one step's results.
 const MAX_STEP_BYTES: usize = 256 << 20;
 
 /// Reasons under which rows are counted.
@@ -16,29 +16,29 @@ pub(crate) const NO_ROW: &str = "no JSON object";
 pub(crate) const NO_VALUE: &str = "NULL for a value that failed";
 const NO_RECORD: &str = "result too large for a record";
 
-/// Why there is no result: a reason, and what was wrong.
+/// The reason and the detailed message for a dropped result.
 pub(crate) type Refusal = (&'static str, String);
 
-/// See the module.
+/// The results and row errors of one step.
 #[derive(Debug, Default)]
 pub(crate) struct Results {
-    /// One record behind another.
+    /// The concatenated records.
     out: Vec<u8>,
-    /// Key and end of each.
+    /// Key and end offset of each record.
     ends: Vec<(String, usize)>,
     dropped: Vec<RowError>,
 }
 
 impl Results {
-    /// Makes room for so many bytes.
+    /// Reserves capacity for `bytes` bytes of results.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.out.reserve(bytes);
     }
 
-    /// Adds a record, whose members `write` adds.
+    /// Adds a record. `write` adds its fields.
     ///
     /// # Errors
-    /// That of `write`, or the record is too large. Nothing is added then.
+    /// `write` failed, or the record is too large. Nothing is added in either case.
     pub(crate) fn add(
         &mut self,
         key: String,
@@ -56,12 +56,12 @@ impl Results {
         written
     }
 
-    /// Notes a row that was left out.
+    /// Records an error for a row.
     pub(crate) fn leave_out(&mut self, reason: &'static str, row: RecordPosition, why: String) {
         self.dropped.push(RowError { reason, place: Some(row), why });
     }
 
-    /// Notes a group without a result.
+    /// Records an error for a group.
     pub(crate) fn leave_out_group(&mut self, reason: &'static str, why: String) {
         self.dropped.push(RowError { reason, place: None, why });
     }
@@ -75,7 +75,7 @@ impl Results {
         }
     }
 
-    /// The members of each record, encoded as a Struct.
+    /// The payload of each record, encoded as a Struct.
     pub(crate) fn into_structs(self) -> Vec<Bytes> {
         self.into_step(Vec::new()).results.iter().map(|result| record::payload(&result.record)).collect()
     }
@@ -91,7 +91,7 @@ impl Results {
     }
 }
 
-/// Writes one member of a result.
+/// Writes one field of a result.
 ///
 /// # Errors
 /// The value is nested too deep.
@@ -99,7 +99,7 @@ pub(crate) fn write_member(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> 
     struct_codec::write_member(out, name, value).map_err(|error| (NO_RECORD, format!("{name}: {error}")))
 }
 
-/// Why a query does not run, or not any more.
+/// Creates the error for a query that cannot start or continue.
 pub(crate) fn refused(text: &str) -> SqlError {
     SqlError { class: "Codegen", at: None, text: text.to_owned() }
 }

@@ -1,4 +1,4 @@
-//! Rows on their way into a query: its condition and its expressions are evaluated for some of them at a time.
+//! Filters a query's input rows and evaluates its expressions, one chunk at a time.
 
 use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::expression::Expression;
@@ -7,19 +7,19 @@ use crate::results::{NO_ROW, NO_VALUE, Results, refused};
 use hstream_query::engine::SqlError;
 use std::ops::Range;
 
-/// See the module.
+/// The input stage of an operator.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// How many columns the query names.
+    /// Number of columns that the query references.
     columns: usize,
-    /// Those that expressions need.
+    /// The columns that the condition and the expressions need.
     needed: Columns,
     named: Columns,
     evaluator: Evaluator,
 }
 
 impl Scan {
-    /// For a query that names these columns.
+    /// Creates the scan for a query that references these columns.
     pub(crate) fn new(columns: &[Column], filter: Option<Expression>, expressions: Vec<Expression>) -> Scan {
         let mut needed = vec![false; columns.len()];
         filter.iter().chain(&expressions).for_each(|expression| expression.mark(&mut needed));
@@ -36,10 +36,10 @@ impl Scan {
         &self.named
     }
 
-    /// Gives `take` the rows of a step that the condition lets through, some at a time, with what the expressions give for them.
+    /// Calls `take` with each chunk of rows that satisfy the condition, and with the values of the expressions.
     ///
     /// # Errors
-    /// Those of `take`; the values take too much memory.
+    /// `take` failed, or the values use too much memory.
     pub(crate) fn read(
         &self,
         records: &Records<'_>,

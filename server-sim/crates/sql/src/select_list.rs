@@ -1,19 +1,19 @@
-//! What each result of a query has, and where it comes from.
+//! The compiled select list of a query.
 
 use crate::expression::Expression;
 use crate::parser::Item;
 use crate::record;
 use crate::value::Value;
 
-/// See the module.
+/// Maps each field of a result to a column or an expression.
 #[derive(Debug)]
 pub(crate) struct SelectList {
     /// The key of a result, if the query names one.
     key: Option<Source>,
     members: Vec<(String, Source)>,
-    /// Whether a result has the other members of its row, too.
+    /// Whether the list contains `*`.
     pub(crate) has_all: bool,
-    /// The columns that results have as they are.
+    /// The columns that are copied to results unchanged.
     pub(crate) copied: Vec<bool>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) enum Source {
 }
 
 impl SelectList {
-    /// For a query with so many columns. Beside it stand the expressions that are to be evaluated.
+    /// Compiles the select items, and returns the expressions that must be evaluated.
     pub(crate) fn new(items: Vec<Item>, columns: usize) -> (SelectList, Vec<Expression>) {
         let (mut copied, mut expressions) = (vec![false; columns], Vec::new());
         let mut source = |expression: Expression| match expression {

@@ -1,5 +1,6 @@
-//! Values as bytes. Equal values have the same ones, so groups are told apart by them. They are stored, too: no release changes what a byte
-//! means.
+//! Binary encoding of values for group keys and stored state.
+//!
+//! Equal values have equal encodings, so group keys can be compared as bytes. The format is stored and must never change.
 
 use crate::interval::Interval;
 use crate::number::finite;
@@ -7,7 +8,7 @@ use crate::struct_codec::{varint, write_varint};
 use crate::value::Value;
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _};
 
-/// The first byte of a value.
+/// Type tags, the first byte of an encoded value.
 mod first {
     pub(super) const NULL: u8 = 0;
     pub(super) const FALSE: u8 = 1;
@@ -54,7 +55,7 @@ pub(crate) fn write(out: &mut Vec<u8>, value: &Value<'_>) {
     }
 }
 
-/// Takes a value off the front of some bytes. `None` if they are malformed.
+/// Decodes a value from the front of `rest`. Returns `None` if it is malformed.
 pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Option<Value<'a>> {
     let (first, after) = rest.split_first()?;
     *rest = after;
@@ -95,7 +96,7 @@ fn bytes(out: &mut Vec<u8>, first: u8, bytes: &[u8]) {
     write_sized(out, bytes);
 }
 
-/// Writes a number that may be negative; small ones take few bytes.
+/// Writes a signed varint.
 pub(crate) fn write_signed(out: &mut Vec<u8>, number: i64) {
     write_varint(out, (number << 1 ^ number >> 63) as u64);
 }
@@ -109,7 +110,7 @@ fn narrow<N: TryFrom<i64>>(rest: &mut &[u8]) -> Option<N> {
     signed(rest)?.try_into().ok()
 }
 
-/// Writes bytes behind their number.
+/// Writes length-prefixed bytes.
 pub(crate) fn write_sized(out: &mut Vec<u8>, bytes: &[u8]) {
     write_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -160,7 +161,7 @@ mod tests {
             (0..bytes.len()).for_each(|end| assert_eq!(read(&mut &bytes[..end]), None, "{json}"));
         }
         assert_eq!(written(&Value::Float(7.0)), written(&Value::Integer(7)));
-        // Journals of earlier releases have these.
+        // Journals of earlier releases contain these encodings.
         assert_eq!(written(&Value::Integer(-300)), [3, 0xd7, 4]);
         assert_eq!(written(&Value::text("ab")), [5, 2, b'a', b'b']);
     }

@@ -1,4 +1,4 @@
-//! Rows as records hold them: the wire form of `google.protobuf.Struct`, read and written without building one.
+//! Reads and writes the wire format of `google.protobuf.Struct` directly, without building the message.
 
 use crate::number::MAX_EXACT;
 use crate::value::{Value, quoted};
@@ -14,8 +14,8 @@ pub(crate) enum Field<'a> {
     Other,
 }
 
-/// Takes one field off the front of a message.
-// Without it the calls take a quarter of the time of a query.
+/// Decodes one field from the front of a message.
+// Without inlining, these calls take a quarter of a query's time.
 #[inline(always)]
 pub(crate) fn field<'a>(rest: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
     let key = varint(rest)?;
@@ -36,10 +36,10 @@ pub(crate) fn field<'a>(rest: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
     Some((key >> 3, field))
 }
 
-/// The wire type of what has a length.
+/// The length-delimited wire type.
 const BYTES: u64 = 2;
 
-/// Takes a number off the front of some bytes.
+/// Decodes a varint from the front of `rest`.
 // Not `prost::encoding::decode_varint`: that rejects a tenth byte with excess bits, which this accepts.
 #[inline]
 pub(crate) fn varint(rest: &mut &[u8]) -> Option<u64> {
@@ -68,12 +68,12 @@ pub(crate) fn write_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// The members of a Struct: names and encoded values. `None` where it is damaged.
+/// Iterates over a Struct's field names and encoded values. Yields `None` for corrupt data.
 pub(crate) fn members(fields: &[u8]) -> impl Iterator<Item = Option<(&str, &[u8])>> {
     entries(fields).map(|entry| entry.and_then(with_text))
 }
 
-/// The same with names that may be any bytes.
+/// Like [`members`], but does not check that names are UTF-8.
 #[inline]
 pub(crate) fn entries(fields: &[u8]) -> impl Iterator<Item = Option<(&[u8], &[u8])>> {
     Entries(fields)
@@ -143,13 +143,13 @@ fn any_entry(mut entry: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Reads a `google.protobuf.Value`.
 #[inline(always)]
 pub(crate) fn read(value: &[u8]) -> Option<Value<'_>> {
-    // Most are a number and nothing else.
+    // Fast path: a number.
     if let [0x11, number @ ..] = value
         && let Ok(number) = number.try_into()
     {
         return Some(Value::of_number(f64::from_le_bytes(number)));
     }
-    // Or a short text.
+    // Fast path: a short string.
     if let [0x1a, length @ ..=0x7f, text @ ..] = value
         && text.len() == usize::from(*length)
     {
@@ -203,7 +203,7 @@ fn labelled(mut object: &[u8]) -> Option<Value<'static>> {
 
 /// Writes a value as canonical JSON.
 fn write_json(value: &[u8], depth: usize, text: &mut String) -> Option<()> {
-    // One level more than clients write: labels of numbers.
+    // Allow one level more than clients write, for the type labels of numbers.
     let depth = Some(depth + 1).filter(|depth| *depth <= MAX_DEPTH + 1)?;
     read_within(value, depth)?.write_json(text);
     Some(())
@@ -214,7 +214,7 @@ fn write_object(object: &[u8], depth: usize, text: &mut String) -> Option<()> {
     sorted.sort_by_key(|(name, _)| *name);
     text.push('{');
     for (index, (name, value)) in sorted.iter().enumerate() {
-        // Of two members with one name the last counts.
+        // If a name occurs twice, the last value wins.
         if sorted.get(index + 1).is_some_and(|(next, _)| next == name) {
             continue;
         }
@@ -229,14 +229,14 @@ fn write_object(object: &[u8], depth: usize, text: &mut String) -> Option<()> {
     Some(())
 }
 
-/// Writes a field with a length, whose content `write` adds.
+/// Writes a length-delimited field. `write` adds its content.
 #[inline(always)]
 pub(crate) fn nested<R>(out: &mut Vec<u8>, number: u8, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     out.push(number << 3 | BYTES as u8);
     sized(out, write)
 }
 
-/// Writes what `write` adds behind its length.
+/// Writes the output of `write` with a length prefix.
 #[inline(always)]
 pub(crate) fn sized<R>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     let start = out.len();
@@ -257,7 +257,7 @@ fn put_long_length(out: &mut Vec<u8>, at: usize, length: usize) {
     out.splice(at..=at, varint);
 }
 
-/// Writes a field that is a text.
+/// Writes a string field.
 #[inline(always)]
 pub(crate) fn text(out: &mut Vec<u8>, number: u8, text: &str) {
     out.push(number << 3 | BYTES as u8);
@@ -265,7 +265,7 @@ pub(crate) fn text(out: &mut Vec<u8>, number: u8, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Writes one member of a Struct. Types that JSON lacks get their labels, numbers too.
+/// Writes one field of a Struct. Numbers and non-JSON types get a type label.
 ///
 /// # Errors
 /// The value is nested too deep.
@@ -308,12 +308,12 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value<'_>) {
     }
 }
 
-/// Writes `{"$numberLong": "7"}` in one piece: most values of results are such.
+/// Fast path for `{"$numberLong": "7"}`, the most common value in results.
 fn write_integer(out: &mut Vec<u8>, value: i64) {
     let mut digits = itoa::Buffer::new();
     let digits = digits.format(value).as_bytes();
     let mut front = *b"\x2a\x13\x0a\x11\x0a\x0b$numberLong\x12\x02\x1a\x00";
-    // The lengths of the Struct, its entry, the entry's value and its text, each of which ends with the digits.
+    // Patch the lengths of the Struct, its entry, the entry's value and its string. All of them end with the digits.
     for place in [1, 3, 18, 20] {
         front[place] += digits.len() as u8;
     }
@@ -333,15 +333,15 @@ fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
     };
 }
 
-/// Writes the members of an object that is JSON text, whatever its form.
+/// Encodes the fields of a JSON object, which need not be canonical.
 ///
 /// # Errors
-/// The text is no JSON object, or nested too deep. Nothing is written then.
+/// The text is not a JSON object, or is nested too deeply. Nothing is written in that case.
 pub(crate) fn write_object_of_text(out: &mut Vec<u8>, json: &[u8]) -> Result<(), serde_json::Error> {
     write_members(out, json, Form::Stored)
 }
 
-/// Writes those members of an object in JSON that are wanted, to be read again and not to be stored.
+/// Encodes only the wanted fields of a JSON object. The output is for in-process use and must not be stored.
 ///
 /// # Errors
 /// As [`write_object_of_text`].
@@ -356,7 +356,7 @@ pub(crate) fn write_wanted(
 fn write_members(out: &mut Vec<u8>, json: &[u8], form: Form<'_>) -> Result<(), serde_json::Error> {
     let start = out.len();
     let members = Members { out, depth: 0, form };
-    // One check of the whole text is faster than one of each name and string.
+    // Validating the whole text as UTF-8 once is faster than validating each string.
     let written = match std::str::from_utf8(json) {
         Ok(json) => members.of_whole(serde_json::Deserializer::from_str(json)),
         Err(_) => members.of_whole(serde_json::Deserializer::from_slice(json)),
@@ -370,11 +370,11 @@ fn write_members(out: &mut Vec<u8>, json: &[u8], form: Form<'_>) -> Result<(), s
 /// How JSON is written.
 #[derive(Clone, Copy)]
 enum Form<'a> {
-    /// Numbers have their labels.
+    /// Numbers have type labels.
     Stored,
-    /// For this process alone: numbers are plain where that keeps them, as labels take longer than the rest.
+    /// For in-process use. Numbers have no label unless they would lose precision, because labels are expensive.
     Read {
-        /// Whether a member of the outermost object is written.
+        /// Selects the top-level fields to write.
         is_wanted: &'a dyn Fn(&str) -> bool,
     },
 }
@@ -447,7 +447,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
         let (depth, form) = (deeper(self.depth)?, self.form);
         nested(self.out, 6, |out| {
             while nested(out, 1, |out| elements.next_element_seed(Tree { out, depth, form }))?.is_some() {}
-            // The empty one behind the last.
+            // Remove the empty element that was opened after the last one.
             out.truncate(out.len() - 2);
             Ok(())
         })
@@ -467,7 +467,7 @@ struct Members<'a> {
 }
 
 impl Members<'_> {
-    /// Writes the object of a text that has nothing else.
+    /// Encodes an object and rejects trailing input.
     fn of_whole<'de>(
         self,
         mut json: serde_json::Deserializer<impl serde_json::de::Read<'de>>,
@@ -518,7 +518,7 @@ impl<'de> Visitor<'de> for Members<'_> {
     }
 }
 
-/// Writes the name of a member if that is wanted, and says whether it is.
+/// Writes a field name if it is wanted, and returns whether it is.
 struct Name<'a> {
     out: &'a mut Vec<u8>,
     is_wanted: &'a dyn Fn(&str) -> bool,
@@ -548,7 +548,7 @@ impl Visitor<'_> for Name<'_> {
     }
 }
 
-/// The next level. Clients read no more than so many.
+/// Increments the depth, up to the limit that clients can read.
 fn deeper<E: serde::de::Error>(depth: usize) -> Result<usize, E> {
     match depth + 1 {
         depth @ ..MAX_DEPTH => Ok(depth),

@@ -1,4 +1,4 @@
-//! Rows for tests, and what queries make of them.
+//! Test helpers that build input rows and format results.
 
 use crate::Sql;
 use crate::record::payload;
@@ -34,13 +34,13 @@ pub(crate) fn operator(text: &str) -> Box<dyn Operator> {
     Sql.begin(&query).unwrap()
 }
 
-/// What went wrong in a step: reasons, places of the rows in their batch, and why.
+/// The reason, batch index and message of each row error in a step.
 pub(crate) fn dropped(step: &Step) -> Vec<(&'static str, Option<u32>, &str)> {
     let index = |dropped: &RowError| dropped.place.map(|(_, _, index)| index);
     step.dropped.iter().map(|dropped| (dropped.reason, index(dropped), dropped.why.as_str())).collect()
 }
 
-/// Key and members of a result.
+/// Formats the key and fields of a result.
 pub(crate) fn shown(result: &Output) -> String {
     let record = HStreamRecord::decode(result.record.clone()).unwrap();
     let header = record.header.unwrap();
@@ -62,7 +62,7 @@ pub(crate) fn change(states: &mut States, step: Step) {
     }
 }
 
-/// A query in its next run. What it had must be what its steps have said.
+/// Restores `states` into a new operator, after asserting that they match the state of `before`.
 pub(crate) fn restarted(
     mut operator: Box<dyn Operator>,
     before: &dyn Operator,
@@ -75,7 +75,7 @@ pub(crate) fn restarted(
             found.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(state));
         });
     }
-    // The time moves on without changes. Before the first of these there is nothing to store.
+    // Ignore the time entry, which advances without being stored. Nothing is stored before the first change.
     let without_time = |states: &States| {
         let mut states = states.clone();
         states.retain(|key, _| key[0] != 1);
@@ -88,22 +88,22 @@ pub(crate) fn restarted(
     operator
 }
 
-/// The same, appended at another time.
+/// Like [`batch`], with the given append time.
 pub(crate) fn batch_at(time_ms: u64, records: &[Bytes]) -> Rows<'_> {
     Rows { time_ms, ..batch(records) }
 }
 
-/// Key and members of a result in the order of the query, without labels.
+/// Formats the key and fields of a result in query order, without type labels.
 pub(crate) fn plain(result: &Output) -> String {
     format!("{}:{}", result.key, plain_members(&payload(&result.record)))
 }
 
-/// The values alone.
+/// Formats only the values of a result.
 pub(crate) fn values(result: &Output) -> String {
     members(&payload(&result.record)).iter().map(|(_, value)| format!(" {value}")).collect()
 }
 
-/// The members of an encoded Struct.
+/// Formats the fields of an encoded Struct.
 pub(crate) fn plain_members(members: &[u8]) -> String {
     self::members(members).iter().map(|(name, value)| format!(" {name}={value}")).collect()
 }

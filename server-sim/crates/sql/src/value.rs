@@ -1,4 +1,4 @@
-//! Values. Each has its own type: columns have none.
+//! SQL values. Typing is dynamic: values have types, and columns do not.
 
 use crate::interval::Interval;
 use crate::number::{finite, whole};
@@ -20,11 +20,11 @@ pub(crate) enum Value<'a> {
     /// Finite, and not `-0.0`.
     Float(f64),
     Text(Cow<'a, str>),
-    /// An object or an array as canonical JSON: members sorted, no blanks, whole numbers without a fraction.
+    /// An object or an array as canonical JSON: sorted keys, no spaces, and whole numbers without a fraction.
     Json(Cow<'a, str>),
     Bytes(Cow<'a, [u8]>),
     Date(NaiveDate),
-    /// Times have microseconds.
+    /// Times have microsecond precision.
     Time(NaiveTime),
     Timestamp(DateTime<Utc>),
     Interval(Interval),
@@ -67,7 +67,7 @@ impl Type {
 }
 
 impl<'a> Value<'a> {
-    /// A number as JSON has it: an integer if it is whole, NULL if it is not finite.
+    /// Converts a JSON number: an integer if it is whole, and NULL if it is not finite.
     pub(crate) fn of_number(number: f64) -> Value<'a> {
         match whole(number) {
             Some(integer) => Value::Integer(integer),
@@ -80,7 +80,7 @@ impl<'a> Value<'a> {
         Value::Text(text.into())
     }
 
-    /// An array of values in JSON.
+    /// Builds an array from JSON-encoded elements.
     pub(crate) fn array<T: AsRef<str>>(elements: impl IntoIterator<Item = T>) -> Value<'a> {
         let mut text = String::from("[");
         for element in elements {
@@ -93,7 +93,7 @@ impl<'a> Value<'a> {
         Value::Json(text.into())
     }
 
-    /// An object of members whose values are canonical JSON. Canonical itself if they are sorted.
+    /// Builds an object from fields with canonical JSON values. The result is canonical if the fields are sorted.
     pub(crate) fn object<'n>(members: impl IntoIterator<Item = (&'n str, String)>) -> Value<'a> {
         let members = members.into_iter().map(|(name, value)| format!("{}:{value}", quoted(name)));
         Value::Json(format!("{{{}}}", members.collect::<Vec<_>>().join(",")).into())
@@ -115,7 +115,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The same value, without a copy of its text.
+    /// Borrows the value without copying its text.
     pub(crate) fn borrowed(&self) -> Value<'_> {
         match self {
             Value::Text(text) => Value::Text(Cow::Borrowed(text)),
@@ -132,7 +132,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The same value with a text of its own.
+    /// Converts the value into one that owns its text.
     pub(crate) fn into_owned(self) -> Value<'static> {
         match self {
             Value::Text(text) => Value::Text(Cow::Owned(text.into_owned())),
@@ -158,7 +158,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The whole number that it is, whatever its type.
+    /// The value as an integer, if it is a whole number of either numeric type.
     pub(crate) fn as_integer(&self) -> Option<i64> {
         match self {
             Value::Integer(value) => Some(*value),
@@ -167,7 +167,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Its text as `CAST(… AS STRING)` gives it; what [`Value::of_label`] reads.
+    /// Formats the value as `CAST(… AS STRING)` does. [`Value::of_label`] parses this format.
     pub(crate) fn to_text(&self) -> Cow<'_, str> {
         match self {
             Value::Null => "NULL".into(),
@@ -186,7 +186,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The label of types that plain JSON lacks.
+    /// The JSON type label, for types that plain JSON lacks.
     pub(crate) fn label(&self) -> Option<&'static str> {
         Some(match self {
             Value::Integer(_) => "$numberLong",
@@ -200,7 +200,7 @@ impl<'a> Value<'a> {
         })
     }
 
-    /// What `{"label": "text"}` means, if it is a value.
+    /// Decodes a labelled value of the form `{"label": "text"}`.
     pub(crate) fn of_label(label: &str, text: &str) -> Option<Value<'static>> {
         match label {
             "$numberLong" => text.parse().ok().map(Value::Integer),
@@ -213,9 +213,9 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Its canonical JSON. Numbers are plain there; other types have their labels.
+    /// Writes canonical JSON. Numbers are plain, and non-JSON types have a label.
     pub(crate) fn write_json(&self, out: &mut String) {
-        // Writing into a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = match self {
             Value::Null => out.write_str("null"),
             Value::Boolean(value) => write!(out, "{value}"),
@@ -237,7 +237,7 @@ impl<'a> Value<'a> {
         text
     }
 
-    /// The value of canonical JSON.
+    /// Parses canonical JSON.
     pub(crate) fn of_json(text: &'a str) -> Option<Value<'a>> {
         Some(match text.as_bytes().first()? {
             b'n' => Value::Null,
@@ -267,7 +267,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The members of an object, each as canonical JSON.
+    /// The fields of an object, each as canonical JSON.
     pub(crate) fn members(&'a self) -> Result<BTreeMap<Cow<'a, str>, &'a RawValue>, String> {
         match self {
             Value::Json(text) if text.starts_with('{') => {
@@ -277,7 +277,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The complaint about a value of another type.
+    /// The error message for a value that does not have the expected type.
     pub(crate) fn type_error(&self, expected: &str) -> String {
         let text = self.to_text();
         let shown: String = text.chars().take(40).collect();
@@ -285,7 +285,7 @@ impl<'a> Value<'a> {
         format!("{shown}{dots} ({}) is not {expected}", self.kind().name())
     }
 
-    /// Whether two values are the same. Neither is NULL.
+    /// Whether two non-NULL values are equal.
     pub(crate) fn is(&self, other: &Value<'_>) -> Result<bool, String> {
         match (self, other) {
             (Value::Json(left), Value::Json(right)) => Ok(left == right),
@@ -293,13 +293,13 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// How two values are ordered. Neither is NULL. A text beside a date or time is read as one.
+    /// Compares two non-NULL values. A string that is compared with a date or time is parsed as one.
     pub(crate) fn order(&self, other: &Value<'_>) -> Result<Ordering, String> {
         let midnight = |date: &NaiveDate| date.and_time(NaiveTime::MIN).and_utc();
         Ok(match (self, other) {
             (Value::Boolean(left), Value::Boolean(right)) => left.cmp(right),
             (Value::Integer(left), Value::Integer(right)) => left.cmp(right),
-            // Equal as floats: exact as integers, which are larger than any such float has digits for.
+            // Break a tie by comparing as integers, because large integers lose precision as floats.
             (Value::Integer(left), Value::Float(right)) => {
                 (*left as f64).total_cmp(right).then_with(|| i128::from(*left).cmp(&(*right as i128)))
             }
@@ -331,7 +331,7 @@ impl<'a> Value<'a> {
 }
 
 impl Type {
-    /// Reads a date, a time, a timestamp or an interval.
+    /// Parses a date, a time, a timestamp or an interval.
     pub(crate) fn read(self, text: &str) -> Result<Value<'static>, String> {
         match self {
             Type::Date => date(text).map(Value::Date),
@@ -344,9 +344,9 @@ impl Type {
     }
 }
 
-/// A text as JSON has it.
+/// Encodes a string as JSON.
 pub(crate) fn quoted(text: &str) -> String {
-    // Texts have a JSON form.
+    // Serialising a string cannot fail.
     serde_json::to_string(text).unwrap_or_default()
 }
 
@@ -378,7 +378,7 @@ fn time(text: &str) -> Option<NaiveTime> {
     text.parse().ok().map(|time: NaiveTime| time.trunc_subsecs(6))
 }
 
-/// Without a zone it is in UTC, without a time at midnight.
+/// Parses a timestamp. The zone defaults to UTC and the time to midnight.
 fn timestamp(text: &str) -> Option<DateTime<Utc>> {
     let zoned = || DateTime::parse_from_rfc3339(text).ok().map(|time| time.to_utc());
     let plain = |format| NaiveDateTime::parse_from_str(text, format).ok().map(|time| time.and_utc());

@@ -3,14 +3,14 @@
 /// How the rows of a group are divided by time. Lengths are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Window {
-    /// `TUMBLE` and `HOP`: one begins every `step`, counted from 1970, and lasts for `size`.
+    /// `TUMBLE` and `HOP`: windows of length `size` that start every `step`, aligned to the Unix epoch.
     Hop { size: i64, step: i64 },
-    /// `SESSION`: it lasts until no row has come for `gap`.
+    /// `SESSION`: a window that ends after `gap` without rows.
     Session { gap: i64 },
 }
 
 impl Window {
-    /// How many of them a row belongs to, at most.
+    /// Maximum number of windows that a row belongs to.
     pub(crate) fn per_row(self) -> i64 {
         match self {
             Window::Hop { size, step } => (size - 1) / step + 1,
@@ -19,7 +19,7 @@ impl Window {
     }
 }
 
-/// From when to when, in milliseconds since 1970. Groups without a window have the time of their first and last row.
+/// A time range in milliseconds since the Unix epoch. For a group without a window, it covers the first to the last row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) first: i64,

@@ -1,19 +1,19 @@
-//! `COUNT(DISTINCT …)`
+//! The `COUNT(DISTINCT …)` aggregate.
 
 use super::state::State;
 use crate::state_codec::{signed, write_signed};
 use crate::value::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Most values of a group that are told apart. Each change of a state is stored as a whole.
+/// Maximum number of distinct values per group. Every change stores the whole state.
 const MAX_VALUES: usize = 10_000;
 
-/// See the module.
+/// The state of `COUNT(DISTINCT …)` for one group.
 #[derive(Debug, Clone)]
 pub(super) enum Distinct {
-    /// The hashes of all values, sorted: those of 10,000 values are the same in one of 10^11 groups.
+    /// Sorted hashes of the values. With 10,000 values, about one group in 10^11 has a collision.
     Open(Vec<u64>),
-    /// How many there were.
+    /// The final count.
     Finished(i64),
 }
 
@@ -92,7 +92,7 @@ impl State for Distinct {
     }
 }
 
-/// Hashes are stored: that of a value stays the same.
+/// Hashes a value. Hashes are stored, so this function must never change.
 fn hash(value: &Value<'_>) -> u64 {
     match value {
         Value::Text(text) => xxh3_64_with_seed(text.as_bytes(), 1),

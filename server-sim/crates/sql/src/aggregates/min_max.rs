@@ -1,10 +1,10 @@
-//! `MIN`, `MAX` and the values next to them.
+//! The `MIN`, `MAX`, `TOPK` and `TOPKDISTINCT` aggregates.
 
 use super::state::{MAX_VALUE_BYTES, State};
 use crate::state_codec;
 use crate::value::Value;
 
-/// `MAX` or `MIN`, of anything that has an order. NULL if there is no value yet.
+/// `MAX` or `MIN` of any ordered type. NULL until the first value.
 #[derive(Debug, Clone)]
 pub(super) struct MinMax<const IS_GREATEST: bool>(Value<'static>);
 
@@ -30,7 +30,7 @@ impl<const IS_GREATEST: bool> State for MinMax<IS_GREATEST> {
 
     fn join(&mut self, other: &Self) {
         if other.0 != Value::Null {
-            // The first group's type stays, as if all rows had been its own.
+            // If the types differ, the first group's type wins, as it would within one group.
             let _ = self.add(&other.0);
         }
     }
@@ -91,7 +91,7 @@ impl State for Top {
 
     fn join(&mut self, other: &Self) {
         for value in &other.values {
-            // As above.
+            // If the types differ, the first group's type wins.
             let _ = self.add(value);
         }
     }
@@ -125,7 +125,7 @@ impl State for Top {
     }
 }
 
-/// A value as these aggregates keep it.
+/// Checks that a value is ordered and small enough to store, and normalises it.
 fn ordered<'v>(value: &'v Value<'_>) -> Result<Value<'v>, String> {
     match value {
         Value::Json(_) => Err(value.type_error("a value with an order")),

@@ -1,7 +1,7 @@
-//! Functions of groups, and what they keep of each group.
+//! Aggregate functions and their per-group state.
 //!
-//! None of them looks at NULLs. Without any other value `COUNT` is 0 and the others are NULL. Whole numbers are INTEGERs, whether they came
-//! as `7` or as `7.0`: so a result does not depend on the step in which a row came.
+//! Aggregates ignore NULLs. Without any other value, `COUNT` is 0 and the others are NULL. Whole numbers are INTEGERs whether
+//! they arrive as `7` or `7.0`, so a result does not depend on how rows are divided into steps.
 
 mod distinct;
 mod min_max;
@@ -17,7 +17,7 @@ use state::State;
 use std::fmt::Debug;
 use std::ops::Range;
 
-/// Names and numbers of arguments.
+/// The name of each aggregate, with its minimum and maximum number of arguments.
 pub(crate) const NAMES: [(&str, (usize, usize)); 7] = [
     ("COUNT", (1, 1)),
     ("SUM", (1, 1)),
@@ -38,7 +38,7 @@ pub(crate) enum Function {
     Average,
     Least,
     Greatest,
-    /// `TOPK` and `TOPKDISTINCT`: so many of the greatest values.
+    /// `TOPK` and `TOPKDISTINCT`: the `most` largest values.
     Top {
         most: usize,
         is_distinct: bool,
@@ -46,7 +46,7 @@ pub(crate) enum Function {
 }
 
 impl Function {
-    /// Its states, for no group yet.
+    /// Creates an empty state column for this aggregate.
     pub(crate) fn column(self) -> Box<dyn Column> {
         match self {
             Function::Count => States::of(Count::default()),
@@ -60,12 +60,12 @@ impl Function {
     }
 }
 
-/// What one aggregate has seen of each group of a table.
+/// The states of one aggregate for all groups of a table.
 pub(crate) trait Column: Debug + Send {
-    /// Makes room for a group that has seen nothing, in place of the one of this number.
+    /// Initialises an empty state for this group number, replacing any previous state.
     fn begin(&mut self, group: usize);
 
-    /// Takes in what an expression gives for some rows, each for its group. `failed` is told of the values that it does not take.
+    /// Adds an expression's values for a range of rows to their groups. Reports rejected values to `failed`.
     fn add(
         &mut self,
         values: (&Evaluated<'_>, usize),
@@ -74,18 +74,18 @@ pub(crate) trait Column: Debug + Send {
         failed: &mut dyn FnMut(usize, String),
     );
 
-    /// Adds to a group what another one has seen.
+    /// Merges the state of `other` into `group`.
     fn join(&mut self, group: usize, other: usize);
 
     fn value(&self, group: usize) -> Value<'_>;
 
-    /// Forgets what only further values would need.
+    /// Frees state that is only needed to add more values.
     fn finish(&mut self, group: usize);
 
-    /// Writes what is stored of a group: nothing if it has seen nothing.
+    /// Encodes a group's state. An empty state writes nothing.
     fn write(&self, group: usize, out: &mut Vec<u8>);
 
-    /// Takes back what was stored of a group. `None` if it cannot be read.
+    /// Restores a group's state. Returns `None` if it cannot be decoded.
     fn read(&mut self, group: usize, stored: &[u8]) -> Option<()>;
 
     fn held_bytes(&self) -> usize;
@@ -126,7 +126,7 @@ impl<S: State> Column for States<S> {
             if matches!(value, Value::Null) {
                 return;
             }
-            // Rows of no group have the number of none.
+            // Rows without a group have an out-of-range group number.
             let group = groups.get(place).map_or(usize::MAX, |group| *group as usize);
             let Some(state) = self.states.get_mut(group) else { return };
             let before = state.held_bytes();

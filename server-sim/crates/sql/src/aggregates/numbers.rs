@@ -36,7 +36,7 @@ impl State for Count {
     }
 }
 
-/// `SUM`: an INTEGER until a FLOAT comes or the sum needs more than 64 bits.
+/// `SUM`: an INTEGER until a FLOAT is added or the sum exceeds 64 bits.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) enum Sum {
     #[default]
@@ -80,7 +80,7 @@ impl State for Sum {
             (Sum::Whole(sum), Sum::Whole(other)) if sum.checked_add(other).is_some() => {
                 Sum::Whole(sum + other)
             }
-            // A sum that is too large for a FLOAT stays as it is.
+            // If the merged sum overflows a FLOAT, keep the current one.
             (sum, other) => finite(sum.as_float() + other.as_float()).map_or(sum, Sum::Broken),
         };
     }

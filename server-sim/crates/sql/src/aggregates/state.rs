@@ -3,32 +3,33 @@
 use crate::value::Value;
 use std::fmt::Debug;
 
-/// Longest text that is kept for a group.
+/// Maximum size of a value in a group's state.
 pub(super) const MAX_VALUE_BYTES: usize = 64 << 10;
 
-/// What one aggregate has seen of one group.
+/// The accumulator of one aggregate for one group.
 pub(super) trait State: Clone + Debug + Send + 'static {
-    /// Takes in a value that is not NULL.
+    /// Adds a non-NULL value.
     ///
     /// # Errors
-    /// Why it does not. It is as before then.
+    /// The value is rejected. The state is unchanged.
     fn add(&mut self, value: &Value<'_>) -> Result<(), String>;
 
-    /// Adds what another group has seen.
+    /// Merges another group's state into this one.
     fn join(&mut self, other: &Self);
 
     fn value(&self) -> Value<'_>;
 
-    /// Forgets what only further values would need.
+    /// Frees state that is only needed to add more values.
     fn finish(&mut self) {}
 
-    /// Writes what is stored, nothing if no value has come. The first byte says in which form it is: no release changes what one means.
+    /// Encodes the state, or writes nothing if it is empty. The first byte identifies the format, and its meaning must never
+    /// change.
     fn write(&self, out: &mut Vec<u8>);
 
-    /// What was stored. It is called for an empty state.
+    /// Decodes a stored state. `self` is an empty state that supplies the parameters.
     fn read(&self, form: u8, stored: &[u8]) -> Option<Self>;
 
-    /// Bytes outside of the state itself.
+    /// Heap memory in bytes.
     fn held_bytes(&self) -> usize {
         0
     }

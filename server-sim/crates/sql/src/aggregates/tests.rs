@@ -1,13 +1,15 @@
+//! Tests of the aggregate functions.
+
 use super::*;
 use crate::evaluator::{Chunk, Evaluator};
 
-/// What an aggregate gives for the values of one group, and what it does not take.
+/// Returns an aggregate's result for one group, and the errors for rejected values.
 fn of(function: Function, values: &str) -> (String, Vec<String>) {
     let values = Value::of_json(values).unwrap();
     let mut column = function.column();
     column.begin(0);
     let mut failed = Vec::new();
-    // Some come alone, and some together.
+    // Add the values in chunks of one or two.
     for values in values.elements().unwrap().chunks(2) {
         let mut chunk = Chunk::new(1, values.len());
         values.iter().for_each(|value| chunk.push(&mut vec![Value::of_json(value).unwrap()]));

@@ -1,4 +1,4 @@
-//! Functions of arrays. Elements are the same if their canonical JSON is.
+//! Array functions. Two elements are equal if their canonical JSON is equal.
 
 use super::function::{Function, MAX_BYTES, Outcome, TOO_LONG, text};
 use crate::value::{Type, Value};
@@ -57,11 +57,11 @@ fn values<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, String> {
     elements.map(|element| Value::of_json(element).ok_or_else(|| array.type_error("an array"))).collect()
 }
 
-/// The elements in their order, NULLs last.
+/// Sorts the elements in ascending order, with NULLs last.
 fn sorted<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, String> {
     let (mut values, nulls): (Vec<_>, Vec<_>) =
         values(array)?.into_iter().partition(|value| *value != Value::Null);
-    // Sorting needs one order for all.
+    // Sorting needs a total order, so all elements must have comparable types.
     let class = |value: &Value<'_>| if value.kind() == Type::Float { Type::Integer } else { value.kind() };
     if let Some(other) = values.iter().find(|value| class(value) != class(&values[0])) {
         return Err(format!("{}, and cannot be compared", other.type_error(values[0].kind().name())));
@@ -76,6 +76,6 @@ fn last<'a>(array: &Value<'_>, reversed: bool) -> Outcome<'a> {
     if reversed && !sorted.contains(&Value::Null) {
         sorted.reverse();
     }
-    // NULLs stand last: with one the result is NULL.
+    // NULLs sort last, so any NULL element makes the result NULL.
     sorted.pop().map(Value::into_owned).ok_or_else(|| "the array is empty".into())
 }

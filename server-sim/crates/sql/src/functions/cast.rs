@@ -6,7 +6,7 @@ use crate::number::integer;
 use crate::value::{Type, Value};
 use chrono::NaiveTime;
 
-/// The type of a cast: `to`, or arrays of it in so many levels.
+/// The target type of a cast: `to`, possibly nested in arrays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Target {
     pub(crate) to: Type,
@@ -29,7 +29,7 @@ pub(crate) const TYPES: [(&str, Type); 11] = [
 ];
 
 impl Target {
-    /// The value in this type. It is not NULL.
+    /// Casts a non-NULL value to this type.
     pub(crate) fn cast<'a>(self, value: &Value<'a>) -> Outcome<'a> {
         let Some(levels) = self.levels.checked_sub(1) else { return cast(value, self.to) };
         let element = Target { levels, ..self };
@@ -77,7 +77,7 @@ fn cast<'a>(value: &Value<'a>, to: Type) -> Outcome<'a> {
     })
 }
 
-/// A number that is written in a text.
+/// Parses a number from a string.
 fn parsed(text: &str) -> Option<Value<'static>> {
     match text.parse() {
         Ok(integer) => Some(Value::Integer(integer)),
@@ -85,13 +85,13 @@ fn parsed(text: &str) -> Option<Value<'static>> {
     }
 }
 
-/// The value of a JSON text, whatever its form.
+/// Parses JSON text, which need not be canonical.
 fn json(text: &str) -> Option<Value<'static>> {
     let mut member = Vec::new();
     let object = format!(r#"{{"":{text}}}"#);
     crate::struct_codec::write_object_of_text(&mut member, object.as_bytes()).ok()?;
     let mut members = crate::struct_codec::members(&member);
-    // A text such as `1, "b": 2` would be two members.
+    // Reject input such as `1, "b": 2`, which would parse as two fields.
     let (_, value) = members.next()??;
     if members.next().is_some() { None } else { crate::struct_codec::read(value).map(Value::into_owned) }
 }

@@ -3,20 +3,20 @@
 use crate::value::Value;
 use std::hash::{Hash, Hasher};
 
-/// A value, or why the expression failed.
+/// A value, or an error message.
 pub(crate) type Outcome<'a> = Result<Value<'a>, String>;
 
-/// Longest text that an operation gives.
+/// Maximum size of a string or JSON result.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 pub(crate) const TOO_LONG: &str = "the result is too long";
 
-/// A function of SQL.
+/// A scalar SQL function.
 #[derive(Debug)]
 pub(crate) struct Function {
     pub(crate) name: &'static str,
-    /// Fewest and most arguments.
+    /// Minimum and maximum number of arguments.
     pub(crate) arguments: (usize, usize),
-    /// Whether it looks at NULLs. Others give NULL for each.
+    /// Whether the function is called with NULL arguments. Otherwise any NULL argument makes the result NULL.
     pub(crate) takes_null: bool,
     pub(crate) run: for<'a> fn(&[Value<'a>]) -> Outcome<'a>,
 }

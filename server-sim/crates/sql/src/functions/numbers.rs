@@ -1,4 +1,4 @@
-//! Functions of numbers, and questions for the type of a value.
+//! Numeric functions and type checks.
 
 use super::function::{Function, Outcome, number};
 use crate::number::{finite, integer, whole};
@@ -61,7 +61,7 @@ fn is<'a>(of: &[Value<'_>], kind: Type) -> Outcome<'a> {
     Ok(Value::Boolean(of[0].kind() == kind))
 }
 
-/// Nothing for what is no number.
+/// Returns `None` if the value is not a number.
 fn is_whole(value: &Value<'_>) -> Option<bool> {
     match value {
         Value::Integer(_) => Some(true),

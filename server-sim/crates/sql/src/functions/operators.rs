@@ -1,4 +1,4 @@
-//! Operators with a notation of their own, as functions of their operands.
+//! Operators with special syntax, implemented as functions of their operands.
 
 use super::function::{Function, MAX_BYTES, Outcome, TOO_LONG, text, whole_number};
 use crate::value::Value;
@@ -14,7 +14,7 @@ pub(crate) static BETWEEN_SYMMETRIC: Function = Function::new("BETWEEN SYMMETRIC
     Ok(Value::Boolean(first.is_eq() || second.is_eq() || first != second))
 });
 
-/// `x IN (a, …)`. NULL if `x` is none of them and one is NULL.
+/// `x IN (a, …)`. NULL if nothing matches and the list contains NULL.
 pub(crate) static IN: Function = Function::new("IN", (2, usize::MAX), |of| {
     let mut found = Value::Boolean(false);
     for other in &of[1..] {
@@ -64,7 +64,7 @@ pub(crate) static PATH: Function = Function::new("#>", (2, 2), |of| path(&of[0],
 /// `x #>> {'member', 0}`
 pub(crate) static PATH_TEXT: Function = Function::new("#>>", (2, 2), |of| as_text(path(&of[0], &of[1])?));
 
-/// A member of an object or an element of an array; NULL if it lacks that.
+/// Returns a field of an object or an element of an array, or NULL if it is missing.
 fn step<'a>(value: &Value<'_>, key: &Value<'_>) -> Outcome<'a> {
     let found = match value {
         Value::Json(json) if json.starts_with('{') => value

@@ -1,4 +1,4 @@
-//! Functions of texts, NULLs and dates.
+//! String, NULL-handling and date functions.
 
 use super::function::{Function, Outcome, text, whole_number};
 use crate::value::{Value, quoted};
@@ -75,7 +75,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     }),
 ];
 
-/// A part of a text.
+/// Takes a substring, without copying if the value is borrowed.
 fn part<'a>(value: &Value<'a>, part: impl Fn(&str) -> &str) -> Outcome<'a> {
     match value {
         Value::Text(Cow::Borrowed(text)) => Ok(Value::text(part(text))),
@@ -87,12 +87,12 @@ fn count(value: &Value<'_>) -> Result<usize, String> {
     Ok(usize::try_from(whole_number(value)?).unwrap_or(0))
 }
 
-/// Where so many characters end.
+/// Byte offset after the first `count` characters.
 fn place(text: &str, count: usize) -> usize {
     text.char_indices().nth(count).map_or(text.len(), |(place, _)| place)
 }
 
-/// Where the last so many characters begin.
+/// Byte offset of the last `count` characters.
 fn place_from_end(text: &str, count: usize) -> usize {
     match count.checked_sub(1) {
         Some(before) => text.char_indices().rev().nth(before).map_or(0, |(place, _)| place),
@@ -105,7 +105,7 @@ fn format<'v>(format: &'v Value<'_>) -> Result<Vec<Item<'v>>, String> {
     StrftimeItems::new(text(format)?).parse().map_err(|_| format.type_error("a time format"))
 }
 
-/// Seconds since 1970 of a text with a time, a date, or both. Without a zone it is in UTC.
+/// Parses a date with an optional time into seconds since the Unix epoch. The default zone is UTC.
 fn seconds(text: &str, format: &[Item<'_>]) -> Option<i64> {
     let mut parsed = chrono::format::Parsed::new();
     chrono::format::parse(&mut parsed, text, format.iter()).ok()?;

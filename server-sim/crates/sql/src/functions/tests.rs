@@ -1,3 +1,5 @@
+//! Tests of the scalar functions, including edge cases and size limits.
+
 use super::*;
 use crate::parser::constant;
 use crate::value::Value;
@@ -163,7 +165,7 @@ fn results_are_not_far_larger_than_their_arguments() {
     assert_eq!((join.run)(&[elements, separator]), Err(TOO_LONG.into()));
     let long = Value::text("x".repeat(MAX_BYTES / 2));
     assert_eq!((ARRAY.run)(&[long.clone(), long.clone(), long]), Err(TOO_LONG.into()));
-    // Each level quotes what the one inside has quoted.
+    // Each level escapes the quotes of the level inside it.
     let quoted = format!("{}'\"'{}", "TO_STR(SPLIT('@', ".repeat(40), "))".repeat(40));
     assert_eq!(value(&quoted), format!("error: {TOO_LONG}"));
 }

@@ -1,18 +1,18 @@
-//! Groups of a view whose windows have closed. They stay for a while in the form in which they are stored, which takes the least memory.
+//! Retains a view's closed windows in their encoded form, which uses the least memory.
 
 use super::state_schema::Changes;
 use crate::state_codec::{sized, write_sized};
 use std::collections::BTreeMap;
 
-/// About the size of a part. A part goes as a whole.
+/// Approximate size of a part. A part expires as a whole.
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 
-/// See the module. Times are milliseconds since 1970.
+/// The groups of closed windows, by expiry time. Times are in milliseconds since the Unix epoch.
 #[derive(Debug)]
 pub(super) struct ClosedWindows {
-    /// How long a group stays after its window has closed.
+    /// How long a group is retained after its window closes.
     lasting: i64,
-    /// Keys and states behind their lengths, by the second in which they go, in several parts if there are many.
+    /// Length-prefixed keys and states, by expiry second and part number.
     parts: BTreeMap<(i64, u32), Vec<u8>>,
     bytes: usize,
 }
@@ -22,7 +22,7 @@ impl ClosedWindows {
         ClosedWindows { lasting, parts: BTreeMap::new(), bytes: 0 }
     }
 
-    /// Adds a group whose window has closed at a time.
+    /// Adds a group whose window closed at `closed`.
     pub(super) fn add(&mut self, closed: i64, key: &[u8], state: &[u8]) {
         let second = closed.saturating_add(self.lasting).saturating_add(999).div_euclid(1000);
         let last = self.parts.range((second, 0)..=(second, u32::MAX)).next_back();
@@ -39,12 +39,12 @@ impl ClosedWindows {
         self.parts.values().flat_map(|groups| entries(groups))
     }
 
-    /// When the next groups go.
+    /// The next expiry time.
     pub(super) fn next(&self) -> Option<i64> {
         self.parts.first_key_value().map(|((second, _), _)| second.saturating_mul(1000))
     }
 
-    /// Removes a part whose time has come. [`ClosedWindows::next`] tells whether there are more.
+    /// Removes one expired part. [`ClosedWindows::next`] shows whether more are due.
     pub(super) fn remove(&mut self, time: i64, changes: &mut Changes) {
         if self.next().is_some_and(|next| next <= time)
             && let Some((_, groups)) = self.parts.pop_first()

@@ -1,4 +1,4 @@
-//! A query with groups at work.
+//! The operator for grouped queries.
 
 mod closed_windows;
 mod output;
@@ -28,38 +28,38 @@ use view::View;
 use watermark::{Watermark, time_of};
 use window::Windows;
 
-/// Least time between two steps: each gives a result for every group that has changed.
+/// Minimum interval between steps, because each step emits a result for every changed group.
 const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
-/// How long windows take late rows, in milliseconds, unless the query says it.
+/// Default grace period for late rows, in milliseconds.
 pub(crate) const GRACE_MS: i64 = 60_000;
-/// How long groups of a view stay after their window has closed, in milliseconds, unless the query says it.
+/// Default retention of a view's closed windows, in milliseconds.
 pub(crate) const KEEP_MS: i64 = 24 * 3_600_000;
-/// Most groups that go in one step, so that it stays small.
+/// Maximum number of groups closed in one step, which bounds the size of a step.
 const MAX_CLOSED: usize = if cfg!(test) { 100 } else { 64 << 10 };
 
-/// See the module.
+/// Assigns rows to groups and windows, updates their aggregates, and emits the changed groups.
 #[derive(Debug)]
 pub(crate) struct GroupBy {
-    /// Its expressions are those of `GROUP BY`, then the arguments of the aggregates, then the time of a row.
+    /// Evaluates the `GROUP BY` expressions, then the aggregate arguments, then the event time.
     scan: Scan,
-    /// How many values `GROUP BY` names.
+    /// Number of `GROUP BY` expressions.
     by: usize,
     schema: StateSchema,
-    /// For windows by a column of the rows: the text of that.
+    /// For event-time windows: the text of the time expression, and the watermark.
     time: Option<(String, Watermark)>,
     windows: Windows,
     is_final: bool,
     rows: Rows,
     table: Table,
     output: Output,
-    /// For the query of a view, which gives no results.
+    /// Set if the query maintains a view, in which case it emits no results.
     view: Option<View>,
-    /// For one with windows.
+    /// Set for a windowed view.
     closed_windows: Option<ClosedWindows>,
 }
 
 impl GroupBy {
-    /// For a query that has groups.
+    /// Creates the operator. The query must have a grouping.
     pub(crate) fn new(mut select: Select) -> GroupBy {
         let grouping = select.grouping.take().unwrap_or_default();
         let arguments = grouping.aggregates.iter().map(|aggregate| &aggregate.argument);
@@ -87,7 +87,7 @@ impl GroupBy {
         }
     }
 
-    /// Writes up to when windows have closed, if there are some.
+    /// Stores the time up to which windows are closed, if the query has windows.
     fn write_time(&self, changes: &mut Changes) {
         let Some(closed) = self.windows.closed() else { return };
         let behind = self.time.as_ref().and_then(|(_, watermark)| watermark.behind);
@@ -106,7 +106,7 @@ impl GroupBy {
         Some(())
     }
 
-    /// Takes back the group that is stored under a key, of which `key` is the part behind the generation.
+    /// Restores a stored group. `key` is the part of the stored key after the generation.
     fn restore_group(&mut self, stored: &[u8], key: &[u8], state: &[u8]) -> Option<()> {
         if let Some(closed_windows) = &mut self.closed_windows {
             let span = self.table.stored_span(key, state)?;
@@ -120,7 +120,7 @@ impl GroupBy {
         Some(())
     }
 
-    /// Removes groups whose time has come. Those of a view stay for a while if they had a window.
+    /// Removes expired groups. A view retains those that had a window.
     fn close(&mut self, closed: &[u32]) -> Changes {
         let Some(closed_windows) = &mut self.closed_windows else {
             closed.iter().for_each(|group| self.table.remove(*group));
@@ -141,7 +141,7 @@ impl GroupBy {
         changes
     }
 
-    /// Takes rows in.
+    /// Adds rows to their groups.
     fn add(&mut self, batches: &[engine::Rows<'_>], results: &mut Results) -> Result<(), SqlError> {
         let records = Records::read(batches, Some(self.scan.named()), |place, why| {
             results.leave_out(NO_ROW, place, why)
@@ -172,7 +172,7 @@ impl GroupBy {
                     results.leave_out("late", place_of(place), why.to_owned());
                 });
                 table.add(evaluated, *by, &groups, |place, aggregate, why| {
-                    // The other windows of a row do not take its value either.
+                    // Report the error once: the row's other windows reject the same value.
                     if let (0, Some((_, text))) = (back, aggregates.get(aggregate)) {
                         results.leave_out(
                             "left out of an aggregate",

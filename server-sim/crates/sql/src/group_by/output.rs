@@ -1,4 +1,4 @@
-//! Results of groups: those that `HAVING` lets through, with what the query takes of them.
+//! Turns groups into results by applying `HAVING` and the select list.
 
 use super::table::Table;
 use super::view::Request;
@@ -13,10 +13,10 @@ use crate::window::Span;
 use chrono::DateTime;
 use hstream_query::engine::SqlError;
 
-/// See the module.
+/// The compiled `HAVING` condition and select list.
 #[derive(Debug)]
 pub(super) struct Output {
-    /// How many values `GROUP BY` names. They are the first columns of a group.
+    /// Number of `GROUP BY` values, which are the first columns of a group.
     by: usize,
     first_aggregate: usize,
     /// The columns that conditions and expressions need.
@@ -41,7 +41,7 @@ impl Output {
         Output { by, first_aggregate, needed, evaluator: Evaluator::new(having, expressions), members }
     }
 
-    /// What a request takes of the same groups.
+    /// Creates the output for a view read over the same groups.
     pub(super) fn for_request(&self, Request { filter, items }: Request) -> Output {
         Output::of((self.by, self.first_aggregate, self.needed.len()), filter, items)
     }
@@ -88,7 +88,7 @@ impl Output {
         Ok(())
     }
 
-    /// Reads the columns of a group that are wanted.
+    /// Reads the wanted columns of a group.
     fn read<'t>(&self, table: &'t Table, group: u32, wanted: &[bool], values: &mut Vec<Value<'t>>) {
         values.clear();
         if wanted.iter().take(self.by).any(|is_wanted| *is_wanted) {
@@ -138,7 +138,7 @@ fn key_of(table: &Table, group: u32) -> String {
     key
 }
 
-/// What is wrong with a group.
+/// Prefixes an error message with the group that it belongs to.
 fn named(table: &Table, group: u32, why: &str) -> String {
     let key: String = key_of(table, group).chars().take(40).collect();
     if key.is_empty() { why.to_owned() } else { format!("group {key}: {why}") }

@@ -1,4 +1,4 @@
-//! Rows with what divides them into groups: the values of `GROUP BY` as bytes, and a time.
+//! Computes each row's encoded group key and time.
 
 use crate::evaluator::Evaluated;
 use crate::results::Refusal;
@@ -6,20 +6,20 @@ use crate::state_codec;
 use hashbrown::DefaultHashBuilder;
 use std::hash::BuildHasher as _;
 
-/// Most bytes of the values of `GROUP BY`.
+/// Maximum size of the encoded `GROUP BY` values.
 const MAX_KEY_BYTES: usize = 64 << 10;
 
-/// Some rows of a step.
+/// The group keys and times of a chunk of rows.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     hasher: DefaultHashBuilder,
-    /// One key behind another.
+    /// The concatenated keys.
     keys: Vec<u8>,
-    /// End and hash of each key, and the time; nothing for rows that are left out.
+    /// End offset and hash of each key, and the row's time. `None` for a dropped row.
     rows: Vec<Option<(usize, u64, i64)>>,
 }
 
-/// One of them.
+/// The group key and time of one row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row<'a> {
     pub(super) hash: u64,
@@ -33,8 +33,8 @@ impl Rows {
         &self.hasher
     }
 
-    /// Takes in rows whose first expressions are those of `GROUP BY`. `time` gives the time of the one at a place. `failed` is told which are
-    /// left out.
+    /// Reads rows whose first expressions are the `GROUP BY` values. `time` returns the time of the row at an index. Dropped rows
+    /// are reported to `failed`.
     pub(super) fn read(
         &mut self,
         evaluated: &Evaluated<'_>,

@@ -1,13 +1,13 @@
-//! How groups are stored, so that a later statement of the query can go on with those that still fit.
+//! The stored format of groups. It lets a replacement statement keep the state that is still compatible.
 //!
 //! | key | state |
 //! | --- | --- |
 //! | 0 | the [`StateSchema`] |
-//! | 1, generation | up to when windows have closed, and how far their time is behind the clock |
-//! | 2, generation, beginning of the window, values of `GROUP BY` | 0 and the end of a span that rows can move, then number and state of each aggregate |
+//! | 1, generation | the time up to which windows are closed, and the lag of event time behind append time |
+//! | 2, generation, window start, `GROUP BY` values | 0 and the span's end if rows can extend it, then each aggregate's number and state |
 //!
-//! Numbers are varints; the end and the states have their length before them, and states begin with a byte that says their form. A generation
-//! is all groups of one `GROUP BY`: with another one all begin anew, under other keys.
+//! Numbers are varints. The span's end and the states are length-prefixed, and each state starts with a format byte. A generation
+//! comprises all groups of one `GROUP BY` clause. Changing the clause starts a new, empty generation under different keys.
 
 use crate::expression::Expression;
 use crate::parser::Grouping;
@@ -22,22 +22,22 @@ pub(super) const SCHEMA: u8 = 0;
 pub(super) const TIME: u8 = 1;
 pub(super) const GROUP: u8 = 2;
 
-/// The first byte of a stored layout.
+/// Format version, the first byte of a stored schema.
 const FORMAT: u8 = 1;
 
-/// What the states of groups mean.
+/// Describes the stored state of the groups.
 #[derive(Debug)]
 pub(super) struct StateSchema {
     generation: u64,
-    /// What divides rows into groups.
+    /// The text that identifies the grouping.
     grouping: String,
     /// Number and text of each aggregate of the query.
     pub(super) aggregates: Vec<(u64, String)>,
-    /// The next aggregate gets this number. None is given again, as stored groups may still have states of aggregates that are gone.
+    /// The next aggregate number. Numbers are never reused, because stored groups may still hold states of removed aggregates.
     next: u64,
-    /// Whether a store has it, perhaps as an earlier statement has written it.
+    /// Whether a schema is stored, possibly that of an earlier statement.
     is_known: bool,
-    /// Whether a store has it as it is.
+    /// Whether the stored schema is up to date.
     is_stored: bool,
 }
 
@@ -57,7 +57,7 @@ impl StateSchema {
                 Some(Window::Hop { size, step }) => format!("{by}/{size}/{step}/{time}"),
                 Some(Window::Session { gap }) => format!("{by}/{gap}/{time}"),
             },
-            // 0 stands for the end of a span.
+            // Number 0 is reserved for the end of a span.
             aggregates: (1..).zip(texts).collect(),
             next: grouping.aggregates.len() as u64 + 1,
             is_known: false,
@@ -65,15 +65,15 @@ impl StateSchema {
         }
     }
 
-    /// What the keys of its groups begin with, or the key of its time.
+    /// The key prefix of this generation's groups, or the key of its time entry.
     pub(super) fn key(&self, first: u8) -> Vec<u8> {
         let mut key = vec![first];
         write_varint(&mut key, self.generation);
         key
     }
 
-    /// Whether a key is one of these groups, with its first byte and what stands behind the generation. Nothing if the key is damaged, or came
-    /// before the layout.
+    /// Splits a key into whether it belongs to this generation, its first byte, and the remainder. Returns `None` if the key is
+    /// corrupt or no schema has been restored.
     pub(super) fn has<'k>(&self, key: &'k [u8]) -> Option<(bool, u8, &'k [u8])> {
         let (first, mut rest) = key.split_first()?;
         let generation = varint(&mut rest)?;
@@ -91,7 +91,7 @@ impl StateSchema {
         }
     }
 
-    /// Writes it if the store does not have it.
+    /// Stores the schema if it has changed.
     pub(super) fn store(&mut self, changes: &mut Changes) {
         if !self.is_stored {
             (self.is_known, self.is_stored) = (true, true);
@@ -99,7 +99,7 @@ impl StateSchema {
         }
     }
 
-    /// Takes in that of an earlier run, perhaps of another statement. Aggregates with the same text keep their numbers.
+    /// Restores the schema of an earlier run or statement. Aggregates with the same text keep their numbers.
     pub(super) fn restore(&mut self, stored: &[u8]) -> Option<()> {
         let (FORMAT, mut rest) = stored.split_first().map(|(format, rest)| (*format, rest))? else {
             return None;
@@ -133,9 +133,9 @@ impl StateSchema {
 /// Changes of states in the order in which they were made.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// Keys and states, one behind another.
+    /// The concatenated keys and states.
     bytes: Vec<u8>,
-    /// The ends of a key and its state; nothing for a state that is gone.
+    /// End offsets of each key and its state. `None` marks a deletion.
     ends: Vec<(usize, Option<usize>)>,
 }
 
@@ -156,7 +156,7 @@ impl Changes {
         self.ends.push((end, Some(self.bytes.len())));
     }
 
-    /// Key and state of the last change, if it was no removal.
+    /// Key and state of the last change, unless it was a deletion.
     pub(super) fn last(&self) -> Option<(&[u8], &[u8])> {
         let (last, before) = self.ends.split_last()?;
         let start = before.last().map_or(0, |(key, state)| state.unwrap_or(*key));
@@ -175,19 +175,19 @@ impl Changes {
     }
 }
 
-/// Writes a state of a group behind its number, unless it is empty.
+/// Writes an aggregate's number and state, unless the state is empty.
 pub(super) fn write_state(out: &mut Vec<u8>, number: u64, write: impl FnOnce(&mut Vec<u8>)) {
     let before = out.len();
     write_varint(out, number);
     let start = out.len();
     struct_codec::sized(out, write);
-    // The length alone.
+    // Only the length was written, so the state is empty.
     if out.len() == start + 1 {
         out.truncate(before);
     }
 }
 
-/// Reads the states of a group with their numbers. `None` where they are damaged.
+/// Iterates over a group's aggregate numbers and states. Yields `None` for corrupt data.
 pub(super) fn states(mut rest: &[u8]) -> impl Iterator<Item = Option<(u64, &[u8])>> {
     std::iter::from_fn(move || {
         (!rest.is_empty()).then(|| {

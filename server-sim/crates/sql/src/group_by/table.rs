@@ -1,4 +1,4 @@
-//! Groups, and what their aggregates have seen of them.
+//! The in-memory table of groups and their aggregate states.
 
 use super::rows::Row;
 use super::state_schema::{Changes, states, write_state};
@@ -14,37 +14,37 @@ use hstream_query::engine::SqlError;
 use hstream_query::part_of;
 use std::hash::BuildHasher as _;
 
-/// Most bytes that the groups of a query take.
+/// Memory limit for the groups of one query.
 const MAX_HELD_BYTES: usize = 2 << 30;
-/// The group of a row that has none.
+/// The group number of a row that belongs to no group.
 pub(super) const NO_GROUP: u32 = u32::MAX;
 
-/// See the module. Groups have numbers; those of groups that have gone are given again.
+/// A hash table of numbered groups. The numbers of removed groups are reused.
 #[derive(Debug)]
 pub(super) struct Table {
-    /// The numbers by hash.
+    /// Group numbers by hash.
     index: HashTable<u32>,
     hasher: DefaultHashBuilder,
-    /// Nothing for a number without a group.
+    /// The key of each group. `None` for an unused number.
     keys: Vec<Option<Box<[u8]>>>,
     key_bytes: usize,
     free: Vec<u32>,
-    /// Empty if groups have no windows and stay for good.
+    /// Empty if groups have no window and never expire.
     spans: Vec<Span>,
     window: Option<Window>,
     has_spans: bool,
     functions: Vec<Function>,
     columns: Vec<Box<dyn Column>>,
-    /// Groups that have changed since they were [taken](Table::take_changed), and perhaps some that have not.
+    /// Groups changed since the last [`Table::take_changed`]. May include unchanged groups.
     changed: Vec<u32>,
     is_changed: Vec<bool>,
-    /// What the stored keys begin with.
+    /// Prefix of the stored keys.
     first: Vec<u8>,
-    /// The part of the store to which each group belongs.
+    /// The state part of each group.
     parts: Vec<u8>,
-    /// The states that are gone since they were [taken](Table::take_gone).
+    /// Deletions since the last [`Table::take_gone`].
     gone: Changes,
-    /// Whether groups have come back without the time of their last row, as they had stayed for good.
+    /// Whether some groups were restored without a last-row time, because they were stored without a TTL.
     has_undated: bool,
 }
 
@@ -81,17 +81,17 @@ impl Table {
         }
     }
 
-    /// Another table for such groups.
+    /// Creates an empty table with the same configuration.
     pub(super) fn another(&self) -> Table {
         Table::empty(self.functions.clone(), self.window, self.has_spans, self.hasher.clone())
     }
 
-    /// Whether groups with the same key are told apart by the beginning of their windows.
+    /// Whether the window start is part of a group's identity.
     fn is_by_window(&self) -> bool {
         matches!(self.window, Some(Window::Hop { .. }))
     }
 
-    /// The group of a row, which has one in each window, if there are such.
+    /// Finds or creates the group of a row in the given window.
     pub(super) fn group(&mut self, row: Row<'_>, span: Span) -> u32 {
         let is_it = |group: &u32| {
             self.key(*group) == Some(row.key)
@@ -113,7 +113,7 @@ impl Table {
         groups.filter(move |group| self.key(*group) == Some(row.key)).map(|group| (group, self.span(group)))
     }
 
-    /// Adds a group that has seen nothing.
+    /// Adds an empty group.
     pub(super) fn begin(&mut self, row: Row<'_>, span: Span) -> u32 {
         if self.free.is_empty() && self.index.len() == self.index.capacity() {
             self.grow_index();
@@ -137,7 +137,7 @@ impl Table {
         if let Some(known) = self.spans.get_mut(group as usize) {
             *known = span;
         }
-        // The index grows by looking at all the rest.
+        // Growing the index rehashes the keys, which borrows the rest of the table.
         let mut index = std::mem::take(&mut self.index);
         index.insert_unique(hash, group, |group| self.hash_of(*group));
         self.index = index;
@@ -146,7 +146,7 @@ impl Table {
         group
     }
 
-    /// Doubles the index while every number has a group. By itself the index would read the keys in an order that the cache cannot follow.
+    /// Doubles the index while every number is in use. Its built-in resize would read the keys in a cache-unfriendly order.
     fn grow_index(&mut self) {
         let mut index = HashTable::with_capacity(2 * self.keys.len());
         for group in 0..self.keys.len() as u32 {
@@ -156,7 +156,7 @@ impl Table {
     }
 
     fn hash(&self, key: u64, span: Span) -> u64 {
-        // The factor spreads numbers that have many zeros at their end.
+        // The multiplication spreads values that have many trailing zeros.
         key ^ if self.is_by_window() { (span.first as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) } else { 0 }
     }
 
@@ -171,7 +171,7 @@ impl Table {
         }
     }
 
-    /// Notes that a group has changed, and that it has a row in this span.
+    /// Marks a group as changed and extends its span to include this one.
     pub(super) fn widen(&mut self, group: u32, span: Span) {
         self.touch(group);
         let known = self.span(group);
@@ -179,7 +179,7 @@ impl Table {
         if wider == known || !self.has_spans {
             return;
         }
-        // Groups of windows are stored under the beginning.
+        // The stored key of a windowed group includes the window start.
         let has_moved = wider.first < known.first && self.window.is_some();
         if has_moved {
             self.forget(group);
@@ -192,7 +192,7 @@ impl Table {
         }
     }
 
-    /// Makes two sessions one.
+    /// Merges two sessions.
     pub(super) fn join(&mut self, group: u32, other: u32) {
         self.columns.iter_mut().for_each(|column| column.join(group as usize, other as usize));
         self.widen(group, self.span(other));
@@ -205,7 +205,7 @@ impl Table {
         self.take_out(group);
     }
 
-    /// Removes a group from memory alone.
+    /// Removes a group from memory but keeps its stored state.
     pub(super) fn take_out(&mut self, group: u32) {
         if let Ok(entry) = self.index.find_entry(self.hash_of(group), |other| *other == group) {
             entry.remove();
@@ -220,13 +220,13 @@ impl Table {
         }
     }
 
-    /// Forgets what only further rows would need of a group.
+    /// Frees the state that a group only needs to add more rows.
     pub(super) fn finish(&mut self, group: u32) {
         self.columns.iter_mut().for_each(|column| column.finish(group as usize));
     }
 
-    /// Takes in rows, each for its group. Their expressions from `first` on are the arguments of the aggregates. `failed` is told the places
-    /// of rows that one of these does not take.
+    /// Adds rows to their groups. The expressions from `first` onwards are the aggregate arguments. Rows that an aggregate
+    /// rejects are reported to `failed`.
     pub(super) fn add(
         &mut self,
         evaluated: &Evaluated<'_>,
@@ -240,7 +240,7 @@ impl Table {
         }
     }
 
-    /// The groups that have changed, in the order in which they have.
+    /// Takes the changed groups, in order of change.
     pub(super) fn take_changed(&mut self) -> Vec<u32> {
         let mut changed = std::mem::take(&mut self.changed);
         changed.retain(|group| self.is_changed.get_mut(*group as usize).is_some_and(std::mem::take));
@@ -251,7 +251,7 @@ impl Table {
         self.spans.get(group as usize).copied().unwrap_or_default()
     }
 
-    /// Gives groups a time if they have come back without one.
+    /// Assigns a time to groups that were restored without one.
     pub(super) fn date(&mut self, time: i64) {
         if std::mem::take(&mut self.has_undated) {
             let undated = self.spans.iter_mut().filter(|span| **span == Span::default());
@@ -277,7 +277,7 @@ impl Table {
         }
     }
 
-    /// All groups with their spans, if they have some.
+    /// All groups that have a span, with that span.
     pub(super) fn spans(&self) -> impl Iterator<Item = (u32, Span)> {
         let groups = (0..).zip(&self.spans).zip(&self.keys);
         groups.filter(|(_, key)| key.is_some()).map(|((group, span), _)| (group, *span))
@@ -293,18 +293,18 @@ impl Table {
         std::iter::from_fn(move || state_codec::read(&mut rest))
     }
 
-    /// What an aggregate gives for a group.
+    /// The value of an aggregate for a group.
     pub(super) fn value(&self, group: u32, aggregate: usize) -> Value<'_> {
         self.columns.get(aggregate).map_or(Value::Null, |column| column.value(group as usize))
     }
 
-    /// The groups that there are.
+    /// Number of groups.
     pub(super) fn len(&self) -> usize {
         self.index.len()
     }
 
     /// # Errors
-    /// The groups take too much memory, together with so many bytes of others.
+    /// The groups plus `others` bytes exceed the memory limit.
     pub(super) fn check(&self, others: usize) -> Result<(), SqlError> {
         match self.held_bytes() + others {
             ..=MAX_HELD_BYTES => Ok(()),
@@ -315,7 +315,7 @@ impl Table {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        // The allocator adds some bytes to a key.
+        // Allow for allocator overhead per key.
         let keys = self.key_bytes + self.keys.len() * (size_of::<Option<Box<[u8]>>>() + 16);
         let spans = self.spans.len() * size_of::<Span>();
         let columns: usize = self.columns.iter().map(|column| column.held_bytes()).sum();
@@ -323,9 +323,9 @@ impl Table {
     }
 }
 
-/// How groups are stored. The module `state_schema` lists keys and states.
+/// Encoding and decoding of groups. `state_schema` documents the format.
 impl Table {
-    /// Sets what the keys begin with. There are no groups yet.
+    /// Sets the key prefix. The table must be empty.
     pub(super) fn begin_keys(&mut self, first: Vec<u8>) {
         self.first = first;
     }
@@ -346,19 +346,19 @@ impl Table {
         }
     }
 
-    /// Notes that the state of a group is gone.
+    /// Records the deletion of a group's stored state.
     fn forget(&mut self, group: u32) {
         let mut gone = std::mem::take(&mut self.gone);
         gone.remove(|out| self.write_key(group, out));
         self.gone = gone;
     }
 
-    /// The states that are gone since the last call.
+    /// Takes the deletions since the last call.
     pub(super) fn take_gone(&mut self) -> Changes {
         std::mem::take(&mut self.gone)
     }
 
-    /// Writes key and state of a group, if it is there. Aggregates have these numbers.
+    /// Encodes a group's key and state, if the group exists. `aggregates` supplies the aggregate numbers.
     pub(super) fn write(&self, group: u32, aggregates: &[(u64, String)], out: &mut Changes) {
         if self.key(group).is_none() {
             return;
@@ -380,13 +380,13 @@ impl Table {
         out.set(|out| self.write_key(group, out), state);
     }
 
-    /// The groups of a part of the store.
+    /// The groups in one state part.
     pub(super) fn part(&self, part: u32) -> impl Iterator<Item = u32> {
         let groups = (0..).zip(&self.parts);
         groups.filter(move |(_, of)| u32::from(**of) == part).map(|(group, _)| group)
     }
 
-    /// Takes a stored key apart, without its beginning: the beginning of the window, and the values of `GROUP BY`.
+    /// Splits a stored key, without its prefix, into the window start and the `GROUP BY` values.
     pub(super) fn take_apart<'k>(&self, mut key: &'k [u8]) -> Option<(i64, &'k [u8])> {
         let first = if self.window.is_some() { signed(&mut key)? } else { 0 };
         Some((first, key))
@@ -406,7 +406,7 @@ impl Table {
         Some(if self.window.is_some() { Span { first, last } } else { Span { first: last, last } })
     }
 
-    /// Takes back a group that was written, whose key has so many values. Nothing if it cannot be read.
+    /// Restores a stored group. Returns `None` if it cannot be decoded.
     pub(super) fn restore(
         &mut self,
         key: &[u8],
@@ -425,7 +425,7 @@ impl Table {
         let mut next = 0;
         for state in states(state) {
             let (number, state) = state?;
-            // They mostly stand in this order. States of aggregates that are gone stay where they are until the group changes.
+            // States are usually in this order. Those of removed aggregates remain stored until the group changes.
             let mut places = (next..aggregates.len()).chain(0..next);
             if let Some(place) =
                 places.find(|place| aggregates.get(*place).is_some_and(|(known, _)| *known == number))
@@ -435,7 +435,7 @@ impl Table {
             }
         }
         self.has_undated |= self.window.is_none() && self.has_spans && span == Span::default();
-        // It is as it was stored.
+        // A restored group is unchanged.
         self.changed.pop();
         *self.is_changed.get_mut(group as usize)? = false;
         Some(span)

@@ -1,4 +1,4 @@
-//! What `SELECT … FROM view` is answered: its condition and its items become ones over the groups of the view.
+//! Plans `SELECT … FROM view` by rewriting its condition and select list in terms of the view's groups.
 
 use crate::expression::{Comparison, Expression, Operation};
 use crate::parser::{self, Item, Select, nearest};
@@ -8,14 +8,14 @@ use crate::state_codec;
 use crate::value::{Type, Value};
 use hstream_query::engine::SqlError;
 
-/// Most operations of a request, with those of the view in place of its columns.
+/// Maximum number of operations in a request, after the view's expressions are substituted.
 const MAX_OPERATIONS: usize = 100_000;
 
-/// What the query of a view takes of its groups.
+/// The condition and select list of a view's query.
 #[derive(Debug)]
 pub(super) struct View {
     having: Option<Expression>,
-    /// Names and values of its members.
+    /// Name and expression of each view column.
     members: Vec<(String, Expression)>,
 }
 
@@ -36,7 +36,7 @@ impl View {
     }
 
     /// # Errors
-    /// What cannot be asked of a view, or what it does not have.
+    /// The request uses an unsupported clause or an unknown column.
     pub(super) fn request(&self, select: Select) -> Result<Request, SqlError> {
         if select.grouping.is_some() || select.unsupported.is_some() {
             let said =
@@ -67,14 +67,14 @@ impl View {
                 Item::Member(name, expression) => {
                     items.push(Item::Member(name.clone(), over_groups(expression)?));
                 }
-                // There is no record that would have it.
+                // A view read returns no records, so a key has no effect.
                 Item::Key(_) => {}
             }
         }
         Ok(Request { filter, items })
     }
 
-    /// What the view has as a column.
+    /// Resolves a column of the view to its expression.
     fn column(&self, column: &Column, view: &str) -> Result<Expression, SqlError> {
         let name = column.name();
         let known = match column {
@@ -83,7 +83,7 @@ impl View {
         };
         match known {
             Some((_, value @ (Expression::Column(_) | Expression::Constant(_)))) => Ok(value.clone()),
-            // What fails is NULL in the view.
+            // A failed expression is NULL in the view.
             Some((_, value)) => call(Operation::OrNull, vec![value.clone()]),
             None => {
                 let known = || self.members.iter().map(|(name, _)| name.as_str());
@@ -96,7 +96,7 @@ impl View {
     }
 }
 
-/// An expression with others in place of its columns. It may have so many operations as are left.
+/// Substitutes expressions for columns, within the remaining operation budget.
 fn replaced(
     expression: &Expression,
     columns: &[Expression],
@@ -132,7 +132,7 @@ fn too_large() -> SqlError {
 }
 
 impl Request {
-    /// The values of `GROUP BY` as bytes if the condition names one for each, so that no other group has to be looked at.
+    /// Returns the encoded group key if the condition fixes every `GROUP BY` value, which allows a lookup instead of a scan.
     pub(super) fn key(&self, by: usize) -> Option<Vec<u8>> {
         let mut wanted = vec![None; by];
         find(self.filter.as_ref()?, &mut wanted);
@@ -160,7 +160,7 @@ fn find<'e>(condition: &'e Expression, wanted: &mut [Option<&'e Value<'static>>]
     }
 }
 
-/// Whether only values with the same bytes are equal to it. A text is also equal to the date that it means.
+/// Whether equality with this value implies equal encodings. A string can also equal the date that it spells.
 fn has_one_form(value: &Value<'_>) -> bool {
     match value {
         Value::Boolean(_) | Value::Integer(_) | Value::Float(_) => true,

@@ -1,4 +1,4 @@
-//! The time of a query by which its windows end.
+//! The event-time watermark, which closes windows over a time column.
 
 use crate::functions::cast::Target;
 use crate::value::{Type, Value};
@@ -6,28 +6,28 @@ use chrono::DateTime;
 use hstreamdb_proto::written::time::check;
 use std::collections::BTreeMap;
 
-/// A shard from which nothing has come for so long, in milliseconds, does not hold the time up.
+/// A shard that is idle for this many milliseconds no longer holds back the watermark.
 const IDLE_MS: i64 = 60_000;
 
-/// For windows by a column of rows. Their times may be years ago, so it goes by the newest of each shard, and from there on as fast as all
-/// clocks. A time in the future does not move it.
+/// Tracks event time, which may be years in the past. The watermark follows the newest event time of each shard and then advances
+/// at the rate of wall time. Event times in the future do not advance it.
 #[derive(Debug, Default)]
 pub(super) struct Watermark {
-    /// When the last row of a shard was appended, and by how much its newest time was behind that.
+    /// For each shard, the append time of its last row and the lag of its newest event time behind that.
     shards: BTreeMap<u64, (i64, i64)>,
-    /// By how much the windows are behind the time at which rows are appended; nothing before the first row.
+    /// Lag of the watermark behind append time. `None` before the first row.
     pub(super) behind: Option<i64>,
 }
 
 impl Watermark {
-    /// Notes a row of a shard, when it was appended, and its time.
+    /// Records the append time and event time of a row.
     pub(super) fn note(&mut self, shard: u64, appended: i64, time: i64) {
         let behind = (appended - time).max(0);
         let (last, least) = self.shards.entry(shard).or_insert((appended, behind));
         (*last, *least) = (appended.max(*last), behind.min(*least));
     }
 
-    /// The time of the windows when everything that was appended up to `now` is read.
+    /// Returns the watermark, given that all rows appended up to `now` have been read.
     pub(super) fn at(&mut self, now: i64) -> Option<i64> {
         let all = self.shards.values().map(|(_, behind)| *behind).max();
         self.shards.retain(|_, (last, _)| *last + IDLE_MS > now);
@@ -37,10 +37,10 @@ impl Watermark {
     }
 }
 
-/// The time that a value means, in milliseconds since 1970.
+/// Converts a value to milliseconds since the Unix epoch.
 ///
 /// # Errors
-/// Why the value means no time.
+/// The value is not a valid time.
 pub(super) fn time_of(value: &Value<'_>) -> Result<i64, String> {
     let time = match value {
         Value::Null => return Err("it is NULL".into()),

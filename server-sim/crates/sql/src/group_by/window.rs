@@ -1,25 +1,25 @@
-//! Windows of time: which of them a row belongs to, and when their groups go.
+//! Assigns rows to time windows and decides when groups expire.
 
 use super::rows::{Row, Rows};
 use super::table::{NO_GROUP, Table};
 use crate::window::{Span, Window};
 
-/// Finds the groups of rows, and those that have to go.
+/// The window assignment and expiry state of a query.
 #[derive(Debug)]
 pub(super) struct Windows {
     window: Option<Window>,
-    /// How long a group stays after its span; nothing if it stays for good.
+    /// How long a group is kept after its span ends. `None` if groups never expire.
     lingers: Option<i64>,
-    /// Groups that had to go up to this time take no more rows.
+    /// Groups that expired at or before this time accept no more rows.
     closed: i64,
-    /// No group has to go before.
+    /// Lower bound for the next expiry.
     next: i64,
-    /// Sessions that a row joins, for the time being.
+    /// Scratch buffer for the sessions that a row merges.
     joined: Vec<u32>,
 }
 
 impl Windows {
-    /// Groups of a window take late rows for `grace`. Others go when no row has come for `ttl`.
+    /// Windows accept late rows for `grace`. Groups without a window expire after `ttl` without rows.
     pub(super) fn new(window: Option<Window>, grace: i64, ttl: Option<i64>) -> Windows {
         let lingers = match window {
             Some(Window::Hop { .. }) => Some(grace),
@@ -34,8 +34,7 @@ impl Windows {
         self.window.map_or(1, Window::per_row)
     }
 
-    /// Finds one group of each row: that of its newest window, or of the window so many steps `back`. `late` is told of rows that come too
-    /// late for one.
+    /// Assigns each row to its newest window, or to the window `back` steps earlier. Late rows are reported to `late`.
     pub(super) fn assign(
         &mut self,
         table: &mut Table,
@@ -81,7 +80,8 @@ impl Windows {
         }
     }
 
-    /// The session of a row, which may join some that are there. `groups` are those of the rows before. Nothing if it comes too late.
+    /// Finds a row's session, merging sessions if needed. `groups` holds the groups of the preceding rows. Returns `None` for a
+    /// late row.
     fn session(&mut self, table: &mut Table, row: Row<'_>, gap: i64, groups: &mut [u32]) -> Option<u32> {
         let span = Span { first: row.time, last: row.time };
         let mut joined = std::mem::take(&mut self.joined);
@@ -104,17 +104,17 @@ impl Windows {
         Some(*group)
     }
 
-    /// When a group has to go.
+    /// The expiry time of a group.
     pub(super) fn end(&self, span: Span) -> i64 {
         self.lingers.map_or(i64::MAX, |lingers| span.last.saturating_add(lingers))
     }
 
-    /// Up to when windows have closed, if there are some.
+    /// The time up to which windows are closed, if the query has windows.
     pub(super) fn closed(&self) -> Option<i64> {
         (self.window.is_some() && self.closed > i64::MIN).then_some(self.closed)
     }
 
-    /// Takes back up to when windows had closed.
+    /// Restores the time up to which windows are closed.
     pub(super) fn restore_closed(&mut self, closed: i64) {
         self.closed = closed;
     }
@@ -124,17 +124,17 @@ impl Windows {
         self.end(span) <= self.closed
     }
 
-    /// Takes back a group.
+    /// Accounts for the expiry of a restored group.
     pub(super) fn restore(&mut self, span: Span) {
         self.next = self.next.min(self.end(span));
     }
 
-    /// When the next group may have to go.
+    /// The earliest time at which a group may expire.
     pub(super) fn next(&self) -> Option<i64> {
         (self.next < i64::MAX).then_some(self.next)
     }
 
-    /// Groups that have to go at a time, so many at most. [`Windows::next`] tells whether there are more.
+    /// Returns up to `most` groups that have expired at `time`. [`Windows::next`] shows whether more are due.
     pub(super) fn close(&mut self, table: &Table, time: i64, most: usize) -> Vec<u32> {
         self.closed = self.closed.max(time);
         let mut closed = Vec::new();
@@ -148,7 +148,7 @@ impl Windows {
                     self.next = self.next.min(end);
                 }
             }
-            // Looking at all groups takes time. Those without a window need not go at the moment.
+            // Scanning all groups is expensive, and groups without a window need not expire punctually.
             if let (None, Some(lingers)) = (self.window, self.lingers) {
                 self.next = self.next.max(self.closed.saturating_add(lingers / 64));
             }

@@ -6,11 +6,11 @@ use crate::record::Column;
 use crate::window::Window;
 use hstream_query::engine::{Options, Query};
 
-/// What a query says.
+/// A parsed query.
 #[derive(Debug)]
 pub(crate) struct Select {
     pub(crate) query: Query,
-    /// Whether `EMIT …` stands behind it.
+    /// Whether the query has an `EMIT …` clause.
     pub(super) emits: bool,
     pub(super) options: Options,
     /// The columns that its expressions name.
@@ -18,16 +18,16 @@ pub(crate) struct Select {
     pub(crate) items: Vec<Item>,
     /// The condition of `WHERE`, and its text.
     pub(crate) filter: Option<(Expression, String)>,
-    /// How it groups its rows, if it does. Its items are about groups then.
+    /// The grouping, if any. The select list then refers to the columns of groups.
     pub(crate) grouping: Option<Grouping>,
-    /// The first part that is read, and does not run yet.
+    /// The first feature that parses but cannot run yet.
     pub(crate) unsupported: Option<&'static str>,
 }
 
-/// What a result has.
+/// An item of the select list.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Item {
-    /// `*`: every member that has no item of its own.
+    /// `*`: every field that has no item of its own.
     All,
     /// `… AS @key`: the key of the result.
     Key(Expression),
@@ -38,31 +38,31 @@ pub(crate) enum Item {
 #[derive(Debug)]
 pub(crate) struct Aggregate {
     pub(crate) function: Function,
-    /// What it takes of each row.
+    /// The argument, evaluated for each row.
     pub(crate) argument: Expression,
-    /// As it was written, with its name in capitals and without blanks.
+    /// The source text, with the name in upper case and without spaces.
     pub(crate) text: String,
 }
 
-/// The columns that groups with a window have behind the values of `GROUP BY`.
+/// The columns of a windowed group that follow the `GROUP BY` values.
 pub(crate) const WINDOW: [&str; 2] = ["window_start", "window_end"];
 
-/// How a query groups its rows. What it takes of its groups has columns of their own: the values of `GROUP BY`, those of the
-/// [window](WINDOW) if there is one, and the aggregates.
+/// The grouping of a query. The columns of a group are the `GROUP BY` values, the [window](WINDOW) bounds if any, and the
+/// aggregates.
 #[derive(Debug, Default)]
 pub(crate) struct Grouping {
-    /// What `GROUP BY` names, and its text.
+    /// The `GROUP BY` expressions and their source text.
     pub(crate) by: Vec<(Expression, String)>,
     pub(crate) window: Option<Window>,
-    /// What gives the time of a row, and its text, if that is not when it was appended.
+    /// The event-time expression and its source text. `None` selects append time.
     pub(crate) time: Option<(Expression, String)>,
-    /// Whether results come only once a window has closed.
+    /// Whether results are emitted only when a window closes.
     pub(crate) is_final: bool,
-    /// How long a window takes late rows, in milliseconds.
+    /// Grace period for late rows, in milliseconds.
     pub(crate) grace: Option<i64>,
-    /// How long closed windows of a view stay, in milliseconds.
+    /// Retention of a view's closed windows, in milliseconds.
     pub(crate) keep: Option<i64>,
-    /// How long groups without a window stay after their last row, in milliseconds.
+    /// How long a group without a window is kept after its last row, in milliseconds.
     pub(crate) ttl: Option<i64>,
     pub(crate) aggregates: Vec<Aggregate>,
     /// The condition of `HAVING`, and its text.

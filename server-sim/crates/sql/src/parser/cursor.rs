@@ -7,27 +7,27 @@ use crate::record::Column;
 use hstream_query::engine::SqlError;
 use std::collections::HashMap;
 
-/// Most levels of an expression, and of parentheses.
+/// Maximum nesting depth of expressions and parentheses.
 pub(super) const MAX_LEVELS: usize = 100;
 /// Longest name, in characters.
 const MAX_NAME_CHARS: usize = 255;
-/// How much two names have in common, between 0 and 1, when one is taken for the other.
+/// Minimum similarity, from 0 to 1, for suggesting a name.
 const MIN_SIMILARITY: f64 = 0.6;
 
 pub(super) struct Parser<'a> {
     pub(super) text: &'a str,
     pub(super) tokens: Vec<SpannedToken>,
     pub(super) next: usize,
-    /// What was looked for in place of the next token.
+    /// The tokens that were tried at the current position, for error messages.
     pub(super) expected: Vec<&'static str>,
     pub(super) levels: usize,
     /// The columns that the query has named so far.
     pub(super) columns: HashMap<Column, usize>,
-    /// Streams that were named before a column, and where.
+    /// Stream names used to qualify columns, with their offsets.
     pub(super) qualifiers: Vec<(String, usize)>,
-    /// Why there may be no aggregate here.
+    /// The error message to use if aggregates are not allowed here.
     pub(super) no_aggregates: Option<&'static str>,
-    /// Those that the query has named so far.
+    /// The aggregates parsed so far.
     pub(super) aggregates: Vec<Aggregate>,
     /// Whether the query fills a view.
     pub(super) is_view: bool,
@@ -53,7 +53,7 @@ impl<'a> Parser<'a> {
         &self.tokens[self.next].token
     }
 
-    /// The token behind the next one.
+    /// The token after the next one.
     pub(super) fn peek_second(&self) -> &Token {
         self.tokens.get(self.next + 1).map_or(&Token::End, |placed| &placed.token)
     }
@@ -72,7 +72,7 @@ impl<'a> Parser<'a> {
         matches!(token, Token::Word(found) if found.eq_ignore_ascii_case(word))
     }
 
-    /// Takes a keyword if it stands here.
+    /// Consumes the keyword if it is next.
     pub(super) fn word(&mut self, word: &'static str) -> bool {
         let is_here = Self::is_word(self.peek(), word);
         if is_here {
@@ -83,7 +83,7 @@ impl<'a> Parser<'a> {
         is_here
     }
 
-    /// Takes a symbol if it stands here.
+    /// Consumes the symbol if it is next.
     pub(super) fn symbol(&mut self, symbol: &'static str) -> bool {
         let is_here = *self.peek() == Token::Symbol(symbol);
         if is_here {
@@ -94,7 +94,7 @@ impl<'a> Parser<'a> {
         is_here
     }
 
-    /// Takes the first of some operators that stands here. Errors do not list them.
+    /// Consumes the first matching operator. Operators are not listed as expected tokens in errors.
     pub(super) fn operator<T: Copy>(&mut self, operators: &[(&str, T)]) -> Option<T> {
         let Token::Symbol(found) = self.peek() else { return None };
         let (_, operator) = operators.iter().find(|(symbol, _)| symbol == found)?;
@@ -110,7 +110,7 @@ impl<'a> Parser<'a> {
         if self.symbol(symbol) { Ok(()) } else { Err(self.unexpected()) }
     }
 
-    /// Takes one of some keywords.
+    /// Consumes one of the keywords, or fails.
     pub(super) fn one_of<T: Copy>(&mut self, words: &[(&'static str, T)]) -> Result<T, SqlError> {
         match words.iter().find(|(word, _)| self.word(word)) {
             Some((_, meaning)) => Ok(*meaning),
@@ -118,7 +118,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Items between commas.
+    /// Parses a comma-separated list.
     pub(super) fn list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, SqlError>,
@@ -130,7 +130,7 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    /// The name of a stream or the like.
+    /// Parses the name of a stream or another resource.
     pub(super) fn name(&mut self, what: &'static str) -> Result<String, SqlError> {
         let (Token::Word(name) | Token::Quoted(name)) = self.peek() else {
             self.expected.push(what);
@@ -144,7 +144,7 @@ impl<'a> Parser<'a> {
         Ok(name)
     }
 
-    /// The semicolon, and nothing behind it.
+    /// Expects a semicolon followed by the end of the input.
     pub(super) fn end(&mut self) -> Result<(), SqlError> {
         if *self.peek() == Token::End {
             return Err(self.refused("the text ends here: expected a \";\" at the end of a statement"));
@@ -177,7 +177,7 @@ impl<'a> Parser<'a> {
         lexer::error(self.text, offset, message)
     }
 
-    /// The error for a token that nothing takes.
+    /// The error for an unexpected token.
     pub(super) fn unexpected(&self) -> SqlError {
         let placed = &self.tokens[self.next];
         let found = match &placed.token {
@@ -193,7 +193,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// An operation, unless it has too many levels.
+/// Builds a call. Returns `None` if it is nested too deeply.
 pub(crate) fn call(operation: Operation, arguments: Vec<Expression>) -> Option<Expression> {
     let depth = |argument: &Expression| match argument {
         Expression::Call { depth, .. } => *depth,
@@ -203,7 +203,7 @@ pub(crate) fn call(operation: Operation, arguments: Vec<Expression>) -> Option<E
     (depth <= MAX_LEVELS).then_some(Expression::Call { operation, arguments, depth })
 }
 
-/// `A, B or ","`
+/// Formats alternatives as `A, B or ","`.
 pub(super) fn listed(names: &[&str]) -> String {
     let shown = |name: &&str| match name.chars().all(|c| c.is_alphanumeric() || c == ' ' || c == '_') {
         true => (*name).to_owned(),
@@ -217,7 +217,7 @@ pub(super) fn listed(names: &[&str]) -> String {
     }
 }
 
-/// The known name that is nearest to a word, as the end of an error text.
+/// Suggests the closest known name, as a suffix for an error message.
 pub(crate) fn nearest<'n>(word: &str, names: impl IntoIterator<Item = &'n str>) -> String {
     if word.len() > MAX_NAME_CHARS {
         return String::new();

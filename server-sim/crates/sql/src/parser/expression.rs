@@ -1,5 +1,7 @@
-//! Expressions. From weak to strong: `OR`, `AND`, `NOT`, comparisons, `BETWEEN` and its kin, `+ -`, `* / %`, signs, and what stands behind a
-//! value: `::`, `[…]`, `->`.
+//! Parses expressions.
+//!
+//! Precedence from lowest to highest: `OR`, `AND`, `NOT`, comparisons, `BETWEEN` and similar predicates, `+ -`, `* / %`, signs,
+//! and the postfix operators `::`, `[…]` and `->`.
 
 use super::cursor::{MAX_LEVELS, Parser, nearest};
 use super::lexer::Token;
@@ -11,7 +13,7 @@ use crate::record::Column;
 use crate::value::{Type, Value};
 use hstream_query::engine::SqlError;
 
-/// What stands between operands. Strengths say what binds first.
+/// An infix operator.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Infix {
     /// `OR` and `AND`
@@ -54,7 +56,7 @@ static PATHS: [(&str, &Function); 4] = [
 
 const UNITS: [&str; 7] = ["SECOND", "MINUTE", "HOUR", "DAY", "WEEK", "MONTH", "YEAR"];
 
-/// Words that begin something else, so no column has such a name without quotes.
+/// Reserved words, which must be quoted to be used as column names.
 const RESERVED: [&str; 13] =
     ["SELECT", "FROM", "WHERE", "GROUP", "HAVING", "AS", "AND", "OR", "NOT", "BETWEEN", "IN", "IS", "EMIT"];
 
@@ -78,7 +80,7 @@ impl Parser<'_> {
         Ok(constant)
     }
 
-    /// Operands and all that stands between them, as long as that binds at least so strongly.
+    /// Parses operands and infix operators with a precedence of at least `weakest`.
     fn operands(&mut self, weakest: u8) -> Result<Expression, SqlError> {
         self.levels += 1;
         if self.levels > MAX_LEVELS {
@@ -92,7 +94,7 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    /// What stands here between operands, and how strongly it binds.
+    /// Peeks at the next infix operator and its precedence.
     fn infix(&self) -> Option<(Infix, u8)> {
         let begins_range = |token: &Token| Self::is_word(token, "BETWEEN") || Self::is_word(token, "IN");
         match self.peek() {
@@ -118,7 +120,7 @@ impl Parser<'_> {
                 let right = self.operands(strength + 1)?;
                 self.call(operation, vec![left, right])
             }
-            // One operation for all: many of them are no deep expression.
+            // Flatten the chain into one call, so that a long chain does not count as deep nesting.
             Infix::Joined(word, operation) => {
                 let mut operands = vec![left];
                 while Self::is_word(self.peek(), word) {
@@ -160,7 +162,7 @@ impl Parser<'_> {
         if is_negated { self.call(Operation::Not, vec![expression]) } else { Ok(expression) }
     }
 
-    /// A value with what stands before and behind it.
+    /// Parses a value with its prefix and postfix operators.
     fn signed(&mut self) -> Result<Expression, SqlError> {
         if Self::is_word(self.peek(), "NOT") {
             self.advance();
@@ -190,7 +192,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What stands behind a value.
+    /// Parses postfix operators.
     fn behind(&mut self, mut value: Expression) -> Result<Expression, SqlError> {
         loop {
             value = if let Some(path) = self.operator(&PATHS) {
@@ -218,7 +220,7 @@ impl Parser<'_> {
     }
 
     fn value(&mut self) -> Result<Expression, SqlError> {
-        // First of all, as this is how expressions become deep.
+        // Handle parentheses first, because deep recursion goes through here.
         if self.operator(&[("(", ())]).is_some() {
             let expression = self.expression()?;
             return self.expect_symbol(")").map(|()| expression);
@@ -292,7 +294,7 @@ impl Parser<'_> {
     fn number(&mut self, digits: &str) -> Result<Expression, SqlError> {
         let number = match digits.parse() {
             Ok(integer) => Some(Value::Integer(integer)),
-            // Integers that are too large become floats; `7.0` says that it is one.
+            // An integer that is too large becomes a float. `7.0` is always a float.
             Err(_) => digits.parse().ok().and_then(crate::number::finite).map(Value::Float),
         };
         let number = number.ok_or_else(|| self.refused("this number is too large"))?;
@@ -300,7 +302,7 @@ impl Parser<'_> {
         Ok(Expression::Constant(number))
     }
 
-    /// `INTERVAL 5 MINUTE`, also with the number in quotes, as the standard has it.
+    /// Parses `INTERVAL 5 MINUTE`. The number may be quoted, as in standard SQL.
     pub(super) fn interval(&mut self) -> Result<Interval, SqlError> {
         self.expect_word("INTERVAL")?;
         let is_negative = self.operator(&[("-", ())]).is_some();
@@ -340,7 +342,7 @@ impl Parser<'_> {
         Ok(cast::Target { to, levels })
     }
 
-    /// Expressions up to a symbol, which may stand here at once.
+    /// Parses a possibly empty list of expressions up to the closing symbol.
     pub(super) fn until(&mut self, close: &'static str) -> Result<Vec<Expression>, SqlError> {
         if self.symbol(close) {
             return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! `FROM`: streams, windows over them, and joins.
+//! Parses `FROM`: streams, windows and joins.
 
 use super::cursor::{Parser, nearest};
 use super::lexer::Token;
@@ -6,15 +6,15 @@ use crate::expression::Expression;
 use crate::window::Window;
 use hstream_query::engine::SqlError;
 
-/// Most streams that one query reads.
+/// Maximum number of source streams per query.
 const MAX_SOURCES: usize = 16;
-/// Most windows that one record belongs to: a day of minutes. Each has groups of its own.
+/// Maximum number of windows per record: one day in steps of a minute. Each window has its own groups.
 const MAX_WINDOWS: i64 = 1440;
 
-/// What FROM names.
+/// A parsed `FROM` clause.
 #[derive(Default)]
 pub(super) struct From {
-    /// Streams and what the query calls them.
+    /// The streams and their aliases.
     pub(super) streams: Vec<(String, Option<String>)>,
     pub(super) is_joined: bool,
     /// The first window.
@@ -26,7 +26,7 @@ pub(super) struct Windowed {
     pub(super) name: &'static str,
     pub(super) offset: usize,
     pub(super) window: Window,
-    /// What gives the time of a row, and its text.
+    /// The event-time expression and its source text.
     pub(super) time: Option<(Expression, String)>,
 }
 
@@ -72,7 +72,7 @@ impl Parser<'_> {
                 self.refused("queries inside FROM are not supported: give them a stream of their own")
             );
         }
-        // SLIDE is how the manual calls SESSION.
+        // SLIDE is the upstream manual's name for SESSION.
         const WINDOWS: [&str; 4] = ["TUMBLE", "HOP", "SESSION", "SLIDE"];
         let window = match (self.peek(), self.peek_second()) {
             (Token::Word(word), Token::Symbol("(")) => {
@@ -147,7 +147,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Streams are known once FROM is read.
+    /// Checks column qualifiers against the streams, which are known only after `FROM` is parsed.
     pub(super) fn check_qualifiers(&self, from: &From) -> Result<(), SqlError> {
         let known = || from.streams.iter().flat_map(|(stream, alias)| alias.iter().chain([stream]));
         match self.qualifiers.iter().find(|(name, _)| !known().any(|known| known == name)) {

@@ -1,4 +1,4 @@
-//! Aggregates, `GROUP BY` and `HAVING`.
+//! Parses aggregates, `GROUP BY` and `HAVING`.
 
 use super::ast::{Aggregate, Grouping, Item, WINDOW};
 use super::{cursor::Parser, from::From, lexer::Token};
@@ -9,10 +9,10 @@ use crate::value::Value;
 use hstream_query::engine::SqlError;
 use std::ops::Range;
 
-/// Most values that `TOPK` gives.
+/// Maximum `k` of `TOPK`.
 const MAX_TOP: usize = 1000;
 
-/// Most values of `GROUP BY`, and most aggregates.
+/// Maximum numbers of `GROUP BY` expressions and of aggregates.
 const MAX_GROUP_BY_VALUES: usize = 100;
 const MAX_AGGREGATES: usize = 1000;
 
@@ -76,7 +76,7 @@ impl Parser<'_> {
         self.call(Operation::Aggregate(index), Vec::new())
     }
 
-    /// Whether `DISTINCT` stands here, and not a column of that name.
+    /// Whether the next token is the keyword `DISTINCT` rather than a column with that name.
     fn begins_distinct(&self) -> bool {
         let begins_value = match self.peek_second() {
             Token::Word(word) => !super::expression::is_reserved(word),
@@ -86,7 +86,7 @@ impl Parser<'_> {
         begins_value && Self::is_word(self.peek(), "DISTINCT")
     }
 
-    /// `[GROUP BY …] [HAVING …]`. The items of a query with groups become ones over these. Beside each stand its tokens.
+    /// Parses `[GROUP BY …] [HAVING …]` and rewrites the select items in terms of groups. Each item comes with its token range.
     pub(super) fn grouping(
         &mut self,
         items: &mut Vec<(Range<usize>, Item)>,
@@ -127,11 +127,11 @@ impl Parser<'_> {
         let mut grouping = Grouping { by, ..Grouping::default() };
         if let Some(window) = from.window.take() {
             (grouping.window, grouping.time) = (Some(window.window), window.time);
-            // Groups have these anyway.
+            // Windowed groups always have these columns.
             grouping.by.retain(|(_, text)| !WINDOW.contains(&text.as_str()));
         }
         for (tokens, item) in items.iter() {
-            // `GROUP BY minutes` means `delay / 60 AS minutes`, as that cannot mean anything else.
+            // `GROUP BY minutes` refers to the alias in `delay / 60 AS minutes`.
             if let Item::Member(name, expression) = item
                 && !has_aggregate(expression)
                 && self.of_groups(expression, &grouping).is_err()
@@ -175,7 +175,7 @@ impl Parser<'_> {
         })
     }
 
-    /// An expression over rows as one over their groups, or the column that groups do not have.
+    /// Rewrites a row expression in terms of groups. The error is the name of an ungrouped column.
     fn of_groups(&self, expression: &Expression, grouping: &Grouping) -> Result<Expression, String> {
         if let Some(offset) = grouping.by.iter().position(|(known, _)| known == expression) {
             return Ok(Expression::Column(offset));
@@ -202,14 +202,14 @@ impl Parser<'_> {
         })
     }
 
-    /// The name of a column of this number.
+    /// The name of the column with this index.
     fn name_of(&self, column: usize) -> String {
         let mut known = self.columns.iter();
         known.find(|(_, index)| **index == column).map_or("", |(known, _)| Column::name(known)).to_owned()
     }
 }
 
-/// Adds the window of a group to its results, unless the query names a part of it.
+/// Adds the window bounds to the select list, unless it already refers to one of them.
 fn add_window(items: &mut Vec<(Range<usize>, Item)>, first: usize) {
     let is_named = |(_, item): &(_, Item)| match item {
         Item::All => false,

@@ -1,11 +1,11 @@
-//! Texts as tokens.
+//! Splits a statement into tokens.
 
 use hstream_query::engine::SqlError;
 
-/// Longest text that is read.
+/// Maximum size of a statement.
 const MAX_BYTES: usize = 64 * 1024;
 
-/// Longer ones first.
+/// Longer symbols come first, so that they match before their prefixes.
 const SYMBOLS: [&str; 27] = [
     "->>", "#>>", "->", "#>", "::", "<>", "!=", "<=", ">=", "(", ")", "[", "]", "{", "}", ",", ";", ".", ":",
     "=", "<", ">", "+", "-", "*", "/", "%",
@@ -24,7 +24,7 @@ pub(super) enum Token {
     End,
 }
 
-/// A token and its bytes in the text.
+/// A token and its byte range in the statement.
 #[derive(Debug, Clone)]
 pub(super) struct SpannedToken {
     pub(super) token: Token,
@@ -32,7 +32,7 @@ pub(super) struct SpannedToken {
     pub(super) end: usize,
 }
 
-/// The tokens of a text without its comments; the last one is [`Token::End`].
+/// Tokenises a statement and skips comments. The last token is [`Token::End`].
 pub(super) fn tokens(text: &str) -> Result<Vec<SpannedToken>, SqlError> {
     if text.len() > MAX_BYTES {
         let message = format!("the text has {} bytes, and may have {MAX_BYTES}", text.len());
@@ -78,7 +78,7 @@ fn is_of_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// A quoted text without its quotes, and its length with them. A quote inside is written twice.
+/// Returns the unquoted content and the length including quotes. A doubled quote is an escaped quote.
 fn until(text: &str, quote: char) -> Option<(String, usize)> {
     let mut content = String::new();
     let mut chars = text.char_indices().skip(1).peekable();
@@ -110,7 +110,7 @@ fn number(text: &str) -> usize {
     end
 }
 
-/// An error at a byte of a text.
+/// Creates an error at a byte offset.
 pub(super) fn error(text: &str, at: usize, message: &str) -> SqlError {
     let before = &text[..at];
     let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);

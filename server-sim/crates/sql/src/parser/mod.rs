@@ -1,8 +1,13 @@
-//! Reads texts.
+//! The SQL parser.
 //!
-//! Differences from the published grammar, all of which take more texts than it: a keyword is a name wherever it cannot be a keyword;
-//! arrays are also `[1, 2]`; `->` and its kin bind as tightly as `::`; there are `/`, `%`, `IN` and `IS NULL`. `GROUP BY` takes expressions and
-//! names of results, and may be left out beside aggregates. Windows take a column as time, and `EMIT FINAL` gives their last results only.
+//! It accepts a superset of the upstream grammar:
+//!
+//! - A keyword is a name wherever it cannot be a keyword.
+//! - Arrays can also be written as `[1, 2]`.
+//! - `->` and the related operators bind as tightly as `::`.
+//! - `/`, `%`, `IN` and `IS NULL` are supported.
+//! - `GROUP BY` accepts expressions and result column names, and is optional with aggregates.
+//! - Windows accept a time column, and `EMIT FINAL` emits only their final results.
 
 mod ast;
 mod cursor;
@@ -20,7 +25,7 @@ use cursor::Parser;
 use hstream_query::engine::{Options, Query, SqlError, Statement};
 use lexer::Token;
 
-/// Reads one statement, which ends with a semicolon.
+/// Parses one statement, which must end with a semicolon.
 pub(crate) fn statement(text: &str) -> Result<Statement, SqlError> {
     let mut parser = Parser::new(text)?;
     let statement = parser.statement()?;
@@ -28,7 +33,7 @@ pub(crate) fn statement(text: &str) -> Result<Statement, SqlError> {
     Ok(statement)
 }
 
-/// Reads a query again that an earlier call has read.
+/// Parses the text of a query that [`statement`] returned earlier.
 pub(crate) fn select(query: &Query) -> Result<Select, SqlError> {
     let mut parser = Parser { is_view: query.is_view, ..Parser::new(&query.text)? };
     let select = parser.select(Options::default())?;
@@ -38,7 +43,7 @@ pub(crate) fn select(query: &Query) -> Result<Select, SqlError> {
     }
 }
 
-/// Reads an expression without columns.
+/// Parses an expression without columns.
 #[cfg(test)]
 pub(crate) fn constant(text: &str) -> Result<crate::expression::Expression, SqlError> {
     Parser::new(text)?.constant()

@@ -1,4 +1,4 @@
-//! `SELECT … FROM … WHERE …`
+//! Parses `SELECT … FROM … WHERE …`.
 
 use super::ast::{Grouping, Item, Select};
 use super::{cursor::Parser, from::From, lexer::Token};
@@ -6,11 +6,11 @@ use crate::expression::{Expression, Operation};
 use hstream_query::engine::{Options, Query, SqlError};
 use std::ops::Range;
 
-/// Most values that a result has.
+/// Maximum number of select items.
 const MAX_ITEMS: usize = 1000;
 
 impl Parser<'_> {
-    /// A query with all that stands behind it, which may add to some options: `SELECT … [EMIT …] [WITH (…)]`.
+    /// Parses `SELECT … [EMIT …] [WITH (…)]`. The `WITH` clause adds to `options`.
     pub(super) fn select(&mut self, mut options: Options) -> Result<Select, SqlError> {
         let start = self.offset();
         self.expect_word("SELECT")?;
@@ -51,7 +51,8 @@ impl Parser<'_> {
         })
     }
 
-    /// `EMIT CHANGES`, `EMIT FINAL` or `EMIT ON WINDOW CLOSE`, if it stands here. Queries that fill a stream or a view emit changes anyway.
+    /// Parses an optional `EMIT CHANGES`, `EMIT FINAL` or `EMIT ON WINDOW CLOSE`. Queries that write to a stream or a view emit
+    /// changes by default.
     fn emits(&mut self, grouping: Option<&mut Grouping>) -> Result<bool, SqlError> {
         let offset = self.offset();
         if !self.word("EMIT") {
@@ -72,7 +73,7 @@ impl Parser<'_> {
         Ok(true)
     }
 
-    /// What stands behind `SELECT`. Beside each item stand its tokens, without its name.
+    /// Parses the select list. Each item comes with its token range, excluding the alias.
     fn items(&mut self) -> Result<Vec<(Range<usize>, Item)>, SqlError> {
         let mut items: Vec<(Range<usize>, Item)> = Vec::new();
         loop {
@@ -105,7 +106,7 @@ impl Parser<'_> {
         let start = self.offset();
         let condition = self.expression()?;
         let text = self.text[start..self.tokens[self.next - 1].end].to_owned();
-        // AND checks that it is a condition.
+        // Wrapping it in AND checks that the value is a boolean.
         Ok((self.call(Operation::And, vec![condition])?, text))
     }
 
@@ -138,7 +139,7 @@ impl Parser<'_> {
         Ok((tokens, Item::Member(name, expression)))
     }
 
-    /// The text of some tokens, with blanks only where they are needed.
+    /// The text of a token range, with spaces only where they are needed.
     pub(super) fn written(&self, tokens: Range<usize>) -> String {
         let mut written = String::new();
         for placed in &self.tokens[tokens] {

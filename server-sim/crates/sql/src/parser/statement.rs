@@ -1,4 +1,4 @@
-//! Statements around queries.
+//! Parses statements and their `WITH` options.
 
 use super::ast::{Grouping, Select};
 use super::cursor::{Parser, listed, nearest};
@@ -11,7 +11,7 @@ use std::time::Duration;
 const KINDS: [(&str, Kind); 4] =
     [("STREAM", Kind::Stream), ("QUERY", Kind::Query), ("VIEW", Kind::View), ("CONNECTOR", Kind::Connector)];
 
-/// What can be paused.
+/// The kinds of resources that can be paused.
 const PAUSABLE_KINDS: [(&str, Kind); 2] = [("QUERY", Kind::Query), ("CONNECTOR", Kind::Connector)];
 
 const OPTIONS: [&str; 8] =
@@ -60,7 +60,7 @@ impl Parser<'_> {
         if self.word("RESUME") {
             return Ok(Statement::Resume(self.one_of(&PAUSABLE_KINDS)?, self.name("a name")?));
         }
-        // SELECT was looked for first, without a note of it.
+        // SELECT was tried first, but was not recorded as an expected token.
         self.expected.insert(0, "SELECT");
         Err(self.unexpected())
     }
@@ -133,7 +133,7 @@ impl Parser<'_> {
         let members = self.list(|parser| {
             let name = parser.name("an option")?;
             parser.expect_symbol("=")?;
-            // The manual has texts in double quotes, too.
+            // The upstream manual also writes strings in double quotes.
             let value = match parser.peek().clone() {
                 Token::Quoted(text) => {
                     parser.advance();
@@ -194,7 +194,7 @@ impl Parser<'_> {
     fn inserted_columns(&mut self) -> Result<serde_json::Result<Output>, SqlError> {
         self.expected.push("SELECT");
         self.expect_symbol("(")?;
-        // Without a name it is the key.
+        // `None` stands for `@key`.
         let names = self.list(|parser| match parser.peek() {
             Token::Word(word) if word.eq_ignore_ascii_case("@key") => {
                 parser.advance();
@@ -231,7 +231,7 @@ impl Parser<'_> {
         self.constant()?.evaluate(&[]).map(Value::into_owned).map_err(|error| self.refused_at(offset, &error))
     }
 
-    /// `WITH (name = value, …)`, if it stands here. Some options are about the groups of a query.
+    /// Parses an optional `WITH (name = value, …)`. Some options apply to the query's grouping.
     pub(super) fn options(
         &mut self,
         options: &mut Options,
@@ -283,7 +283,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// How long groups stay.
+    /// Parses the `GRACE`, `KEEP` or `TTL` option.
     fn lasting(
         &mut self,
         name: &str,

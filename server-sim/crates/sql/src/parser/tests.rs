@@ -1,3 +1,5 @@
+//! Tests of the parser and its error messages.
+
 use super::*;
 use hstream_query::engine::Kind;
 use std::time::Duration;
@@ -285,7 +287,7 @@ fn expressions_are_not_deeper_than_the_stack() {
         assert!(refused(&text).ends_with("this expression has more than 100 levels"), "{open}");
         read(&nested(open, 90, close));
     }
-    // Many of these are no levels.
+    // A long chain of AND and OR does not count as nesting.
     read(&format!("SELECT a FROM s WHERE a = 0{};", " OR a = 1 AND b".repeat(2000)));
 }
 

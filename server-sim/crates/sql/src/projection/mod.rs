@@ -1,4 +1,4 @@
-//! A query without groups at work: rows that a condition lets through, and what the query takes of them.
+//! The operator for queries without grouping: a filter and a projection.
 
 use crate::evaluator::Evaluated;
 use crate::parser::Select;
@@ -11,20 +11,20 @@ use bytes::Bytes;
 use hstream_query::engine::{Operator, Rows, SqlError, Step};
 use std::collections::HashSet;
 
-/// It has no states: each row stands for itself.
+/// A stateless operator that processes each row independently.
 #[derive(Debug)]
 pub(crate) struct Projection {
     scan: Scan,
     shape: Shape,
 }
 
-/// What each result has.
+/// The fields of each result.
 #[derive(Debug)]
 struct Shape {
     members: SelectList,
-    /// The columns that results have as they are.
+    /// The columns that are copied to results unchanged.
     copied: Columns,
-    /// For `*`: the names of members that come from elsewhere.
+    /// For `*`: the field names that other select items override.
     all_but: Option<HashSet<String>>,
 }
 
@@ -42,7 +42,7 @@ impl Projection {
 }
 
 impl Shape {
-    /// Adds the result of a row. `copied` takes values of the row for the time being.
+    /// Adds the result of a row. `copied` is a scratch buffer for the row's values.
     fn write<'v>(
         &self,
         (records, row): (&'v Records<'_>, usize),
@@ -73,14 +73,14 @@ impl Shape {
 }
 
 impl Operator for Projection {
-    /// This query has none.
+    /// A projection has no state.
     fn restore(&mut self, _: &[u8], _: &[u8]) -> Result<bool, SqlError> {
         Ok(false)
     }
 
     fn step(&mut self, batches: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
         let mut results = Results::default();
-        // Results are about as large as their rows. What is not written takes no memory.
+        // Results are about as large as their rows. Untouched capacity uses no physical memory.
         results.reserve(batches.iter().flat_map(|batch| batch.records).map(Bytes::len).sum());
         let wanted = self.shape.all_but.is_none().then(|| self.scan.named());
         let records = Records::read(batches, wanted, |place, why| results.leave_out(NO_ROW, place, why));

@@ -1,3 +1,5 @@
+//! Tests of queries without grouping.
+
 use crate::Sql;
 use crate::testing::*;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Generated queries over generated rows: whatever the steps were, the last result of each group is what SQLite gives for all rows at once.
+//! Differential tests with generated queries and rows. For any division into steps, each group's last result must match SQLite.
 
 use crate::testing::*;
 use crate::value::Value;
@@ -106,7 +106,7 @@ fn windowed_query(time: &'static str) -> impl Strategy<Value = Query> {
     )
 }
 
-/// What SQLite answers for the rows, each row as [`values`] has it.
+/// SQLite's result for the rows, formatted like [`values`].
 fn answers(rows: &[Row], text: &str) -> Vec<String> {
     let database = Connection::open_in_memory().unwrap();
     database.execute_batch("CREATE TABLE s (k, a, b, t)").unwrap();
@@ -143,7 +143,7 @@ fn encoded((row, time): &Row) -> Bytes {
     object(&Value::object(members.chain([("t", time)])).to_text())
 }
 
-/// The last results by key and window, after steps of these sizes. Before some of them the query begins anew with its states.
+/// The last result for each key and window after steps of these sizes. The query restarts from stored state before some steps.
 fn last_results(text: &str, rows: &[Row], cuts: &[usize]) -> Vec<String> {
     let (mut last, mut rest, mut watermark) = (BTreeMap::new(), rows, 0);
     let (mut operator, mut states) = (operator(text), BTreeMap::new());
@@ -160,7 +160,7 @@ fn last_results(text: &str, rows: &[Row], cuts: &[usize]) -> Vec<String> {
         if size % 3 == 0 {
             operator = restarted(crate::testing::operator(text), &*operator, &states);
         }
-        // Everything ends at the end.
+        // The final step closes all windows.
         let time = if size == 0 { 1_000_000_000 } else { watermark };
         let step = operator.step(&batches, time).unwrap();
         assert_eq!(step.dropped, []);

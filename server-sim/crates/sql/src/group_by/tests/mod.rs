@@ -1,3 +1,5 @@
+//! Tests of grouped queries, windows and views.
+
 mod differential;
 mod restore;
 
@@ -115,7 +117,7 @@ fn what_fails_is_counted_and_leaves_the_rest() {
     );
 }
 
-/// Results of rows that are appended at a time, which becomes that of the query.
+/// Runs a step whose append time and watermark are both `time_ms`, and returns the results.
 fn at(operator: &mut dyn Operator, time_ms: u64, records: &[&str]) -> Vec<String> {
     let records: Vec<Bytes> = records.iter().map(|json| object(json)).collect();
     operator.step(&[batch_at(time_ms, &records)], time_ms).unwrap().results.iter().map(plain).collect()
@@ -215,7 +217,7 @@ fn view(text: &str) -> Box<dyn Operator> {
     Sql.begin(&query).unwrap()
 }
 
-/// What a request gives, sorted.
+/// The sorted rows of a view read.
 fn selected(operator: &dyn Operator, text: &str) -> Result<Vec<String>, String> {
     let Statement::Select { query, emits: false, .. } = Sql.read(&format!("{text};")).unwrap() else {
         panic!("{text}")

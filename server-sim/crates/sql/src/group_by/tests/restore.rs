@@ -1,4 +1,4 @@
-//! States that come back: to later statements of their query, and from earlier releases.
+//! Tests of restoring state into a replacement statement, and from earlier releases.
 
 use crate::testing::*;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ fn step(operator: &mut dyn Operator, states: &mut States, records: &[&str]) -> V
     results
 }
 
-/// The next run of a query. States that it does not take are forgotten.
+/// Starts the next run of a query and deletes the state entries that it rejects.
 fn replaced(text: &str, states: &mut States) -> Box<dyn Operator> {
     let mut operator = operator(text);
     states.retain(|key, state| operator.restore(key, state).unwrap());
@@ -103,12 +103,12 @@ fn stored() -> String {
     text
 }
 
-/// What releases have written, the oldest first.
+/// The state formats of all releases, oldest first.
 const FORMATS: [&str; 1] = [include_str!("format-1.txt")];
 
 #[test]
 fn states_are_written_as_this_release_does() {
-    // If they have to change, add a file and keep the others: queries go on with what earlier releases have written.
+    // To change the format, add a file and keep the others: queries must resume from the state of earlier releases.
     assert_eq!(stored(), FORMATS[FORMATS.len() - 1]);
 }
 
@@ -147,12 +147,12 @@ fn states_of_a_later_release_are_refused() {
     let refused = |result: Result<bool, SqlError>| result.unwrap_err().to_string();
     let expected = "Codegen exception: a stored state of this query cannot be read: perhaps a later release has written it";
     let mut operator = operator(QUERIES[3]);
-    // Nothing is known without the layout.
+    // A group cannot be decoded without the schema.
     assert_eq!(refused(operator.restore(&group.0, &group.1)), expected);
     assert_eq!(refused(operator.restore(&schema.0, b"\x09")), expected);
     assert_eq!(operator.restore(&schema.0, &schema.1), Ok(true));
     let mut later = group.1.to_vec();
-    // The form of COUNT, behind the time of the group and the number and length of this state.
+    // The format byte of COUNT, after the group's time and the state's number and length.
     let form = later.len() - 2;
     later[form] += 1;
     assert_eq!(refused(operator.restore(&group.0, &later)), expected);
