@@ -117,7 +117,7 @@ impl Access {
         if let (Some(chain), Some(key)) = (&self.tls_cert, &self.tls_key) {
             if !self.is_secure() {
                 bail!(
-                    "--tls-cert: without TLS it is not shown to anybody; give --tls-ca, or hstreams:// in --service-url"
+                    "--tls-cert: a client certificate needs TLS; give --tls-ca, or hstreams:// in --service-url"
                 );
             }
             builder = builder.identity_path(chain, key).map_err(with_options)?;

@@ -84,7 +84,7 @@ fn command(words: &[String]) -> Result<String> {
     let words = words.iter().map(String::as_str);
     let server = std::iter::once("server");
     let line = shlex::try_join(server.chain(words.skip_while(|word| *word == "server")));
-    line.context("a command has no NUL in it")
+    line.context("a command cannot contain a NUL character")
 }
 
 #[cfg(test)]

@@ -158,6 +158,6 @@ impl Destination {
             (None, Some(name)) => contexts::find(name)?,
             (None, None) => return Ok(source.clone()),
         };
-        access.open(Duration::ZERO, false).await.context("the other cluster")
+        access.open(Duration::ZERO, false).await.context("the destination cluster")
     }
 }

@@ -105,12 +105,13 @@ impl Kept {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Kept::default()),
             text => text.with_context(|| format!("cannot read {}", path.display()))?,
         };
-        serde_json::from_str(&text).with_context(|| format!("{} holds no contexts", path.display()))
+        serde_json::from_str(&text)
+            .with_context(|| format!("{} is not a valid contexts file", path.display()))
     }
 
     /// Writes the file so that only its owner can read it, because it contains tokens.
     fn write(&self) -> Result<()> {
-        let path = path().context("there is no place for settings; name a file in HSTREAM_CONFIG")?;
+        let path = path().context("cannot find a configuration directory; set HSTREAM_CONFIG to a file")?;
         let new = path.with_extension("new");
         let written = || {
             if let Some(folder) = path.parent() {
@@ -133,7 +134,7 @@ impl Kept {
         match self.contexts.get(name) {
             Some(access) => Ok(access.clone()),
             None if self.contexts.is_empty() => {
-                bail!("there is no context {name:?}; `hstream context add` keeps one")
+                bail!("there is no context {name:?}; `hstream context add` creates one")
             }
             None => bail!("there is no context {name:?}; there are {}", known()),
         }

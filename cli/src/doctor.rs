@@ -93,14 +93,14 @@ async fn check_address(address: &str, findings: &mut Findings) -> bool {
     let found = match timeout(STEP_TIMEOUT, lookup_host(address)).await {
         Ok(Ok(found)) => found.collect::<Vec<SocketAddr>>(),
         Ok(Err(error)) => {
-            let advice = "check the spelling; ask the system with `getent hosts NAME`; an address instead of the name goes around it";
+            let advice = "check the spelling; test the name with `getent hosts NAME`; or use an IP address";
             findings.problem("name", format!("{address} has no address: {error}"), advice);
             return false;
         }
         Err(_) => {
             findings.problem(
                 "name",
-                format!("nothing says which address {address} has"),
+                format!("resolving {address} timed out"),
                 "the system's name server does not answer",
             );
             return false;
@@ -129,7 +129,7 @@ async fn connect(addresses: &[SocketAddr]) -> Result<(), (String, &'static str)>
             error.to_string(),
             "no server listens there: start it, or use the port of its log line \"Server is started on port\"",
         )),
-        Ok(Err(error)) => Err((error.to_string(), "there is no way to this address from here")),
+        Ok(Err(error)) => Err((error.to_string(), "this address is not reachable from here")),
         Err(_) => Err((
             format!("no answer within {} s", STEP_TIMEOUT.as_secs()),
             "a firewall drops the connection, or the address is that of another machine",
@@ -154,7 +154,7 @@ async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<O
     if error.kind() == ErrorKind::Unauthenticated {
         findings.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
         let (saw, advice) = match access.token {
-            None => ("the server wants a token", "give it with --token or HSTREAM_TOKEN"),
+            None => ("the server requires a token", "give it with --token or HSTREAM_TOKEN"),
             Some(_) => (
                 "the server does not know the token",
                 "compare it with the tokens of the server's configuration",
@@ -241,7 +241,7 @@ fn certificate_advice(text: &str) -> Option<String> {
         return Some("connect by a name that is in the certificate, or add this one to it".to_owned());
     }
     if has(&["certificaterequired", "certificate required"]) {
-        return Some("the server wants a certificate of the client: --tls-cert and --tls-key".to_owned());
+        return Some("the server requires a client certificate: use --tls-cert and --tls-key".to_owned());
     }
     has(&["invalid peer certificate", "invalidcertificate"])
         .then(|| "the certificate of the server cannot be used".to_owned())
@@ -251,7 +251,7 @@ fn certificate_advice(text: &str) -> Option<String> {
 fn advice_for(node: &Node) -> String {
     match node.state {
         NodeState::Starting => {
-            "its log says what it waits for; a new cluster of several seeds waits for `hstream init`".into()
+            "its log says why it is waiting; a new cluster with several seeds needs `hstream init`".into()
         }
         NodeState::Dead => format!(
             "start it again; if it does not come back, `hstream node forget {}` takes it out of the list",
@@ -294,7 +294,7 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) {
             Err(saw) => findings.problem(
                 "advertised address",
                 format!("{name}: {saw}"),
-                "the cluster sends clients to this address: start the server with an --advertised-address that is reached from here, or set host_mapping in the client",
+                "the cluster sends clients to this address: start the server with an --advertised-address that is reachable from here, or set host_mapping in the client",
             ),
         }
     }

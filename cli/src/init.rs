@@ -21,7 +21,7 @@ impl Init {
         let answer =
             tokio::time::timeout(Duration::from_secs(self.timeout), command).await.with_context(|| {
                 format!(
-                    "no answer within {} s; the cluster may be founded all the same, asking again is safe",
+                    "no answer within {} s; the cluster may have been initialised anyway, and it is safe to retry",
                     self.timeout
                 )
             })??;

@@ -135,7 +135,7 @@ fn check_running(nodes: &[Member], minimum: usize) -> Result<String, String> {
         return Err(format!("{} of {} nodes are running: {others}{hint}", running.len(), nodes.len()));
     }
     if running.len() < minimum {
-        return Err(format!("{} nodes are running, at least {minimum} have to", running.len()));
+        return Err(format!("{} nodes are running, but at least {minimum} are required", running.len()));
     }
     Ok(format!("All {} nodes in the cluster are running.", running.len()))
 }
@@ -154,7 +154,10 @@ mod tests {
     fn a_cluster_runs_when_all_nodes_do_and_there_are_enough() {
         let running = [node(1, NodeState::Running), node(2, NodeState::Running)];
         assert_eq!(check_running(&running, 2).unwrap(), "All 2 nodes in the cluster are running.");
-        assert_eq!(check_running(&running, 3).unwrap_err(), "2 nodes are running, at least 3 have to");
+        assert_eq!(
+            check_running(&running, 3).unwrap_err(),
+            "2 nodes are running, but at least 3 are required"
+        );
         let [one, two] = running;
         let forget = "; if it does not come back, `hstream node forget 3` takes it out of the list";
         for (state, word, hint) in [

@@ -95,7 +95,7 @@ fn totals(subject: &str, values: &[StatValues]) -> String {
 fn report_missing(refusals: &[StatRefusal], failures: &[NodeFailure]) {
     for refusal in refusals {
         eprintln!(
-            "hstream: {} does not tell {}: {}",
+            "hstream: {} does not report {}: {}",
             refusal.node,
             refusal.stat.name(),
             plain(&refusal.message)
@@ -103,7 +103,7 @@ fn report_missing(refusals: &[StatRefusal], failures: &[NodeFailure]) {
     }
     for failure in failures {
         eprintln!(
-            "hstream: the numbers of {} are missing: {}",
+            "hstream: the statistics of {} are missing: {}",
             failure.node,
             plain(&failure.error.to_string())
         );

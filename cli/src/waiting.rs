@@ -42,7 +42,7 @@ pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrup
         if !reported && asked.elapsed() >= INTERRUPT_GRACE {
             reported = true;
             progress.print_line(&format!(
-                "waits for {}, and gives up after {} s without an answer; Ctrl-C again ends at once",
+                "waiting for {}; giving up after {} s without a response; press Ctrl-C again to exit now",
                 records(waiting),
                 INTERRUPT_TIMEOUT.as_secs()
             ));

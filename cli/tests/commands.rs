@@ -86,7 +86,7 @@ fn too_few_nodes_and_unknown_nodes_are_failures_with_a_reason() {
     let url = server.url();
     let output = hstream(&["node", "check-running", "-n", "3", "--service-url", &url]);
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(stderr(&output), "hstream: 1 nodes are running, at least 3 have to\n");
+    assert_eq!(stderr(&output), "hstream: 1 nodes are running, but at least 3 are required\n");
     assert_eq!(stdout(&output), "");
     let output = hstream(&["--service-url", &url, "node", "status", "9"]);
     assert_eq!(output.status.code(), Some(1));

@@ -63,7 +63,7 @@ fn a_line_of_json_that_was_cut_off_costs_one_record_and_a_list_its_rest() {
     // All values start on one line, so `--lines` would append the valid ones again.
     let (code, records, stderr) = appended("o.ndjson", "[{\"a\":1},5,{\"a\":2}]", &[]);
     assert_eq!((code, records.as_str()), (Some(1), "{\"a\":1}\n{\"a\":2}\n"));
-    assert!(stderr.contains("line 1: not stored: it is no JSON object"), "{stderr}");
+    assert!(stderr.contains("line 1: not stored: it is not a JSON object"), "{stderr}");
     assert!(!stderr.contains("--lines"), "{stderr}");
 }
 
@@ -74,7 +74,7 @@ fn mistakes_of_json_are_told_with_what_is_right() {
     assert_eq!((code, records.as_str(), stderr.as_str()), (Some(0), "{\"a\":1}\n{\"a\":2}\n{\"a\":3}\n", ""));
     let (code, records, stderr) = appended("o.ndjson", "{\"a\":NaN}\n{\"a\":2}\n", &[]);
     assert_eq!((code, records.as_str()), (Some(1), "{\"a\":2}\n"));
-    let reason = "line 1: not stored: it is no JSON: expected value at column 6; JSON has no NaN and no infinity; write null";
+    let reason = "line 1: not stored: it is not valid JSON: expected value at column 6; JSON has no NaN and no infinity; write null";
     assert!(stderr.contains(reason), "{stderr}");
     assert!(stderr.contains("1 line was not stored; once that is correct, --lines 1 appends"), "{stderr}");
 }

@@ -71,8 +71,8 @@ fn lines_that_are_not_stored_are_told_with_their_numbers_and_can_be_appended_lat
     let (code, stdout, stderr) = cluster.run(&["append", "s", "in.ndjson", "--key-from", "a"]);
     assert_eq!((code, stdout.as_str()), (Some(1), "2 records stored\n"));
     for says in [
-        "in.ndjson: line 2: not stored: it is no JSON: EOF while parsing a value at column 5",
-        "line 4: not stored: it is no JSON object",
+        "in.ndjson: line 2: not stored: it is not valid JSON: EOF while parsing a value at column 5",
+        "line 4: not stored: it is not a JSON object",
         "line 5: not stored: it holds the number 9007199254740993",
         "line 6: not stored: it is longer than 8 MiB",
         "line 7: not stored: it has no \"a\"",
@@ -258,7 +258,7 @@ fn who_waits_for_the_server_is_told_why_and_for_how_long() {
     assert!(line.contains("append") && line.contains("; 1 record waiting, trying again for "), "{line}");
     interrupt(&child);
     let line = lines.next().unwrap();
-    assert!(line.contains("waits for 1 record, and gives up after 10 s"), "{line}");
+    assert!(line.contains("waiting for 1 record; giving up after 10 s"), "{line}");
     cluster.server.resume().unwrap();
     let (code, stdout, _) = parts(child.wait_with_output().unwrap());
     assert_eq!((code, stdout.as_str()), (Some(130), "2 records stored\n"));

@@ -115,5 +115,8 @@ fn a_copy_keeps_keys_attributes_and_order_and_goes_on_where_it_was() {
     assert!(code == Some(1) && stderr.contains("into itself"), "{stderr}");
     here.file("place", "elsewhere");
     let (code, _, stderr) = here.run(&copy);
-    assert!(code == Some(1) && stderr.contains("place does not hold the place of a copy"), "{stderr}");
+    assert!(
+        code == Some(1) && stderr.contains("place is not a checkpoint file of `hstream copy`"),
+        "{stderr}"
+    );
 }

@@ -68,7 +68,7 @@ pub(super) fn parse(
 }
 
 fn too_long() -> String {
-    format!("is longer than {} MiB, more than a record can be", MAX_LINE_BYTES >> 20)
+    format!("is longer than {} MiB, which exceeds the record size limit", MAX_LINE_BYTES >> 20)
 }
 
 /// Whether the text is complete JSON or cannot be the start of JSON, so that no further line can belong to it.
@@ -123,8 +123,11 @@ impl RecordBuilder<'_> {
             let reason = error.to_string().replace(&format!(" at line {at} column {column}"), "");
             let advice = json::advice(text.as_bytes(), &error);
             match at {
-                0 | 1 => format!("is no JSON: {reason} at column {column}{advice}"),
-                _ => format!("is no JSON: {reason} at line {} column {column}{advice}", line + at as u64 - 1),
+                0 | 1 => format!("is not valid JSON: {reason} at column {column}{advice}"),
+                _ => format!(
+                    "is not valid JSON: {reason} at line {} column {column}{advice}",
+                    line + at as u64 - 1
+                ),
             }
         };
         if self.format == Format::Json {

@@ -36,8 +36,10 @@ pub(super) fn parse(
             input.skip_until(end.byte())?;
             line = Vec::new();
             if outbox.borrow().wants(number) {
-                let reason =
-                    format!("is longer than {} MiB, more than a record can be", MAX_LINE_BYTES >> 20);
+                let reason = format!(
+                    "is longer than {} MiB, which exceeds the record size limit",
+                    MAX_LINE_BYTES >> 20
+                );
                 outbox.borrow_mut().push(number, Err(reason));
             }
             continue;
@@ -80,7 +82,7 @@ fn split<'a>(line: &'a [u8], key: &'a Key) -> Result<(&'a str, &'a [u8]), String
         return Ok(("", line));
     };
     let (key, rest) = line.split_at(at);
-    let key = std::str::from_utf8(key).map_err(|_| "has a key that is no UTF-8 text".to_owned())?;
+    let key = std::str::from_utf8(key).map_err(|_| "has a key that is not UTF-8 text".to_owned())?;
     Ok((key, rest.get(separator.len()..).unwrap_or_default()))
 }
 
@@ -111,8 +113,8 @@ fn record(
     if format == Format::Records {
         return stored(text);
     }
-    let value: Value =
-        serde_json::from_str(text).map_err(|error| format!("is no JSON: {}", describe_json_error(&error)))?;
+    let value: Value = serde_json::from_str(text)
+        .map_err(|error| format!("is not valid JSON: {}", describe_json_error(&error)))?;
     let record = object::record(&value, text, recipe.raw, &recipe.key)?;
     Ok(if key.is_empty() { record } else { record.with_key(key) })
 }
@@ -135,14 +137,14 @@ struct Stored {
 
 fn stored(text: &str) -> Result<Record, String> {
     let stored: Stored = serde_json::from_str(text)
-        .map_err(|error| format!("is no record: {}", describe_json_error(&error)))?;
+        .map_err(|error| format!("is not a record: {}", describe_json_error(&error)))?;
     let record = match (stored.value, stored.base64) {
         (Some(Value::String(text)), None) => Record::raw(text),
         (Some(value @ Value::Object(_)), None) => Record::hrecord(&object::hrecord(&value, text)?),
         (None, Some(text)) => {
-            Record::raw(BASE64_STANDARD.decode(text).map_err(|error| format!("is no record: {error}"))?)
+            Record::raw(BASE64_STANDARD.decode(text).map_err(|error| format!("is not a record: {error}"))?)
         }
-        _ => return Err("is no record: it needs a value, text or an object, or base64".to_owned()),
+        _ => return Err("is not a record: it needs a value, text or an object, or base64".to_owned()),
     };
     let attributes = stored.attributes.into_iter().collect();
     Ok(Record { attributes, ..record.with_key(stored.key) })

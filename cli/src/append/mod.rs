@@ -105,7 +105,7 @@ pub(crate) struct Append {
 /// The separator is empty.
 pub(crate) fn separator(text: &str) -> Result<String, &'static str> {
     match text {
-        "" => Err("a text is expected, or \\t for a tab"),
+        "" => Err("expected a non-empty string, or \\t for a tab"),
         "\\t" => Ok("\t".to_owned()),
         text => Ok(text.to_owned()),
     }
@@ -114,12 +114,13 @@ pub(crate) fn separator(text: &str) -> Result<String, &'static str> {
 fn delimiter(text: &str) -> Result<u8, &'static str> {
     match separator(text).as_deref().map(str::as_bytes) {
         Ok([byte]) if byte.is_ascii() => Ok(*byte),
-        _ => Err("one character of ASCII is expected, or \\t"),
+        _ => Err("expected one ASCII character, or \\t"),
     }
 }
 
 fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
-    Encoding::for_label(name.as_bytes()).ok_or("unknown; utf-16le, windows-1252 and shift_jis are some")
+    Encoding::for_label(name.as_bytes())
+        .ok_or("unknown encoding; examples are utf-16le, windows-1252 and shift_jis")
 }
 
 impl Append {
@@ -201,7 +202,7 @@ impl Append {
                 bail!("--separator: in CSV the key has a column; use --key-from")
             }
             (Some(Format::Records), key) if *key != Key::Same(String::new()) => {
-                bail!("--format records: these records have their keys")
+                bail!("--format records: the records already have keys")
             }
             _ => {}
         }
@@ -274,7 +275,7 @@ impl Append {
         if tally.unclear > 0 {
             let lines = unclear.map(|lines| format!(", lines {lines}")).unwrap_or_default();
             text = format!(
-                "{text}; {} records may be stored or not{lines}: look before appending them again",
+                "{text}; {} records may or may not be stored{lines}: check before appending them again",
                 tally.unclear
             );
         }

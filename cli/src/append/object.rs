@@ -11,7 +11,7 @@ use serde_json::Value;
 /// The value is not usable. The message completes a sentence that starts with the line number.
 pub(super) fn record(object: &Value, text: &str, is_raw: bool, key: &Key) -> Result<Record, String> {
     if !object.is_object() {
-        return Err("is no JSON object".to_owned());
+        return Err("is not a JSON object".to_owned());
     }
     let key = match key {
         Key::Same(key) => key.clone(),
@@ -31,7 +31,8 @@ pub(super) fn hrecord(object: &Value, text: &str) -> Result<HRecord, String> {
     if let Some(rounded) = number::rounded(text) {
         return Err(format!("holds {rounded}, which an HRecord would round; write it as text, or use --raw"));
     }
-    HRecord::from_serialize(object).map_err(|error| format!("makes no HRecord: {}", error.message()))
+    HRecord::from_serialize(object)
+        .map_err(|error| format!("cannot be stored as an HRecord: {}", error.message()))
 }
 
 /// Returns a field's value as a key. `a.b` selects a nested field, unless a field has exactly that name.

@@ -96,7 +96,7 @@ impl Outbox {
             ..Chunk::default()
         };
         let piece = std::mem::replace(&mut self.piece, next);
-        self.pieces.blocking_send(piece).map_err(|_| io::Error::other("the producer takes no more"))
+        self.pieces.blocking_send(piece).map_err(|_| io::Error::other("the producer has stopped"))
     }
 
     /// Sends the remaining records and the error that ended the input, if any. `is_useless` means that appending the rest would

@@ -72,7 +72,7 @@ impl Tally {
         }
         for ((unclear, reason), mut lines) in reasons {
             lines.sort();
-            let became = if unclear { "may be stored or not" } else { "not stored" };
+            let became = if unclear { "may or may not be stored" } else { "not stored" };
             progress.print_line(&format!("{}: line {lines}: {became}: {reason}", piece.input));
         }
         for (line, reason) in &piece.refused {

@@ -59,8 +59,8 @@ impl Configuration {
         };
         match serde_json::from_str(&text) {
             Ok(Value::Object(_)) => Ok(Some(text)),
-            Ok(_) => bail!("{place}: a configuration is a JSON object, as {{\"count\": 5}}"),
-            Err(error) => Err(error).with_context(|| format!("{place} is no JSON")),
+            Ok(_) => bail!("{place}: a configuration must be a JSON object, as {{\"count\": 5}}"),
+            Err(error) => Err(error).with_context(|| format!("{place} is not valid JSON")),
         }
     }
 }
@@ -77,7 +77,11 @@ fn text_in(path: &Path) -> Result<String> {
     };
     let size = size.with_context(|| format!("cannot read {}", path.display()))?;
     if size as u64 > MAX_CONFIG_BYTES {
-        bail!("{} is larger than {} MiB; a configuration is not", path.display(), MAX_CONFIG_BYTES >> 20);
+        bail!(
+            "{} is larger than {} MiB, the limit for a configuration",
+            path.display(),
+            MAX_CONFIG_BYTES >> 20
+        );
     }
     let text = encoding::decode(&bytes).map_err(|reason| anyhow!("{}: {reason}", path.display()))?;
     Ok(text.into_owned())
@@ -85,7 +89,7 @@ fn text_in(path: &Path) -> Result<String> {
 
 #[derive(Debug, Args)]
 pub(crate) struct Settings {
-    /// For a source, the upstream streams to read [default: all]; for a sink, the stream to export
+    /// For a source, the external system's streams to read [default: all]; for a sink, the stream to export
     #[arg(long, visible_alias = "stream", value_name = "NAME,...", value_delimiter = ',')]
     streams: Vec<String>,
     /// Prefix for the names of the streams that a source writes to
@@ -174,7 +178,7 @@ impl Settings {
 type Fields = BTreeMap<String, Box<RawValue>>;
 
 fn fields(config: &str) -> Result<Fields> {
-    serde_json::from_str(config).context("a configuration is a JSON object")
+    serde_json::from_str(config).context("a configuration must be a JSON object")
 }
 
 /// Whether the configuration is already wrapped in settings.
@@ -291,7 +295,7 @@ mod tests {
         let path = dir.path().join("config.json");
         for (bytes, says) in [
             (&b"{\"a\": 1,\n \"b\" 2}"[..], "line 2 column 6"),
-            (b"[1]", "is a JSON object"),
+            (b"[1]", "must be a JSON object"),
             (b"{\"a\": \"\xfc\"}", "save it as UTF-8"),
         ] {
             std::fs::write(&path, bytes).unwrap();

@@ -49,7 +49,7 @@ pub(crate) async fn until_first_records(
             ConnectorState::Failed => {
                 clear();
                 bail!(
-                    "{name} was created and has failed: {said}. `hstream connector logs {name}` tells more, \
+                    "{name} was created and has failed: {said}. `hstream connector logs {name}` shows details, \
                      `hstream connector alter-config {name}` corrects it, and `hstream connector delete {name}` deletes it"
                 );
             }
@@ -57,9 +57,7 @@ pub(crate) async fn until_first_records(
             ConnectorState::New | ConnectorState::Running if records == 0 => {
                 let is_over = idle >= IDLE_POLLS || Instant::now() >= until;
                 is_over.then(|| {
-                    format!(
-                        "{name}: no records so far; {said}. `hstream connector list` shows how it goes on"
-                    )
+                    format!("{name}: no records so far; {said}. `hstream connector list` shows its progress")
                 })
             }
             _ => Some(format!("{name}: {}, {records} records so far", connector.state.name().to_lowercase())),
@@ -68,7 +66,7 @@ pub(crate) async fn until_first_records(
             clear();
             return show.either(Value::from(connector), || plain(&text));
         }
-        print_line(&format!("{name}: waits for the first records; {said}"));
+        print_line(&format!("{name}: waiting for the first records; {said}"));
         tokio::time::sleep(POLL_INTERVAL).await;
         connector = client.get_connector(name).await?;
     }

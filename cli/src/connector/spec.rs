@@ -21,7 +21,7 @@ pub(crate) fn indented(text: &str) -> String {
 /// # Errors
 /// The server's response is not the JSON Schema of an object.
 pub(crate) fn as_table(text: &str) -> Result<String> {
-    let schema: Value = serde_json::from_str(text).context("the server's answer is no JSON")?;
+    let schema: Value = serde_json::from_str(text).context("the server's response is not valid JSON")?;
     let mut rows = Vec::new();
     fields(&schema, "", None, MAX_DEPTH, &mut rows);
     Ok(table(["Name", "Type", "Required", "Default", "Meaning"], rows))

@@ -26,8 +26,8 @@ impl Checkpoint {
             other => other.transpose().with_context(|| format!("cannot read {}", shown(&file)))?,
         };
         let position = text.map(|text| text.trim().parse::<StreamPosition>()).transpose();
-        let position =
-            position.with_context(|| format!("{} does not hold the place of a copy", shown(&file)))?;
+        let position = position
+            .with_context(|| format!("{} is not a checkpoint file of `hstream copy`", shown(&file)))?;
         Ok(Checkpoint { file, position, saved: Instant::now() })
     }
 

@@ -51,7 +51,7 @@ impl Copy {
     pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
         if self.from_stream == self.to_stream && self.destination.is_same() {
             bail!(
-                "a stream is not copied into itself; name another one, or another cluster with --to-service-url"
+                "a stream cannot be copied into itself; name another one, or another cluster with --to-service-url"
             );
         }
         let target = self.destination.open(client).await?;
@@ -73,8 +73,8 @@ impl Copy {
         progress.clear();
         checkpoint.save()?;
         let next = match &self.state {
-            Some(_) => "the same command goes on behind them",
-            None => "with --state a copy can go on where it was",
+            Some(_) => "run the same command to resume",
+            None => "use --state to make a copy resumable",
         };
         let interrupted = outcome.with_context(|| format!("{copied} records copied; {next}"))?;
         show.either(json!({"copied": copied, "interrupted": interrupted}), || {

@@ -141,7 +141,7 @@ pub(super) struct EndHint;
 
 impl Hint for EndHint {
     fn display(&self) -> &str {
-        "; runs it, Ctrl-C drops it"
+        "; runs it, Ctrl-C discards it"
     }
 
     fn completion(&self) -> Option<&str> {

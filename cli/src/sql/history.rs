@@ -24,7 +24,7 @@ impl History {
             Err(rustyline::error::ReadlineError::Io(error)) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => {
                 let error = plain(&error.to_string());
-                eprintln!("hstream: no history is kept: {}: {error}", path.display());
+                eprintln!("hstream: history is disabled: {}: {error}", path.display());
                 return History(None);
             }
             Ok(()) => {}
@@ -39,7 +39,7 @@ impl History {
             && let Err(error) = editor.append_history(path)
         {
             let error = plain(&error.to_string());
-            eprintln!("hstream: the history is not kept any more: {}: {error}", path.display());
+            eprintln!("hstream: cannot save the history: {}: {error}", path.display());
             self.0 = None;
         }
     }

@@ -78,7 +78,7 @@ impl Session<'_> {
             rows = self.client.query(&sql) => rows?,
         };
         if stdout().is_terminal() {
-            eprintln!("Rows come as records are appended; Ctrl-C ends them.");
+            eprintln!("Rows appear as records are appended; Ctrl-C stops the query.");
         }
         let mut printer = RowPrinter::new(statement, self.show);
         let mut left = self.count.map_or(usize::MAX, |count| usize::try_from(count).unwrap_or(usize::MAX));

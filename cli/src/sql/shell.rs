@@ -17,10 +17,10 @@ Statements end with a semicolon and may have several lines:
   SHOW STREAMS;                                            also QUERIES, VIEWS, CONNECTORS
   CREATE STREAM rides;
   INSERT INTO rides (line, delay) VALUES ('U2', 410);
-  SELECT * FROM rides EMIT CHANGES;                        rows as they come, until Ctrl-C
+  SELECT * FROM rides EMIT CHANGES;                        live rows, until Ctrl-C
   CREATE STREAM late AS SELECT line FROM rides WHERE delay > 300;
   TERMINATE QUERY name;   DROP STREAM name;   EXPLAIN SELECT ...;
-Tab completes words and names. Ctrl-C drops what was typed, or ends what runs.
+Tab completes words and names. Ctrl-C discards the input or stops the running statement.
 exit, \\q and Ctrl-D end the shell.";
 
 /// Reads and runs statements until the user exits.
@@ -30,7 +30,7 @@ exit, \\q and Ctrl-D end the shell.";
 pub(super) async fn run(session: &Session<'_>) -> Result<ExitCode> {
     let mut ctrl_c = CtrlC::listen()?;
     let mut editor = Editor::new(Names::new(session.client.clone()))?;
-    print_line("SQL for HStreamDB. Statements end with a semicolon; help shows some, Ctrl-D ends.")?;
+    print_line("SQL for HStreamDB. Statements end with a semicolon; help shows examples, Ctrl-D exits.")?;
     loop {
         let text = match editor.read(&mut ctrl_c)? {
             Typed::Text(text) => text,
@@ -40,7 +40,7 @@ pub(super) async fn run(session: &Session<'_>) -> Result<ExitCode> {
         match Command::of(&text) {
             Some(Command::Exit) => return Ok(ExitCode::SUCCESS),
             Some(Command::Help) => print_line(HELP)?,
-            Some(Command::Unknown) => print_line("There is no such command; help shows what there is.")?,
+            Some(Command::Unknown) => print_line("There is no such command; type help for a list.")?,
             None => run_all(session, &text, &mut ctrl_c).await,
         }
     }

@@ -177,13 +177,15 @@ impl Splitter {
             Some((Kind::Text, line)) => Some(('\'', line)),
             Some((Kind::Quoted, line)) => Some(('"', line)),
             Some((Kind::BlockComment, line)) => {
-                return Err(self.error_message(&format!("the comment that begins in line {line} has no end")));
+                return Err(
+                    self.error_message(&format!("the comment that begins in line {line} is not closed"))
+                );
             }
             _ => None,
         };
         match sign {
             Some((quote, line)) => {
-                Err(self.error_message(&format!("a {quote} in line {line} has no counterpart")))
+                Err(self.error_message(&format!("a {quote} in line {line} is not closed")))
             }
             None => Ok(self.take()),
         }
@@ -231,9 +233,9 @@ mod tests {
     fn texts_and_comments_go_on_over_lines() {
         assert_eq!(one("INSERT 'a;\n''b;\nc' /*\n;*/ ;").text, "INSERT 'a;\n''b;\nc'");
         for (text, says) in [
-            ("SHOW STREAMS;\nSELECT 'a;\nb;", "a.sql: a ' in line 2 has no counterpart"),
-            ("SELECT \"a;", "a.sql: a \" in line 1 has no counterpart"),
-            ("SELECT 1\n/* a;\nDROP STREAM s;", "a.sql: the comment that begins in line 2 has no end"),
+            ("SHOW STREAMS;\nSELECT 'a;\nb;", "a.sql: a ' in line 2 is not closed"),
+            ("SELECT \"a;", "a.sql: a \" in line 1 is not closed"),
+            ("SELECT 1\n/* a;\nDROP STREAM s;", "a.sql: the comment that begins in line 2 is not closed"),
         ] {
             assert_eq!(split(text).unwrap_err(), says);
         }

@@ -65,7 +65,11 @@ pub trait Operator: Send {
     /// # Errors
     /// The operator is not a view, or cannot answer this query.
     fn select(&self, _select: &Query) -> Result<Vec<Bytes>, SqlError> {
-        Err(SqlError { class: "Codegen", at: None, text: "only a view can be read at once".to_owned() })
+        Err(SqlError {
+            class: "Codegen",
+            at: None,
+            text: "only a view can be read without EMIT CHANGES".to_owned(),
+        })
     }
 
     /// Visits every state entry whose key [belongs](crate::part_of) to the given one of the [`PARTS`](crate::PARTS) parts.

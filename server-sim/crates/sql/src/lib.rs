@@ -71,7 +71,7 @@ fn runnable(query: &Query) -> Result<Select, SqlError> {
     match select.unsupported {
         None => Ok(select),
         Some(part) => {
-            let text = format!("queries with {part} do not run yet: only those of one stream do");
+            let text = format!("queries with {part} do not run yet: a query can read only one stream");
             Err(results::refused(&text))
         }
     }

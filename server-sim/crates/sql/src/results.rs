@@ -71,7 +71,7 @@ impl Results {
     pub(crate) fn check(&self) -> Result<(), SqlError> {
         match self.out.len() {
             ..=MAX_STEP_BYTES => Ok(()),
-            _ => Err(refused("the results of one step take too much memory: name fewer columns")),
+            _ => Err(refused("the results of one step take too much memory: select fewer columns")),
         }
     }
 

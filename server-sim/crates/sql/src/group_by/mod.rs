@@ -245,7 +245,8 @@ impl Operator for GroupBy {
     }
 
     fn select(&self, select: &Query) -> Result<Vec<Bytes>, SqlError> {
-        let view = self.view.as_ref().ok_or_else(|| refused("only a view can be read at once"))?;
+        let view =
+            self.view.as_ref().ok_or_else(|| refused("only a view can be read without EMIT CHANGES"))?;
         let request = view.request(parser::select(select)?)?;
         let wanted = request.key(self.by);
         let output = self.output.for_request(request);

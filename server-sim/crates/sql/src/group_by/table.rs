@@ -309,7 +309,7 @@ impl Table {
         match self.held_bytes() + others {
             ..=MAX_HELD_BYTES => Ok(()),
             _ => Err(refused(
-                "the groups of this query take more than 2 GiB: let old ones go WITH (TTL = …), or group by values of which there are fewer",
+                "the groups of this query take more than 2 GiB: expire old groups using WITH (TTL = …), or group by fewer distinct values",
             )),
         }
     }

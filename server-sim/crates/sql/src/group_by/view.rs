@@ -39,8 +39,7 @@ impl View {
     /// The request uses an unsupported clause or an unknown column.
     pub(super) fn request(&self, select: Select) -> Result<Request, SqlError> {
         if select.grouping.is_some() || select.unsupported.is_some() {
-            let said =
-                "what is read from a view has no groups, aggregates or joins: create a view that has them";
+            let said = "a view read cannot use GROUP BY, aggregates or joins: create another view for that";
             return Err(refused(said));
         }
         let view = select.query.sources.first().map_or("", String::as_str);

@@ -137,7 +137,7 @@ impl<'a> Parser<'a> {
             return Err(self.unexpected());
         };
         if name.is_empty() || name.chars().count() > MAX_NAME_CHARS {
-            return Err(self.refused(&format!("a name has 1 to {MAX_NAME_CHARS} characters")));
+            return Err(self.refused(&format!("a name must have 1 to {MAX_NAME_CHARS} characters")));
         }
         let name = name.clone();
         self.advance();
@@ -152,7 +152,7 @@ impl<'a> Parser<'a> {
         self.expect_symbol(";")?;
         match self.peek() {
             Token::End => Ok(()),
-            _ => Err(self.refused("expected one statement, found another one behind it")),
+            _ => Err(self.refused("expected one statement, found another one after it")),
         }
     }
 

@@ -72,10 +72,10 @@ impl Parser<'_> {
     /// An expression without columns.
     pub(super) fn constant(&mut self) -> Result<Expression, SqlError> {
         let (offset, known) = (self.offset(), self.columns.len());
-        self.no_aggregates = Some("a constant has no aggregates");
+        self.no_aggregates = Some("aggregates are not allowed in a constant");
         let constant = self.expression()?;
         if self.columns.len() > known {
-            return Err(self.refused_at(offset, "expected a constant; texts stand in single quotes"));
+            return Err(self.refused_at(offset, "expected a constant; put strings in single quotes"));
         }
         Ok(constant)
     }
@@ -311,7 +311,7 @@ impl Parser<'_> {
             return Err(self.unexpected());
         };
         let count =
-            digits.trim().parse::<i64>().map_err(|_| self.refused("an interval has a whole number"))?;
+            digits.trim().parse::<i64>().map_err(|_| self.refused("an interval needs a whole number"))?;
         let offset = self.offset();
         self.advance();
         let Some(unit) = UNITS.into_iter().find(|unit| {

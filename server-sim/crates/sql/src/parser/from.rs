@@ -49,7 +49,7 @@ impl Parser<'_> {
             self.source(from)?;
             if !is_natural && !is_cross {
                 if self.word("ON") {
-                    self.no_aggregates = Some("a join has no aggregates");
+                    self.no_aggregates = Some("aggregates are not allowed in a join condition");
                     self.expression()?;
                 } else {
                     self.expect_word("USING")?;
@@ -68,9 +68,9 @@ impl Parser<'_> {
     fn source(&mut self, from: &mut From) -> Result<(), SqlError> {
         let offset = self.offset();
         if *self.peek() == Token::Symbol("(") {
-            return Err(
-                self.refused("queries inside FROM are not supported: give them a stream of their own")
-            );
+            return Err(self.refused(
+                "queries inside FROM are not supported: use CREATE STREAM … AS for the inner query",
+            ));
         }
         // SLIDE is the upstream manual's name for SESSION.
         const WINDOWS: [&str; 4] = ["TUMBLE", "HOP", "SESSION", "SLIDE"];
@@ -106,7 +106,7 @@ impl Parser<'_> {
         if !(Self::is_word(self.peek(), "INTERVAL")
             && matches!(self.peek_second(), Token::Number(_) | Token::Text(_)))
         {
-            self.no_aggregates = Some("the time of a row has no aggregates");
+            self.no_aggregates = Some("aggregates are not allowed in the time expression of a window");
             let first = self.next;
             let expression = self.expression()?;
             time = Some((expression, self.written(first..self.next)));
@@ -124,7 +124,7 @@ impl Parser<'_> {
         };
         if window.per_row() > MAX_WINDOWS {
             let message = format!(
-                "a record would belong to {} windows, and {MAX_WINDOWS} are the most: take longer steps",
+                "a record would belong to {} windows, but the limit is {MAX_WINDOWS}: use a longer step",
                 window.per_row()
             );
             return Err(self.refused_at(offset, &message));
@@ -140,10 +140,11 @@ impl Parser<'_> {
         let length = i64::try_from(interval.length_micros() / 1000).ok().filter(|length| *length >= least);
         match length {
             _ if interval.months != 0 => {
-                Err(self.refused_at(offset, &format!("{what} is some days or less long, as months differ")))
+                Err(self
+                    .refused_at(offset, &format!("{what} cannot use months or years, whose length varies")))
             }
             Some(length) => Ok(length),
-            None => Err(self.refused_at(offset, &format!("{what} lasts for some time"))),
+            None => Err(self.refused_at(offset, &format!("{what} needs a positive duration"))),
         }
     }
 

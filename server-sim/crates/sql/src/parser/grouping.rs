@@ -31,7 +31,7 @@ impl Parser<'_> {
         self.advance();
         let is_distinct = self.begins_distinct();
         if is_distinct && name != "COUNT" {
-            return Err(self.refused("only COUNT has DISTINCT"));
+            return Err(self.refused("only COUNT supports DISTINCT"));
         } else if is_distinct {
             self.advance();
         }
@@ -39,7 +39,7 @@ impl Parser<'_> {
             self.expect_symbol(")")?;
             (Expression::Constant(Value::Boolean(true)), Function::Count)
         } else {
-            self.no_aggregates = Some("an aggregate has no aggregates inside");
+            self.no_aggregates = Some("aggregates cannot be nested");
             let found = self.until(")")?;
             self.no_aggregates = None;
             self.counted(offset, name, arguments, found.len())?;
@@ -56,7 +56,8 @@ impl Parser<'_> {
                     let most = found.next().and_then(|most| most.evaluate(&[]).ok()?.as_integer());
                     let most = most.and_then(|most| usize::try_from(most).ok());
                     let most = most.filter(|most| (1..=MAX_TOP).contains(most)).ok_or_else(|| {
-                        let message = format!("how many values {name} gives is a number from 1 to {MAX_TOP}");
+                        let message =
+                            format!("the second argument of {name} must be a number from 1 to {MAX_TOP}");
                         self.refused_at(offset, &message)
                     })?;
                     Function::Top { most, is_distinct: name == "TOPKDISTINCT" }
@@ -96,7 +97,7 @@ impl Parser<'_> {
         let is_grouped = self.word("GROUP");
         if is_grouped {
             self.expect_word("BY")?;
-            self.no_aggregates = Some("GROUP BY has no aggregates");
+            self.no_aggregates = Some("aggregates are not allowed in GROUP BY");
             by = self.list(|parser| {
                 let first = parser.next;
                 let expression = parser.expression()?;
@@ -117,7 +118,9 @@ impl Parser<'_> {
         let having = if self.word("HAVING") { Some(self.condition()?) } else { None };
         if !is_grouped && self.aggregates.is_empty() {
             return match (having, &from.window) {
-                (Some(_), _) => Err(self.refused_at(offset, "HAVING needs a GROUP BY; WHERE is for rows")),
+                (Some(_), _) => {
+                    Err(self.refused_at(offset, "HAVING needs a GROUP BY; use WHERE to filter rows"))
+                }
                 (None, Some(window)) => {
                     Err(self.refused_at(window.offset, &format!("{} needs a GROUP BY", window.name)))
                 }
@@ -144,7 +147,7 @@ impl Parser<'_> {
             let offset = self.tokens[tokens.start].start;
             match item {
                 Item::All => {
-                    let message = "groups have no members of their own: name them instead of *";
+                    let message = "* is not allowed in a grouped query: list the columns";
                     return Err(self.refused_at(offset, message));
                 }
                 Item::Key(expression) | Item::Member(_, expression) => {
@@ -169,8 +172,7 @@ impl Parser<'_> {
         offset: usize,
     ) -> Result<Expression, SqlError> {
         self.of_groups(expression, grouping).map_err(|name| {
-            let message =
-                format!("{name} stands neither in GROUP BY nor in an aggregate such as MAX({name})");
+            let message = format!("{name} must appear in GROUP BY or in an aggregate such as MAX({name})");
             self.refused_at(offset, &message)
         })
     }

@@ -35,7 +35,7 @@ pub(super) struct SpannedToken {
 /// Tokenises a statement and skips comments. The last token is [`Token::End`].
 pub(super) fn tokens(text: &str) -> Result<Vec<SpannedToken>, SqlError> {
     if text.len() > MAX_BYTES {
-        let message = format!("the text has {} bytes, and may have {MAX_BYTES}", text.len());
+        let message = format!("the text has {} bytes, but the limit is {MAX_BYTES}", text.len());
         return Err(SqlError { class: "Parse", at: None, text: message });
     }
     let mut tokens = Vec::new();
@@ -49,11 +49,11 @@ pub(super) fn tokens(text: &str) -> Result<Vec<SpannedToken>, SqlError> {
             start += rest.find('\n').unwrap_or(rest.len());
             continue;
         } else if let Some(comment) = rest.strip_prefix("/*") {
-            start += comment.find("*/").ok_or_else(|| error(text, start, "this comment has no end"))? + 4;
+            start += comment.find("*/").ok_or_else(|| error(text, start, "this comment is not closed"))? + 4;
             continue;
         } else if first == '\'' || first == '"' {
             let (content, length) = until(rest, first)
-                .ok_or_else(|| error(text, start, &format!("this {first} has no counterpart")))?;
+                .ok_or_else(|| error(text, start, &format!("this {first} is not closed")))?;
             (if first == '"' { Token::Quoted(content) } else { Token::Text(content) }, length)
         } else if first.is_ascii_digit() {
             let length = number(rest);
@@ -64,7 +64,8 @@ pub(super) fn tokens(text: &str) -> Result<Vec<SpannedToken>, SqlError> {
             (Token::Word(rest[..length].to_owned()), length)
         } else {
             let symbol = SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol));
-            let symbol = symbol.ok_or_else(|| error(text, start, &format!("{first} means nothing here")))?;
+            let symbol =
+                symbol.ok_or_else(|| error(text, start, &format!("unexpected character {first}")))?;
             (Token::Symbol(symbol), symbol.len())
         };
         tokens.push(SpannedToken { token, start, end: start + length });
@@ -157,12 +158,12 @@ mod tests {
     #[test]
     fn errors_name_line_and_column() {
         let refused = |text: &str| tokens(text).unwrap_err().to_string();
-        assert_eq!(refused("a\n ü 'b"), "Parse exception at <line 2, column 4>: this ' has no counterpart");
-        assert_eq!(refused("a /* b"), "Parse exception at <line 1, column 3>: this comment has no end");
-        assert_eq!(refused("a ~ b"), "Parse exception at <line 1, column 3>: ~ means nothing here");
+        assert_eq!(refused("a\n ü 'b"), "Parse exception at <line 2, column 4>: this ' is not closed");
+        assert_eq!(refused("a /* b"), "Parse exception at <line 1, column 3>: this comment is not closed");
+        assert_eq!(refused("a ~ b"), "Parse exception at <line 1, column 3>: unexpected character ~");
         assert_eq!(
             refused(&"a".repeat(MAX_BYTES + 1)),
-            "Parse exception: the text has 65537 bytes, and may have 65536"
+            "Parse exception: the text has 65537 bytes, but the limit is 65536"
         );
     }
 }

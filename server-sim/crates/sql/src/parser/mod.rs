@@ -33,7 +33,7 @@ pub(crate) fn statement(text: &str) -> Result<Statement, SqlError> {
     Ok(statement)
 }
 
-/// Parses the text of a query that [`statement`] returned earlier.
+/// Parses the text of a query that [`statement()`] returned earlier.
 pub(crate) fn select(query: &Query) -> Result<Select, SqlError> {
     let mut parser = Parser { is_view: query.is_view, ..Parser::new(&query.text)? };
     let select = parser.select(Options::default())?;

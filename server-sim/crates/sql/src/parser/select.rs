@@ -18,7 +18,7 @@ impl Parser<'_> {
         self.expect_word("FROM")?;
         let mut from = From::default();
         self.sources(&mut from)?;
-        self.no_aggregates = Some("WHERE has no aggregates; HAVING has");
+        self.no_aggregates = Some("aggregates are not allowed in WHERE; use HAVING");
         let filter = if self.word("WHERE") { Some(self.condition()?) } else { None };
         self.no_aggregates = None;
         let mut grouping = self.grouping(&mut items, &mut from)?;
@@ -93,7 +93,7 @@ impl Parser<'_> {
                     let message = format!("two columns are called {name}: rename one with AS");
                     return Err(self.refused_at(offset, &message));
                 }
-                Some(_) => return Err(self.refused_at(offset, "a result has one @key")),
+                Some(_) => return Err(self.refused_at(offset, "a query can set @key only once")),
             }
             if !self.symbol(",") {
                 return Ok(items);

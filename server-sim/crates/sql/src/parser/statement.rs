@@ -126,7 +126,7 @@ impl Parser<'_> {
         let before = self.existence(true)?;
         let name = self.name("a connector")?;
         self.expect_word(if is_source { "FROM" } else { "TO" })?;
-        let target = self.name("a kind of system")?;
+        let target = self.name("a connector type")?;
         let if_not_exists = before || self.existence(true)?;
         self.expect_word("WITH")?;
         self.expect_symbol("(")?;
@@ -201,7 +201,7 @@ impl Parser<'_> {
                 Ok(None)
             }
             Token::Word(word) if word.starts_with('@') => {
-                Err(parser.refused("INSERT can set @key and members"))
+                Err(parser.refused("INSERT can set only @key and fields"))
             }
             _ => parser.name("a column").map(Some),
         })?;
@@ -266,17 +266,16 @@ impl Parser<'_> {
             "DURATION" => {
                 let micros =
                     u64::try_from(self.interval()?.length_micros()).ok().filter(|micros| *micros > 0);
-                let micros =
-                    micros.ok_or_else(|| self.refused_at(offset, "a stream keeps records for some time"))?;
+                let micros = micros.ok_or_else(|| self.refused_at(offset, "DURATION must be positive"))?;
                 options.duration = Some(Duration::from_micros(micros));
             }
             _ => {
                 let Value::Integer(number) = self.evaluated()? else {
-                    return Err(self.refused_at(offset, &format!("{name} is a whole number")));
+                    return Err(self.refused_at(offset, &format!("{name} must be a whole number")));
                 };
                 let number = u32::try_from(number).ok().filter(|number| *number > 0);
                 let number =
-                    number.ok_or_else(|| self.refused_at(offset, &format!("{name} is 1 or more")))?;
+                    number.ok_or_else(|| self.refused_at(offset, &format!("{name} must be 1 or more")))?;
                 *(if name == "SHARDS" { &mut options.shards } else { &mut options.replicate }) = Some(number);
             }
         }
@@ -292,7 +291,7 @@ impl Parser<'_> {
     ) -> Result<(), SqlError> {
         let has_window = grouping.as_ref().map(|grouping| grouping.window.is_some());
         let refused = match (name, has_window) {
-            (_, None) => "stands behind a query with GROUP BY",
+            (_, None) => "needs a query with GROUP BY",
             ("KEEP", _) if !self.is_view => "is for views",
             ("GRACE" | "KEEP", Some(false)) => "is for time windows; TTL is for other groups",
             ("TTL", Some(true)) => "is for groups without a time window; GRACE is for windows",

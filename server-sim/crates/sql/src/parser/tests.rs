@@ -180,7 +180,7 @@ fn errors_say_where_what_and_what_was_meant() {
         ),
         (
             "SELECT a FROM s; SELECT b FROM s;",
-            "at <line 1, column 18>: expected one statement, found another one behind it",
+            "at <line 1, column 18>: expected one statement, found another one after it",
         ),
         (
             "SELECT\n TO_LOVER(a) FROM s;",
@@ -199,29 +199,35 @@ fn errors_say_where_what_and_what_was_meant() {
         ("SELECT a FROM TUMBLE(s, INTERVAL 1 DAY);", "at <line 1, column 15>: TUMBLE needs a GROUP BY"),
         (
             "SELECT a FROM (SELECT b FROM s);",
-            "at <line 1, column 15>: queries inside FROM are not supported: give them a stream of their own",
+            "at <line 1, column 15>: queries inside FROM are not supported: use CREATE STREAM … AS for the inner query",
         ),
         ("SELECT a, b AS a FROM s;", "at <line 1, column 11>: two columns are called a: rename one with AS"),
-        ("SELECT a FROM s WHERE SUM(a) > 1;", "at <line 1, column 23>: WHERE has no aggregates; HAVING has"),
-        ("SELECT SUM(MAX(a)) FROM s;", "at <line 1, column 12>: an aggregate has no aggregates inside"),
-        ("SELECT SUM(DISTINCT a) FROM s;", "at <line 1, column 12>: only COUNT has DISTINCT"),
+        (
+            "SELECT a FROM s WHERE SUM(a) > 1;",
+            "at <line 1, column 23>: aggregates are not allowed in WHERE; use HAVING",
+        ),
+        ("SELECT SUM(MAX(a)) FROM s;", "at <line 1, column 12>: aggregates cannot be nested"),
+        ("SELECT SUM(DISTINCT a) FROM s;", "at <line 1, column 12>: only COUNT supports DISTINCT"),
         (
             "SELECT TOPK(a, b) FROM s;",
-            "at <line 1, column 8>: how many values TOPK gives is a number from 1 to 1000",
+            "at <line 1, column 8>: the second argument of TOPK must be a number from 1 to 1000",
         ),
         (
             "SELECT a + b, COUNT(*) FROM s GROUP BY a;",
-            "at <line 1, column 8>: b stands neither in GROUP BY nor in an aggregate such as MAX(b)",
+            "at <line 1, column 8>: b must appear in GROUP BY or in an aggregate such as MAX(b)",
         ),
         (
             "SELECT *, COUNT(*) FROM s GROUP BY a;",
-            "at <line 1, column 8>: groups have no members of their own: name them instead of *",
+            "at <line 1, column 8>: * is not allowed in a grouped query: list the columns",
         ),
         (
             "SELECT a FROM s HAVING a > 1;",
-            "at <line 1, column 17>: HAVING needs a GROUP BY; WHERE is for rows",
+            "at <line 1, column 17>: HAVING needs a GROUP BY; use WHERE to filter rows",
         ),
-        ("SELECT a FROM s GROUP BY SUM(a);", "at <line 1, column 26>: GROUP BY has no aggregates"),
+        (
+            "SELECT a FROM s GROUP BY SUM(a);",
+            "at <line 1, column 26>: aggregates are not allowed in GROUP BY",
+        ),
         (
             "SELECT DATE '2023-13-01' FROM s;",
             "at <line 1, column 13>: 2023-13-01 (STRING) is not a DATE in ISO 8601",
@@ -234,7 +240,7 @@ fn errors_say_where_what_and_what_was_meant() {
             "CREATE STREAM s WITH (REPLICAS = 1);",
             "at <line 1, column 23>: there is no option REPLICAS: expected REPLICATE, DURATION, SHARDS, START, DEAD_LETTER_STREAM, GRACE, KEEP or TTL; did you mean REPLICATE?",
         ),
-        ("CREATE STREAM s WITH (REPLICATE = 0);", "at <line 1, column 35>: REPLICATE is 1 or more"),
+        ("CREATE STREAM s WITH (REPLICATE = 0);", "at <line 1, column 35>: REPLICATE must be 1 or more"),
         (
             "CREATE STREAM s (a INTEGER);",
             "at <line 1, column 17>: a stream needs no columns: its records are JSON objects",
@@ -246,7 +252,7 @@ fn errors_say_where_what_and_what_was_meant() {
         ("INSERT INTO s (a, b) VALUES (1);", "at <line 1, column 29>: there are 2 columns and 1 values"),
         (
             "INSERT INTO s (a) VALUES (b);",
-            "at <line 1, column 27>: expected a constant; texts stand in single quotes",
+            "at <line 1, column 27>: expected a constant; put strings in single quotes",
         ),
         (
             "INSERT INTO s VALUES '[1]' :: JSONB;",
@@ -263,7 +269,10 @@ fn errors_say_where_what_and_what_was_meant() {
     }
     assert!(refused("SELECT ride.a FROM rides;").starts_with("Bind "));
     assert!(refused(&format!("SHOW {};", "S".repeat(300))).len() < 200);
-    assert!(refused(&format!("DROP STREAM {};", "s".repeat(256))).contains("a name has 1 to 255 characters"));
+    assert!(
+        refused(&format!("DROP STREAM {};", "s".repeat(256)))
+            .contains("a name must have 1 to 255 characters")
+    );
 }
 
 #[test]

@@ -160,8 +160,9 @@ fn what_does_not_run_yet_is_refused() {
         let Statement::Select { query, .. } = Sql.read(&format!("{text} EMIT CHANGES;")).unwrap() else {
             panic!("{text}")
         };
-        let expected =
-            format!("Codegen exception: queries with {part} do not run yet: only those of one stream do");
+        let expected = format!(
+            "Codegen exception: queries with {part} do not run yet: a query can read only one stream"
+        );
         assert_eq!(Sql.begin(&query).err().unwrap().to_string(), expected);
         assert_eq!(Sql.explain(&query).unwrap_err().to_string(), expected);
     }

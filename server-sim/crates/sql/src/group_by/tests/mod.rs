@@ -259,7 +259,7 @@ fn a_view_answers_from_its_groups() {
         ),
         (
             "SELECT COUNT(*) FROM v",
-            "Codegen exception: what is read from a view has no groups, aggregates or joins: create a view that has them",
+            "Codegen exception: a view read cannot use GROUP BY, aggregates or joins: create another view for that",
         ),
     ] {
         assert_eq!(selected(&*view, text).unwrap_err(), expected);
