@@ -1,14 +1,18 @@
-//! Scalar functions, each for the values of one row. None gives a result that is far larger than its arguments.
+//! Scalar functions. No function returns a result that is far larger than its arguments.
 //!
-//! Where the published server differs: `TAKEEND`, `DROP` and `DROPEND` do what their names say, and not what `TAKE` does; whole numbers
-//! are integers whether they were written as `7` or `7.0`, for `IS_INT` and `IS_FLOAT` too; what an object or array lacks is NULL, and no
-//! error.
+//! Differences from the upstream server:
+//!
+//! - `TAKEEND`, `DROP` and `DROPEND` do what their names say. Upstream, they behave like `TAKE`.
+//! - `7` and `7.0` are both integers, also for `IS_INT` and `IS_FLOAT`.
+//! - A missing field or array element is NULL instead of an error.
 
 mod arrays;
 pub(crate) mod cast;
 mod function;
 mod numbers;
 mod operators;
+#[cfg(test)]
+mod reference;
 mod strings;
 
 pub(crate) use function::{Function, MAX_BYTES, Outcome, TOO_LONG, number};
@@ -21,7 +25,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Function> {
     [numbers::FUNCTIONS, strings::FUNCTIONS, arrays::FUNCTIONS].into_iter().flatten()
 }
 
-/// The function of a name, in any case.
+/// Looks up a function by name, ignoring case.
 pub(crate) fn named(name: &str) -> Option<&'static Function> {
     let name = match name.to_ascii_uppercase().as_str() {
         "ARRAY_CONTAINS" => "ARRAY_CONTAIN".to_owned(),
