@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Checks the types of the package: mypy --strict and pyright over its sources, stubtest against the built module, which must be
-# installed in the environment of the given interpreter (3.9 or newer). Ends with `typing: N passed, N failed`.
+# installed in the environment of the given interpreter (3.9 or newer). mypy also checks examples/python.
+# Ends with `typing: N passed, N failed`.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 python=${1:-.setup/python/bin/python}
@@ -24,6 +25,7 @@ config=$PWD/bindings-python/pyproject.toml
 sources=$PWD/bindings-python/python
 types=$PWD/.setup/types/bin
 check mypy env MYPYPATH="$sources" "$types/mypy" --config-file "$config" -p hstreamdb
+check examples env MYPYPATH="$sources" "$types/mypy" --config-file "$config" examples/python
 check pyright "$types/pyright" --project "$config" "$sources/hstreamdb"
 # Run from another folder, so that the installed package is checked and not the sources.
 check stubtest env -C / PYTHONPATH="$site" MYPYPATH="$site" "$types/stubtest" hstreamdb --mypy-config-file "$config" \

@@ -86,7 +86,7 @@ all_languages=raw,rust,python,node,erlang
 build() {
     local began=$SECONDS
     [ -z "${is_built:-}" ] || return 0
-    dev/build.sh -p hstream-server -p hstream-cli -p hstream-destination -p hstream-conformance \
+    dev/build.sh -p hstream-server -p hstream-cli -p hstream-destination -p hstream-conformance -p hstream-examples \
         -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
     cargo test -q --locked --no-run
     is_built=1
@@ -113,6 +113,7 @@ sampled_language_suites() {
         suite "$language" bash "bindings-$language/test.sh"
     done
     install_python
+    suite examples examples/test.sh
     suite published tests/compat/python/test.sh
     suite conformance target/debug/conformance --languages "$all_languages"
     # Bindings cannot see the store, so the wire and the core are enough.
@@ -186,6 +187,7 @@ part_conformance() {
     # Also builds the packages of the languages.
     suite failover env FAILOVER_SECONDS="$(size 60 300)" dev/failover.sh
     install_python
+    suite examples examples/test.sh
     suite conformance target/debug/conformance --broken --languages "$all_languages"
     suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages "$(size raw,rust "$all_languages")"
 }

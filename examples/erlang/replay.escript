@@ -1,0 +1,25 @@
+#!/usr/bin/env escript
+%% Replays the stream from its start and adds up the items of each customer. Run produce.escript first.
+-mode(compile).
+
+-define(STREAM, "example_orders").
+-define(TIMEOUT_MS, 30000).
+
+main([]) ->
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
+    %% A reader needs no subscription. Without `until', it would wait for new records.
+    {ok, Reader} = hstreamdb:stream_reader(Client, ?STREAM, #{from => earliest, until => latest}),
+    Totals = replay(Reader, #{}),
+    ok = hstreamdb:close(Client),
+
+    [io:format("~ts ordered ~b items~n", [Customer, Total]) || {Customer, Total} <- lists:sort(maps:to_list(Totals))].
+
+replay(Reader, Totals) ->
+    case hstreamdb:read(Reader, ?TIMEOUT_MS) of
+        {ok, Records} -> replay(Reader, lists:foldl(fun add/2, Totals, Records));
+        eof -> Totals
+    end.
+
+add(#{key := Customer, payload := Payload}, Totals) ->
+    {ok, #{<<"quantity">> := Quantity}} = hstreamdb:hrecord_decode(Payload),
+    Totals#{Customer => maps:get(Customer, Totals, 0) + Quantity}.

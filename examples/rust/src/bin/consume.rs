@@ -1,0 +1,44 @@
+//! Handles the first five orders through a subscription. Run `produce` first.
+
+use hstreamdb::{Client, Consumer, ReceivedRecord, Result, StartFrom, SubscriptionOptions};
+use serde::Deserialize;
+use std::{env, time::Duration};
+
+const STREAM: &str = "example_orders";
+const SUBSCRIPTION: &str = "example_billing";
+const LAST_ORDER: u32 = 5;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Deserialize)]
+struct Order {
+    number: u32,
+    item: String,
+    quantity: u32,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
+    let client = Client::connect(&url).await?;
+    // A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
+    if client.subscription_exists(SUBSCRIPTION).await? {
+        client.delete_subscription(SUBSCRIPTION, true).await?;
+    }
+    let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
+    client.create_subscription(SUBSCRIPTION, STREAM, options).await?;
+
+    let consumer = client.consumer(SUBSCRIPTION).start().await?;
+    let handle = consumer.clone();
+    // The consumer acknowledges each record when the handler returns `Ok`.
+    consumer.run_records(move |record, _context| bill(record, handle.clone())).await?;
+    client.close(TIMEOUT).await
+}
+
+async fn bill(record: ReceivedRecord, consumer: Consumer) -> Result<()> {
+    let order: Order = record.deserialize()?;
+    println!("billing {} for {} {}", record.key, order.quantity, order.item);
+    if order.number == LAST_ORDER {
+        consumer.stop(TIMEOUT).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,31 @@
+//! Starts a test server and checks that an order survives a crash.
+
+use hstreamdb::{Client, Offset, Record, StreamOptions, testing::Server};
+use std::{error::Error, time::Duration};
+
+const STREAM: &str = "example_orders";
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    // The server uses a free port and a temporary directory.
+    let mut server = Server::start().await?;
+    let client = Client::connect(server.url()).await?;
+    client.create_stream(STREAM, StreamOptions::new()).await?;
+    client.append(STREAM, Record::raw("2 apples").with_key("alice")).await?;
+
+    server.kill().await?;
+    server.restart().await?;
+
+    // The client reconnects automatically.
+    let reader = client.stream_reader(STREAM).until(Offset::Latest).open().await?;
+    let mut payloads = Vec::new();
+    while let Some(batch) = reader.next_batch().await? {
+        payloads.extend(batch.records()?.into_iter().map(|record| record.payload));
+    }
+    assert_eq!(payloads, ["2 apples"]);
+
+    client.close(Duration::from_secs(10)).await?;
+    server.stop().await?;
+    println!("the order survived a crash");
+    Ok(())
+}
