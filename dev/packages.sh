@@ -57,7 +57,7 @@ esac
 # The commit that `hstream-server --version` shows.
 export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
 # The Python module works with every version of Python, so the build needs no interpreter.
-PYO3_NO_PYTHON=1 cargo build --locked --release "${packages[@]}"
+PYO3_NO_PYTHON=1 cargo build --locked --release "${packages[@]}" --lib --bin hstream-server --bin hstream
 mkdir -p "$dist"
 
 case $1 in

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::ptr;
 
 use bytes::Bytes;
-use hstreamdb::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId, bindings::RecordPlace};
+use hstreamdb::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId, bindings::RecordLocation};
 use napi::bindgen_prelude::{BigInt, BigUint64ArraySlice, Env, Result, ToNapiValue, Uint32ArraySlice};
 use napi::{check_status, sys};
 use napi_derive::napi;
@@ -171,8 +171,8 @@ impl Parts {
             let has_keys = records.iter().any(|record| !record.key().is_empty());
             Parts {
                 bytes: bytes.clone(),
-                payloads: offsets(records.iter().map(RecordPlace::payload)),
-                keys: has_keys.then(|| offsets(records.iter().map(RecordPlace::key))),
+                payloads: offsets(records.iter().map(RecordLocation::payload)),
+                keys: has_keys.then(|| offsets(records.iter().map(RecordLocation::key))),
                 attributes: None,
             }
         } else {
@@ -180,7 +180,7 @@ impl Parts {
             let part = |range| bytes.get(range).unwrap_or_default();
             Parts::packed(records.iter().map(|record| (part(record.payload()), part(record.key()))))
         };
-        let attributes = records.iter().any(RecordPlace::has_attributes).then(|| {
+        let attributes = records.iter().any(RecordLocation::has_attributes).then(|| {
             let lists = records.iter().map(|record| content.attributes_of(record).collect::<Vec<_>>());
             serde_json::to_string(&lists.collect::<Vec<_>>()).ok()
         });

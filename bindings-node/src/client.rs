@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hstreamdb::{
     Client, ClientEvent, Node, RecordBatch,
-    bindings::{AppendOptions, Handout, PushQuery, Value, append_batch},
+    bindings::{AppendOptions, CancelSafe, PushQuery, Value, append_batch},
 };
 use napi::bindgen_prelude::{BigInt, Env, Result};
 use napi_derive::napi;
@@ -219,7 +219,7 @@ impl NativeClient {
         let builder = set_all(builder, &options, |b, name, value| b.set(name, value))?;
         let port = self.port.clone();
         self.port.run(env, to, limits, async move { builder.open().await }, |reader| {
-            NativeReader::new(Source::Streaming(Handout::new(reader)), port)
+            NativeReader::new(Source::Streaming(CancelSafe::new(reader)), port)
         })
     }
 
@@ -237,7 +237,7 @@ impl NativeClient {
         let builder = set_all(builder, &options, |b, name, value| b.set(name, value))?;
         let port = self.port.clone();
         self.port.run(env, to, limits, async move { builder.open().await }, |reader| {
-            NativeReader::new(Source::Polled(Handout::new(reader)), port)
+            NativeReader::new(Source::Polled(CancelSafe::new(reader)), port)
         })
     }
 

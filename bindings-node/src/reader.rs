@@ -2,7 +2,7 @@
 
 use hstreamdb::{
     PolledReader, ReadGap, Reader, StreamPosition,
-    bindings::{Handed, Handout},
+    bindings::{CancelSafe, PendingDelivery},
 };
 use napi::bindgen_prelude::{BigInt, BigUint64Array, Env, Result};
 use napi_derive::napi;
@@ -20,12 +20,12 @@ pub struct NativeReader {
 
 #[derive(Clone)]
 pub enum Source {
-    Streaming(Handout<Reader>),
-    Polled(Handout<PolledReader>),
+    Streaming(CancelSafe<Reader>),
+    Polled(CancelSafe<PolledReader>),
 }
 
 impl Source {
-    async fn read(self, max_batches: u32) -> Handed {
+    async fn read(self, max_batches: u32) -> PendingDelivery {
         match self {
             Source::Streaming(reader) => reader.read(max_batches).await,
             Source::Polled(reader) => reader.read(max_batches).await,

@@ -2,7 +2,7 @@
 
 use hstreamdb::{
     ReceivedBatch, Row,
-    bindings::{Handout, PushQuery, rows_of},
+    bindings::{CancelSafe, PushQuery, rows_of},
 };
 use napi::bindgen_prelude::{Env, Result};
 use napi_derive::napi;
@@ -15,13 +15,13 @@ const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
 #[napi]
 pub struct NativeRows {
-    query: Handout<PushQuery>,
+    query: CancelSafe<PushQuery>,
     port: Port,
 }
 
 impl NativeRows {
     pub fn new(query: PushQuery, port: Port) -> Self {
-        NativeRows { query: Handout::new(query), port }
+        NativeRows { query: CancelSafe::new(query), port }
     }
 }
 

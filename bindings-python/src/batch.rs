@@ -7,7 +7,7 @@ use crate::{
 };
 use hstreamdb::{
     Acker, PayloadKind,
-    bindings::{BatchContent, RecordPlace},
+    bindings::{BatchContent, RecordLocation},
 };
 use pyo3::{
     prelude::*,
@@ -87,7 +87,7 @@ impl ReceivedBatch {
     #[getter]
     fn payloads<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let content = self.content(py)?;
-        let payload = |record: &RecordPlace| content.bytes().get(record.payload()).unwrap_or_default();
+        let payload = |record: &RecordLocation| content.bytes().get(record.payload()).unwrap_or_default();
         column(py, content.records().iter().map(|record| Ok(PyBytes::new(py, payload(record)))))
     }
 

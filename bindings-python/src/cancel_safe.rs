@@ -1,10 +1,10 @@
 //! Makes receiving batches cancel-safe under asyncio.
 //!
-//! A task can be cancelled after its future has a result. The core's [`Handed`] therefore stays here until the
+//! A task can be cancelled after its future has a result. The core's [`PendingDelivery`] therefore stays here until the
 //! coroutine confirms that it has the result. Otherwise the next call returns the batch.
 
 use crate::{bridge, caller::Caller, errors, fork_guard::ForkGuard, lock::lock};
-use hstreamdb::{ReceivedBatch, bindings::Handed};
+use hstreamdb::{ReceivedBatch, bindings::PendingDelivery};
 use pyo3::{BoundObject, exceptions::PyBaseException, prelude::*, sync::PyOnceLock};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -15,7 +15,7 @@ pub struct PendingBatches(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// Keyed by the address of the Python value.
-    on_their_way: Vec<(usize, Handed)>,
+    on_their_way: Vec<(usize, PendingDelivery)>,
     /// An error that was put back. The core reports it only once.
     error: Option<PyErr>,
 }
@@ -25,7 +25,7 @@ impl PendingBatches {
         lock(&self.0)
     }
 
-    fn find(&self, value: &Bound<'_, PyAny>) -> Option<Handed> {
+    fn find(&self, value: &Bound<'_, PyAny>) -> Option<PendingDelivery> {
         let mut state = self.state();
         // Take the newest entry: an older value at this address has been freed.
         let at = state.on_their_way.iter().rposition(|(address, _)| *address == value.as_ptr() as usize)?;
@@ -59,7 +59,7 @@ pub fn pull<'py>(
     py: Python<'py>,
     caller: &Caller,
     returned: &ForkGuard<Arc<PendingBatches>>,
-    next: impl Future<Output = hstreamdb::Result<Handed>> + Send + 'static,
+    next: impl Future<Output = hstreamdb::Result<PendingDelivery>> + Send + 'static,
     convert: impl FnOnce(Python<'_>, &[ReceivedBatch]) -> PyResult<Py<PyAny>> + Send + 'static,
 ) -> PyResult<Bound<'py, PyAny>> {
     let blocking = caller.is_blocking();
@@ -68,7 +68,7 @@ pub fn pull<'py>(
         return if blocking { Err(error) } else { bridge::ready(py, Err(error)) };
     }
     let returned = Arc::clone(returned);
-    caller.call(py, next, move |py, handed: Handed| {
+    caller.call(py, next, move |py, handed: PendingDelivery| {
         let (value, is_end) = match handed.result() {
             Ok(batches) => match convert(py, batches) {
                 Ok(value) => (value, batches.is_empty()),

@@ -15,7 +15,7 @@ use crate::{
 };
 use hstreamdb::{
     Consumer as CoreConsumer, ConsumerBuilder, ConsumerEvent, Error, ErrorKind, RunOptions, StopReport,
-    bindings::Handout,
+    bindings::CancelSafe,
 };
 use pyo3::{
     IntoPyObjectExt, PyTraverseError, PyVisit,
@@ -33,7 +33,7 @@ const NOTHING_TO_STOP: StopReport = StopReport { unsent_acks: 0, clean: true, un
 /// Base class of `Consumer` and `SyncConsumer`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Consumer")]
 pub struct ConsumerBase {
-    slot: ForkGuard<Arc<LazyHandle<ConsumerBuilder, Handout<CoreConsumer>>>>,
+    slot: ForkGuard<Arc<LazyHandle<ConsumerBuilder, CancelSafe<CoreConsumer>>>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     subscription: String,
@@ -73,7 +73,7 @@ impl ConsumerBase {
         handle::make(py, base, caller, Consumer, SyncConsumer)
     }
 
-    fn handout(&self, py: Python<'_>) -> PyResult<Handout<CoreConsumer>> {
+    fn handout(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreConsumer>> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
     }
@@ -194,7 +194,7 @@ impl ConsumerBase {
                     }
                 });
             }
-            Ok(async move { builder.start().await.map(Handout::new) })
+            Ok(async move { builder.start().await.map(CancelSafe::new) })
         })
     }
 

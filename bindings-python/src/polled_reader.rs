@@ -11,7 +11,7 @@ use crate::{
     position::StreamPosition,
     resources,
 };
-use hstreamdb::{PolledReader as CoreReader, PolledReaderBuilder, bindings::Handout};
+use hstreamdb::{PolledReader as CoreReader, PolledReaderBuilder, bindings::CancelSafe};
 use pyo3::{
     IntoPyObjectExt,
     prelude::*,
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Base class of `PolledReader` and `SyncPolledReader`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_PolledReader")]
 pub struct PolledReaderBase {
-    slot: ForkGuard<Arc<LazyHandle<PolledReaderBuilder, Handout<CoreReader>>>>,
+    slot: ForkGuard<Arc<LazyHandle<PolledReaderBuilder, CancelSafe<CoreReader>>>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     stream: String,
@@ -62,7 +62,7 @@ impl PolledReaderBase {
         handle::make(py, base, caller, PolledReader, SyncPolledReader)
     }
 
-    fn handout(&self, py: Python<'_>) -> PyResult<Handout<CoreReader>> {
+    fn handout(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
     }
@@ -98,7 +98,7 @@ impl PolledReaderBase {
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let this = slf.get();
         handle::open(&slf, &this.caller, &this.slot, |builder| {
-            Ok(async move { builder.open().await.map(Handout::new) })
+            Ok(async move { builder.open().await.map(CancelSafe::new) })
         })
     }
 

@@ -11,7 +11,7 @@ use crate::{
     position::StreamPosition,
     resources,
 };
-use hstreamdb::{Reader as CoreReader, ReaderBuilder, bindings::Handout};
+use hstreamdb::{Reader as CoreReader, ReaderBuilder, bindings::CancelSafe};
 use pyo3::{
     IntoPyObjectExt,
     exceptions::{PyStopAsyncIteration, PyStopIteration},
@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// Base class of `Reader` and `SyncReader`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Reader")]
 pub struct ReaderBase {
-    slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, Handout<CoreReader>>>>,
+    slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, CancelSafe<CoreReader>>>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     stream: String,
@@ -60,7 +60,7 @@ impl ReaderBase {
         handle::make(py, base, caller, Reader, SyncReader)
     }
 
-    fn handout(&self, py: Python<'_>) -> PyResult<Handout<CoreReader>> {
+    fn handout(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
     }
@@ -94,7 +94,7 @@ impl ReaderBase {
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let this = slf.get();
         handle::open(&slf, &this.caller, &this.slot, |builder| {
-            Ok(async move { builder.open().await.map(Handout::new) })
+            Ok(async move { builder.open().await.map(CancelSafe::new) })
         })
     }
 

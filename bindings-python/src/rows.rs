@@ -11,7 +11,7 @@ use crate::{
 };
 use hstreamdb::{
     Client, ReceivedBatch,
-    bindings::{Handout, PushQuery, rows_of},
+    bindings::{CancelSafe, PushQuery, rows_of},
 };
 use pyo3::{
     exceptions::{PyStopAsyncIteration, PyStopIteration, PyValueError},
@@ -31,15 +31,15 @@ struct Statement {
 }
 
 impl Statement {
-    async fn begin(self) -> hstreamdb::Result<Handout<PushQuery>> {
-        PushQuery::start(&self.client, &self.sql).await.map(Handout::new)
+    async fn begin(self) -> hstreamdb::Result<CancelSafe<PushQuery>> {
+        PushQuery::start(&self.client, &self.sql).await.map(CancelSafe::new)
     }
 }
 
 /// Base class of `Rows` and `SyncRows`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Rows")]
 pub struct RowsBase {
-    slot: ForkGuard<Arc<LazyHandle<Statement, Handout<PushQuery>>>>,
+    slot: ForkGuard<Arc<LazyHandle<Statement, CancelSafe<PushQuery>>>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     /// The rows of the current batch that the iterator has not returned yet.

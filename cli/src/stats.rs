@@ -22,7 +22,7 @@ pub(crate) struct Stats {
     #[arg(long, value_name = "NAME", value_parser = ["append_in_records", "append_in_bytes", "append_in_requests", "append_failed_requests"])]
     rate: Option<String>,
     /// Periods to average the rate over, up to 10min
-    #[arg(long, value_name = "TIME,...", value_delimiter = ',', default_value = "10s,1min,10min", value_parser = hstreamdb_proto::written::span::parse)]
+    #[arg(long, value_name = "TIME,...", value_delimiter = ',', default_value = "10s,1min,10min", value_parser = hstreamdb_proto::parse::duration::parse)]
     interval: Vec<Duration>,
 }
 

@@ -7,7 +7,7 @@ use crate::table::table;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use hstreamdb::{Client, Offset, ReadFrom, bindings::Value};
-use hstreamdb_proto::written::span;
+use hstreamdb_proto::parse::duration;
 use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
@@ -28,7 +28,7 @@ pub(crate) enum Stream {
         #[arg(long, short)]
         replication_factor: Option<u32>,
         /// Retention period, such as 7d or a number of seconds; 0 is unlimited
-        #[arg(long, short, default_value = "7d", value_parser = span::seconds)]
+        #[arg(long, short, default_value = "7d", value_parser = duration::seconds)]
         backlog_duration: u32,
         /// Number of shards; records are ordered within a shard
         #[arg(long, short, default_value_t = 1)]

@@ -6,7 +6,7 @@ use crate::show::{Show, options};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use hstreamdb::{Client, Offset, bindings::Value};
-use hstreamdb_proto::written::span;
+use hstreamdb_proto::parse::duration;
 use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
@@ -58,7 +58,7 @@ pub(crate) struct Create {
     #[arg(long)]
     stream: String,
     /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
-    #[arg(long, value_name = "TIME", default_value = "60", value_parser = span::seconds)]
+    #[arg(long, value_name = "TIME", default_value = "60", value_parser = duration::seconds)]
     ack_timeout: u32,
     /// Maximum number of unacknowledged records
     #[arg(long, value_name = "NUMBER", default_value_t = 10_000)]

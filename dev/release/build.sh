@@ -36,8 +36,8 @@ tools() {
 }
 
 compile() (
-    programs=(-p hstream-server -p hstream-cli -p hstream-destination)
-    libraries=(-p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif)
+    programs=(-p hstream-server -p hstream-cli -p hstream-destination --bin hstream-server --bin hstream --bin hstream-destination)
+    libraries=(-p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif --lib)
     case $platform in
     linux-*-gnu) build=(cargo zigbuild --target "$target.2.17") ;;
     linux-*) build=(cargo zigbuild --target "$target") ;;

@@ -1,8 +1,15 @@
 //! Connectors: programs that copy records between streams and external systems.
 
 pub use hstream_connectors::{
-    ConnectorKind, ConnectorStatus, Connectors, ConnectorsStart, Counted, Program, Registry, Shown, measure,
-    registry,
+    ConnectorCounters, ConnectorInfo, ConnectorKind, ConnectorStatus, Connectors, ConnectorsStart, Program,
+    Registry, registry, units,
+};
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "released paths")]
+pub use {
+    hstream_connectors::{Counted, Shown, measure},
+    hstream_task::Wanted,
 };
 
 #[doc(hidden)]
@@ -11,13 +18,14 @@ pub use hstream_connectors::{
     run::{End, Failure},
 };
 #[doc(hidden)]
-pub use hstream_task::{Activity, Progress, Status, Wanted};
+pub use hstream_task::{Activity, Progress, Status};
 
 /// Declares the modules that release 0.6 exported although they are internal.
 macro_rules! released {
     ($($name:ident { $($items:item)* })*) => {$(
         #[doc(hidden)]
         #[deprecated(note = "internal to the server; its items may change")]
+        #[allow(deprecated, reason = "released paths")]
         pub mod $name { $($items)* }
     )*};
 }

@@ -13,7 +13,7 @@ use hstream_server::listener::{Address, Advertised};
 use hstream_server::reader::{NewReader, PolledReaders};
 use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
-use hstream_server::store::{FIRST_LSN, Lsn, NewBatch, ShardId, StoreLink};
+use hstream_server::store::{FIRST_LSN, FaultLink, Lsn, NewBatch, ShardId};
 use hstream_server::stream::{NewStream, Streams};
 use hstream_server::subscription::{
     Caller, Claiming, Fetch, NewSubscription, NotServed, PolicyChange, Position, Subscriptions,
@@ -31,7 +31,7 @@ use tonic::Code;
 const LEASE: Duration = Duration::from_secs(3);
 
 struct Node {
-    link: StoreLink,
+    link: FaultLink,
     members: watch::Sender<Members>,
     ownership: Arc<Ownership>,
     streams: Arc<Streams>,
@@ -63,7 +63,7 @@ fn members(me: u32, other: MemberState) -> Members {
 
 impl Node {
     async fn open(store: &EmbeddedStore, id: u32) -> Node {
-        let link = StoreLink::new(store.log(), store.meta(), Some(Duration::from_millis(500)));
+        let link = FaultLink::new(store.log(), store.meta(), Some(Duration::from_millis(500)));
         let members = watch::Sender::new(members(id, MemberState::Alive));
         let start = SessionStart {
             meta: link.meta(),

@@ -436,7 +436,7 @@ async fn a_read_by_key_ends_when_its_token_loses_the_right() {
         calls.push((is_early, sender, node.client.read_stream_by_key(request).await.unwrap().into_inner()));
     }
     std::fs::write(&path, "owner\nguest name=guest read:clicks\n").unwrap();
-    tokens.renew().unwrap();
+    tokens.reload().unwrap();
     for (is_early, sender, mut responses) in calls {
         if !is_early {
             sender.send(first.clone()).unwrap();

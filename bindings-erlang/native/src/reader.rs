@@ -10,7 +10,7 @@ use crate::{
 };
 use hstreamdb::{
     Error, ErrorKind, PolledReader, ReadGap, Reader, ReaderBuilder, ReceivedBatch, Result, StreamPosition,
-    bindings::{CancelToken, Handed, Handout},
+    bindings::{CancelSafe, CancelToken, PendingDelivery},
 };
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
 use std::time::Duration;
@@ -20,13 +20,13 @@ mod atoms {
 }
 
 /// A reader on the Erlang heap; it ends with its last reference.
-pub struct ReaderResource(Handout<Reader>);
+pub struct ReaderResource(CancelSafe<Reader>);
 
 #[rustler::resource_impl]
 impl Resource for ReaderResource {}
 
 /// A polled, server-side reader.
-pub struct PolledResource(Handout<PolledReader>);
+pub struct PolledResource(CancelSafe<PolledReader>);
 
 #[rustler::resource_impl]
 impl Resource for PolledResource {}
@@ -37,7 +37,7 @@ fn open<'a>(env: Env<'a>, builder: ReaderBuilder, options: Term<'a>) -> Term<'a>
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.open().await
     };
     start(env, open, |env, reader| {
-        (atoms::ok(), ResourceArc::new(ReaderResource(Handout::new(reader)))).encode(env)
+        (atoms::ok(), ResourceArc::new(ReaderResource(CancelSafe::new(reader)))).encode(env)
     })
 }
 
@@ -97,15 +97,15 @@ fn polled_reader<'a>(
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.open().await
     };
     start(env, open, |env, reader| {
-        (atoms::ok(), ResourceArc::new(PolledResource(Handout::new(reader)))).encode(env)
+        (atoms::ok(), ResourceArc::new(PolledResource(CancelSafe::new(reader)))).encode(env)
     })
 }
 
 /// Replies with the result of `next`. If the caller has stopped waiting, the result is kept for the next call.
 pub fn give<'a>(
     env: Env<'a>,
-    next: impl Future<Output = Result<Handed>> + Send + 'static,
-    encode: for<'b> fn(Env<'b>, &Handed) -> Term<'b>,
+    next: impl Future<Output = Result<PendingDelivery>> + Send + 'static,
+    encode: for<'b> fn(Env<'b>, &PendingDelivery) -> Term<'b>,
 ) -> Term<'a> {
     let runtime = match runtime() {
         Ok(runtime) => runtime,

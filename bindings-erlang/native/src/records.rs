@@ -10,7 +10,7 @@ use crate::{
 use hstreamdb::{
     Error, ErrorKind, HRecord, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,
     Result,
-    bindings::{BatchContent, RecordPlace, RecordView},
+    bindings::{BatchContent, RecordLocation, RecordView},
 };
 use rustler::{Atom, Binary, Encoder, Env, ListIterator, NewBinary, Term, types::tuple::get_tuple};
 use serde_json::Value as Json;
@@ -126,7 +126,7 @@ pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Ter
     let mut ids = Ids::new(env);
     // Consecutive records often have the same key.
     let mut last_key = ("", "".encode(env));
-    let term = |((id, record), payload): ((&RecordId, &RecordPlace), Term<'a>)| {
+    let term = |((id, record), payload): ((&RecordId, &RecordLocation), Term<'a>)| {
         let key = content.key_of(record);
         if key != last_key.0 {
             last_key = (key, key.encode(env));

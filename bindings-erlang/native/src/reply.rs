@@ -3,7 +3,7 @@
 use crate::errors::error_term;
 use hstreamdb::{
     Error, Result,
-    bindings::{CancelToken, Handed, Runtime, RuntimeOptions},
+    bindings::{CancelToken, PendingDelivery, Runtime, RuntimeOptions},
 };
 use parking_lot::Mutex;
 use rustler::{Encoder, Env, LocalPid, OwnedEnv, Resource, ResourceArc, Term};
@@ -106,7 +106,7 @@ impl Reply {
 
 impl Reply {
     /// Replies with a reader's batches. They count as read only if delivered; otherwise the next call returns them.
-    pub fn hand(self, handed: Handed, encode: for<'a> fn(Env<'a>, &Handed) -> Term<'a>) {
+    pub fn hand(self, handed: PendingDelivery, encode: for<'a> fn(Env<'a>, &PendingDelivery) -> Term<'a>) {
         let to = {
             let mut state = self.0.0.lock();
             // The caller has stopped waiting, so the batches are left for the next call.

@@ -9,7 +9,7 @@ use crate::{
 };
 use hstreamdb::{
     Error, ErrorKind,
-    bindings::{Handout, PushQuery, rows_of},
+    bindings::{CancelSafe, PushQuery, rows_of},
 };
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
 use serde_json::Value as Json;
@@ -20,7 +20,7 @@ mod atoms {
 }
 
 /// A push query on the Erlang heap; it ends with its last reference.
-pub struct RowsResource(Handout<PushQuery>);
+pub struct RowsResource(CancelSafe<PushQuery>);
 
 #[rustler::resource_impl]
 impl Resource for RowsResource {}
@@ -29,7 +29,7 @@ impl Resource for RowsResource {}
 fn query<'a>(env: Env<'a>, client: ResourceArc<ClientResource>, sql: String) -> Term<'a> {
     let client = client.0.clone();
     start(env, async move { PushQuery::start(&client, &sql).await }, |env, query| {
-        (atoms::ok(), ResourceArc::new(RowsResource(Handout::new(query)))).encode(env)
+        (atoms::ok(), ResourceArc::new(RowsResource(CancelSafe::new(query)))).encode(env)
     })
 }
 

@@ -7,7 +7,7 @@ use crate::formula::unguarded;
 use csv::ByteRecord;
 use encoding_rs::Encoding;
 use hstreamdb::Record;
-use hstreamdb_proto::written::number;
+use hstreamdb_proto::parse::number;
 use serde_json::{Map, Value};
 use std::collections::HashSet;
 

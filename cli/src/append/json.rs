@@ -6,8 +6,8 @@ use super::record_mapping::{Format, Key, MAX_LINE_BYTES, RecordMapping, undecoda
 use anyhow::{Result, bail};
 use encoding_rs::Encoding;
 use hstreamdb::Record;
-use hstreamdb_proto::written::json;
-use hstreamdb_proto::written::lines::LineEnd;
+use hstreamdb_proto::parse::json;
+use hstreamdb_proto::parse::lines::LineEnd;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::borrow::Cow;

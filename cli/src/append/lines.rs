@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use encoding_rs::Encoding;
 use hstreamdb::Record;
-use hstreamdb_proto::written::lines::LineEnd;
+use hstreamdb_proto::parse::lines::LineEnd;
 use serde::Deserialize;
 use serde_json::Value;
 use std::cell::RefCell;

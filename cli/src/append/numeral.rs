@@ -1,7 +1,7 @@
 //! Parses numbers in CSV cells, with a decimal point or comma and with thousands separators.
 
 use clap::ValueEnum;
-use hstreamdb_proto::written::number;
+use hstreamdb_proto::parse::number;
 use serde_json::Number;
 
 /// Thousands separators that go with either decimal mark: apostrophes, and spaces of several widths.

@@ -2,7 +2,7 @@
 
 use super::record_mapping::Key;
 use hstreamdb::{HRecord, Record};
-use hstreamdb_proto::written::number;
+use hstreamdb_proto::parse::number;
 use serde_json::Value;
 
 /// Builds a record from a parsed object. If `is_raw`, the payload is the original text.

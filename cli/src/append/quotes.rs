@@ -1,7 +1,7 @@
 //! Validates CSV quoting. The CSV parser tolerates an unclosed quote and would merge all later rows into one cell.
 
 use super::record_mapping::MAX_LINE_BYTES;
-use hstreamdb_proto::written::lines::LineEnd;
+use hstreamdb_proto::parse::lines::LineEnd;
 use std::io::{self, Read};
 
 /// The scanner's state within a row.

@@ -8,7 +8,7 @@ use super::record_mapping::{InvalidInput, MAX_LINE_BYTES, RecordMapping};
 use anyhow::Result;
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 use encoding_rs::Encoding;
-use hstreamdb_proto::written::lines::LineEnd;
+use hstreamdb_proto::parse::lines::LineEnd;
 use std::cell::RefCell;
 use std::io::{BufRead, Cursor, Read as _};
 
@@ -155,7 +155,7 @@ mod tests {
     use crate::formula::guarded;
     use csv::{QuoteStyle, WriterBuilder};
     use hstreamdb::{Record, RecordBatch};
-    use hstreamdb_proto::written::number;
+    use hstreamdb_proto::parse::number;
     use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
     use serde_json::{Map, Value};
     use tokio::sync::mpsc;

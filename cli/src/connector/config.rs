@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Args;
 use hstreamdb::ConnectorKind;
-use hstreamdb_proto::written::encoding;
+use hstreamdb_proto::parse::encoding;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use super::statement::{Splitter, Statement};
 use anyhow::{Context as _, Result, anyhow, bail};
 use encoding_rs::UTF_8;
-use hstreamdb_proto::written::encoding::{decode, detect};
-use hstreamdb_proto::written::lines;
+use hstreamdb_proto::parse::encoding::{decode, detect};
+use hstreamdb_proto::parse::lines;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _};
 use std::path::PathBuf;

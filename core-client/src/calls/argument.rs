@@ -267,7 +267,8 @@ impl Argument for Vec<Stat> {
     fn from_value(value: Value, name: Name) -> Result<Self> {
         let stat = |value| {
             let text = String::from_value(value, name)?;
-            Stat::from_name(&text).ok_or_else(|| name.refuse(&format!("{text:?} is not a known statistic")))
+            Stat::from_name(&text)
+                .ok_or_else(|| name.refuse(&format!("{text:?} is not in the table of statistics")))
         };
         each(value).into_iter().map(stat).collect()
     }

@@ -123,7 +123,7 @@ fn arguments_of_another_kind_are_refused_by_name() {
     assert!(refusal::<Offset>("soon").contains("x: \"soon\" is invalid"), "{}", refusal::<Offset>("soon"));
     assert!(refusal::<Offset>(1_700_000_000).contains("milliseconds"));
     assert!(refusal::<ResourceKind>("table").contains("one of stream, subscription"));
-    assert!(refusal::<Vec<Stat>>("nothing").contains("\"nothing\" is not a known statistic"));
+    assert!(refusal::<Vec<Stat>>("nothing").contains("\"nothing\" is not in the table of statistics"));
     assert!(
         refusal::<StreamOptions>(Value::Map(vec![("shards".into(), 1.into())])).contains("the options are")
     );

@@ -93,8 +93,6 @@ struct State {
     lost: usize,
 }
 
-impl OutageLog {}
-
 impl Cluster {
     /// Logs that no node described the cluster.
     pub(super) fn discovery_fails(&self, error: &Error) {

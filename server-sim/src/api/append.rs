@@ -2,10 +2,10 @@
 
 use super::capabilities::with_capabilities;
 use crate::error::{Class, Result, ServerError};
-use crate::limits::{FREE_ANSWER, charge_answer};
+use crate::limits::{MAX_UNCHARGED_RESPONSE_BYTES, charge_response};
 use crate::node::access::Access;
 use crate::node::append;
-use crate::records::ID_BYTES;
+use crate::records::MAX_ID_BYTES;
 use crate::store::ProducerStamp;
 use bytes::Bytes;
 use hstreamdb_proto::id_runs::{self, Run};
@@ -55,8 +55,8 @@ pub(super) async fn append(
     let mut charge = None;
     if !short_ids {
         // A small request can claim many records, and the response has an id for each.
-        let ids = appended.records as usize * ID_BYTES;
-        if ids > FREE_ANSWER {
+        let ids = appended.records as usize * MAX_ID_BYTES;
+        if ids > MAX_UNCHARGED_RESPONSE_BYTES {
             charge = Some(node.responses.reserve(ids).await);
         }
         record_ids = id_runs::expanded(record_ids);
@@ -64,7 +64,7 @@ pub(super) async fn append(
     let mut response =
         with_capabilities(Response::new(wire::AppendResponse { stream_name, shard_id, record_ids }));
     if let Some(charge) = charge {
-        charge_answer(&mut response, charge);
+        charge_response(&mut response, charge);
     }
     if appended.repeat {
         response.metadata_mut().insert(metadata::PRODUCER_REPEAT, MetadataValue::from_static("1"));

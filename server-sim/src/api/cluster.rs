@@ -4,7 +4,7 @@ use super::capabilities::with_capabilities;
 use crate::cluster::{Member, MemberState, NodeId, Phase};
 use crate::connection::Peer;
 use crate::error::{Class, Result, ServerError};
-use crate::limits::{FREE_ANSWER, charge_answer};
+use crate::limits::{MAX_UNCHARGED_RESPONSE_BYTES, charge_response};
 use crate::listener::{Address, ListenerKey};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
@@ -22,10 +22,14 @@ pub(super) async fn echo(
     node.cluster()?;
     let msg = request.into_inner().msg;
     // Short echoes are liveness probes and must not wait for the memory budget.
-    let charge = if msg.len() > FREE_ANSWER { Some(node.responses.reserve(msg.len()).await) } else { None };
+    let charge = if msg.len() > MAX_UNCHARGED_RESPONSE_BYTES {
+        Some(node.responses.reserve(msg.len()).await)
+    } else {
+        None
+    };
     let mut response = with_capabilities(Response::new(wire::EchoResponse { msg }));
     if let Some(charge) = charge {
-        charge_answer(&mut response, charge);
+        charge_response(&mut response, charge);
     }
     Ok(response)
 }

@@ -7,8 +7,8 @@ use super::structure::structure;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result};
-use crate::io::{ConnectorStatus as _, Shown};
-use crate::limits::{Charge, charge_answer};
+use crate::io::{ConnectorInfo, ConnectorStatus as _};
+use crate::limits::{Charge, charge_response};
 use crate::node::access::Access;
 use crate::node::resources::Resources;
 use crate::store::now_ms;
@@ -158,7 +158,7 @@ fn charged(
 ) -> Response<wire::GetConnectorLogsResponse> {
     charge.shrink(answer.logs.len());
     let mut response = Response::new(answer);
-    charge_answer(&mut response, charge);
+    charge_response(&mut response, charge);
     response
 }
 
@@ -195,8 +195,8 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteConnectorRequest)
     .await
 }
 
-fn to_wire(shown: Shown) -> wire::Connector {
-    let Shown { definition, status, node, program } = shown;
+fn to_wire(shown: ConnectorInfo) -> wire::Connector {
+    let ConnectorInfo { definition, status, node, program } = shown;
     let created = i64::try_from(definition.created_ms).unwrap_or(i64::MAX);
     wire::Connector {
         name: definition.name.clone(),

@@ -3,7 +3,7 @@
 use super::fetch::fetch_forwarded;
 use super::forwarded_identity::verify_identity;
 use super::{connector, node_stats};
-use crate::cluster::gossip::{CallsForOthers, Fetched};
+use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
 use hstream_streams::status::status;
@@ -34,10 +34,10 @@ impl CallsForOthers for ForwardedCalls {
     async fn streaming_fetch(
         &self,
         request: Request<Streaming<wire::StreamingFetchRequest>>,
-    ) -> Result<Response<Fetched>, Status> {
+    ) -> Result<Response<FetchStream>, Status> {
         let node = self.check(&request)?;
         let (keys, messages, extensions) = fetch_forwarded(&node, request).await?.into_parts();
-        let messages: Fetched = messages;
+        let messages: FetchStream = messages;
         Ok(Response::from_parts(keys, messages, extensions))
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn attach_identity(
 /// Builds metadata with full rights for a call between nodes of this process.
 pub(crate) fn in_process_metadata(to: NodeId) -> MetadataMap {
     let mut keys = MetadataMap::new();
-    keys.insert_bin(CALLER, encode(&CallKey::own(), to, &Principal::anybody()));
+    keys.insert_bin(CALLER, encode(&CallKey::own(), to, &Principal::anonymous()));
     keys
 }
 
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn an_introduction_counts_at_the_node_it_is_for_and_only_as_it_was_written() {
-        let (key, caller) = (CallKey::own(), Principal::anybody());
+        let (key, caller) = (CallKey::own(), Principal::anonymous());
         let written = encode(&key, NodeId(7), &caller).to_bytes().unwrap();
         assert_eq!(read(&key, NodeId(7), &written), Some(caller));
         assert_eq!(read(&key, NodeId(8), &written), None);

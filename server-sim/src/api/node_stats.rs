@@ -3,7 +3,7 @@
 use super::stats::series;
 use crate::auth::Right;
 use crate::error::Result;
-use crate::io::{ConnectorStatus as _, Shown};
+use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
 use crate::stats::{StreamStats, SubscriptionStats};
@@ -129,7 +129,7 @@ async fn connectors(node: &NodeContext) -> Vec<ConnectorFigures> {
 }
 
 /// Returns the status of a connector as known to this node.
-pub(crate) fn connector(shown: &Shown) -> ConnectorFigures {
+pub(crate) fn connector(shown: &ConnectorInfo) -> ConnectorFigures {
     let status = &shown.status;
     let (records, bytes) = status.delivered();
     ConnectorFigures {

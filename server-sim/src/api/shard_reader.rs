@@ -5,7 +5,7 @@ use super::placement;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::limits::charge_answer;
+use crate::limits::charge_response;
 use crate::node::access::Access;
 use crate::node::resources::Resources;
 use crate::reader::{NewReader, Offset};
@@ -77,7 +77,7 @@ pub(super) async fn read(
     };
     let mut response = Response::new(wire::ReadShardResponse { received_records });
     if let Some(charge) = charge {
-        charge_answer(&mut response, charge);
+        charge_response(&mut response, charge);
     }
     Ok(response)
 }

@@ -2,10 +2,10 @@
 
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::io::Counted;
+use crate::io::ConnectorCounters;
 use crate::node::access::Access;
 use crate::node::resources::Resources;
-use crate::stats::{Counter, LONGEST_INTERVAL, StreamStats, SubscriptionStats};
+use crate::stats::{Counter, MAX_INTERVAL, StreamStats, SubscriptionStats};
 use hstreamdb_proto::api::{self as wire, stat_type::Stat};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,10 +16,10 @@ const MAX_KINDS: usize = 64;
 const MAX_INTERVALS: usize = 64;
 
 /// Reads one counter of a connector.
-pub(super) type ConnectorCounter = fn(&Counted) -> u64;
+pub(super) type ConnectorCounter = fn(&ConnectorCounters) -> u64;
 
 /// Connector counters by name.
-pub(super) const CONNECTOR_COUNTERS: &[(&str, ConnectorCounter)] = Counted::COUNTERS;
+pub(super) const CONNECTOR_COUNTERS: &[(&str, ConnectorCounter)] = ConnectorCounters::COUNTERS;
 
 /// Upstream counters that this server accepts but does not track.
 pub(super) const QUERY_COUNTERS: &[&str] =
@@ -224,7 +224,7 @@ pub(super) fn check_intervals(intervals: &[Duration]) -> Result<()> {
         let text = format!("at most {MAX_INTERVALS} intervals can be asked for at once");
         return Err(ServerError::new(Class::InvalidStatsInterval, text));
     }
-    let possible = |interval: &Duration| !interval.is_zero() && *interval <= LONGEST_INTERVAL;
+    let possible = |interval: &Duration| !interval.is_zero() && *interval <= MAX_INTERVAL;
     match intervals.iter().find(|interval| !possible(interval)) {
         Some(bad) => Err(invalid_interval(format!("{} ms", bad.as_millis()))),
         None => Ok(()),
@@ -232,10 +232,8 @@ pub(super) fn check_intervals(intervals: &[Duration]) -> Result<()> {
 }
 
 fn invalid_interval(interval: String) -> ServerError {
-    let text = format!(
-        "an interval of {interval} is not possible: it must be 1 to {} ms",
-        LONGEST_INTERVAL.as_millis()
-    );
+    let text =
+        format!("an interval of {interval} is not possible: it must be 1 to {} ms", MAX_INTERVAL.as_millis());
     ServerError::new(Class::InvalidStatsInterval, text)
 }
 

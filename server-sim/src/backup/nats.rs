@@ -6,7 +6,7 @@ use crate::signals::Signals;
 use crate::store::Backoff;
 use crate::store::jetstream::JetStreamOptions;
 use crate::store::jetstream::backup::{
-    Backup, BackupError, Moment, Progress, Restore, Restored, format_bytes,
+    Backup, BackupError, Progress, Restore, Restored, SnapshotPoint, format_bytes,
 };
 use crate::task::saved::is_number_of_run;
 use std::io::Write as _;
@@ -81,7 +81,7 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
 }
 
 /// Takes a snapshot point at which all queries are quiesced, and copies everything up to it.
-async fn complete(backup: &mut Backup) -> Result<Moment, BackupError> {
+async fn complete(backup: &mut Backup) -> Result<SnapshotPoint, BackupError> {
     let meta = backup.meta();
     let mut backoff = Backoff::new(FIRST_QUIESCE_DELAY, MAX_QUIESCE_DELAY);
     loop {

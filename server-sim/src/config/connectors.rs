@@ -3,8 +3,8 @@
 //! Upstream deployments configure container images and a container network. The server accepts those keys and
 //! flags with any value and logs that it ignores them. Users who request such a connector get an explanation.
 
-use crate::io::measure::{self, DURATION, SIZE};
 use crate::io::registry::{self, ConnectorKind, NoProgram, Program, Registry};
+use crate::io::units::{self, DURATION, SIZE};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -177,7 +177,7 @@ fn read_program(kind: ConnectorKind, name: &str, target: String, entry: Value) -
     for (key, value) in settings {
         let name = format!("{name}.{key}");
         let duration = || {
-            let found = measure::duration(&value).filter(|duration| !duration.is_zero());
+            let found = units::duration(&value).filter(|duration| !duration.is_zero());
             found.ok_or_else(|| must_be(&name, DURATION))
         };
         match key.as_str() {
@@ -188,7 +188,7 @@ fn read_program(kind: ConnectorKind, name: &str, target: String, entry: Value) -
                     .ok_or_else(|| must_be(&name, "a map of variables to strings, such as {REGION: eu}"))?;
             }
             "memory" | "disk" => {
-                let size = measure::size(&value).filter(|size| *size > 0);
+                let size = units::size(&value).filter(|size| *size > 0);
                 let size = Some(size.ok_or_else(|| must_be(&name, SIZE))?);
                 *if key == "memory" { &mut program.memory } else { &mut program.disk } = size;
             }

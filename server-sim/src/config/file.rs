@@ -4,7 +4,7 @@ use super::http::{HostName, HttpPort};
 use super::secret::Secret;
 use crate::auth::Token;
 use crate::listener::ExtraListener;
-use hstreamdb_proto::written::encoding;
+use hstreamdb_proto::parse::encoding;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;

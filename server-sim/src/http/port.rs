@@ -5,7 +5,7 @@ use super::context::HttpContext;
 use super::router::router;
 use super::socket::WatchedSocket;
 use super::upload::Upload;
-use crate::limits::Notice;
+use crate::limits::LogThrottle;
 use crate::net::{Listener, Socket};
 use crate::store::background;
 use axum::Router;
@@ -91,7 +91,7 @@ impl Drop for HttpPort {
 
 async fn serve(listener: HttpSocket, router: Router, stop: CancellationToken) {
     let HttpSocket { socket, address, tls } = listener;
-    let (room, full) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), Notice::default());
+    let (room, full) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), LogThrottle::default());
     let is_local = address.ip().is_loopback();
     let mut connections = JoinSet::new();
     loop {

@@ -77,6 +77,6 @@ mod tests {
             assert_eq!(found, token.map(|token| Some(token.to_owned())), "{header}");
         }
         assert_eq!(accepted(&tokens, None), None);
-        assert_eq!(accepted(&Tokens::default(), None), Some((None, Principal::anybody())));
+        assert_eq!(accepted(&Tokens::default(), None), Some((None, Principal::anonymous())));
     }
 }

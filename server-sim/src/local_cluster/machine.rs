@@ -6,7 +6,7 @@ use super::store::SharedStore;
 use super::threads::Threads;
 use crate::net::Net;
 use crate::node::{Node, NodeConfig, NodeSockets, Stores};
-use crate::store::StoreLink;
+use crate::store::FaultLink;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -18,7 +18,7 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) net: Net,
-    pub(super) link: StoreLink,
+    pub(super) link: FaultLink,
     /// The client address and the internal address.
     pub(super) client: SocketAddr,
     pub(super) internal: SocketAddr,
@@ -56,7 +56,7 @@ impl Machine {
         let client = sockets.address;
         // The internal socket always exists, because there are seed nodes.
         let internal = sockets.internal.as_ref().map_or(client, |internal| internal.address);
-        let link = StoreLink::new(store.log.clone(), store.meta.clone(), None);
+        let link = FaultLink::new(store.log.clone(), store.meta.clone(), None);
         let stores = Stores { log: link.log(), meta: link.meta() };
         let (pause, node) = (Pause::default(), None);
         Ok(Machine { net, link, client, internal, stores, pause, sockets: Some(sockets), node, threads })

@@ -5,13 +5,13 @@
 
 use super::context::NodeContext;
 use super::resources::Resources;
-use crate::auth::{Names, Principal, Right, Tokens};
+use crate::auth::{Principal, Right, StreamPattern, Tokens};
 use crate::error::{Class, Result, ServerError};
-use crate::io::Shown;
+use crate::io::ConnectorInfo;
 use crate::query::{self, Queries};
 use crate::stats::SubscriptionStats;
 use crate::store::ShardId;
-use crate::stream::{CopyNotice, Stream, copy_notices};
+use crate::stream::{ReplicaWarning, Stream, replica_warnings};
 use crate::subscription::Definition;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -110,7 +110,7 @@ impl Access {
     ///
     /// # Errors
     /// [`Class::PermissionDenied`].
-    pub(crate) fn streams(&self, right: Right, names: &Names) -> Result<&Resources> {
+    pub(crate) fn streams(&self, right: Right, names: &StreamPattern) -> Result<&Resources> {
         self.caller.check_all(right, names)?;
         Ok(self.node.as_server())
     }
@@ -241,7 +241,7 @@ impl Access {
     /// # Errors
     /// [`Class::PermissionDenied`].
     pub(crate) fn everything(&self, right: Right) -> Result<&Resources> {
-        self.streams(right, &Names::Beginning(String::new()))
+        self.streams(right, &StreamPattern::Beginning(String::new()))
     }
 
     /// Checks the right to see information about the cluster.
@@ -268,9 +268,9 @@ impl Access {
     }
 
     /// Returns notices about under-replicated visible streams, with cause and remedy.
-    pub(crate) fn copy_notices(&self) -> Vec<CopyNotice> {
+    pub(crate) fn copy_notices(&self) -> Vec<ReplicaWarning> {
         let Resources { log, streams, .. } = self.node.as_server();
-        copy_notices(&**log, streams, |stream| self.can_see(stream))
+        replica_warnings(&**log, streams, |stream| self.can_see(stream))
     }
 
     /// Lists the visible subscriptions with this prefix.
@@ -296,7 +296,7 @@ impl Access {
     ///
     /// # Errors
     /// Store errors.
-    pub(crate) async fn visible_connectors(&self) -> Result<Vec<Shown>> {
+    pub(crate) async fn visible_connectors(&self) -> Result<Vec<ConnectorInfo>> {
         let mut connectors = self.node.as_server().connectors.list().await?;
         connectors.retain(|shown| shown.definition.check_rights(&self.caller).is_ok());
         Ok(connectors)

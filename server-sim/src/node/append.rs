@@ -5,7 +5,7 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, no_shard};
 use crate::node::context::NodeContext;
-use crate::records::{ID_BYTES, MESSAGE_BYTES};
+use crate::records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use crate::store::{Appended, LogStore, NewBatch, ProducerStamp, ShardId, StampError, StoreError};
 use bytes::Bytes;
 use hstreamdb_proto::api::BatchedRecord;
@@ -75,7 +75,7 @@ fn check(node: &Access, bytes: Option<Bytes>) -> Result<(Bytes, u32)> {
         return Err(ServerError::new(Class::InvalidRecordSize, bytes.len()));
     }
     // The count is unverified, and every response about the batch grows with it.
-    let max_records = MESSAGE_BYTES.saturating_sub(bytes.len()) / ID_BYTES;
+    let max_records = MAX_MESSAGE_BYTES.saturating_sub(bytes.len()) / MAX_ID_BYTES;
     if batch.batch_size as usize > max_records.max(1) {
         return Err(ServerError::new(
             Class::InvalidRequest,

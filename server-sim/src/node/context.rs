@@ -7,7 +7,7 @@ use crate::cluster::gossip::GossipMeter;
 use crate::cluster::ownership::Ownership;
 use crate::cluster::{Member, MemberState, Members, NodeId, Peers, Phase};
 use crate::error::{Class, ServerError};
-use crate::limits::{Budget, CallLimits, Places};
+use crate::limits::{Budget, CallLimits, PermitPool};
 use crate::listener::Advertised;
 use crate::stats::Stats;
 use crate::store::StoreId;
@@ -37,7 +37,7 @@ pub struct NodeContext {
     pub(super) resources: Resources,
     pub(crate) stats: Arc<Stats>,
     /// Permits for client connections.
-    pub(crate) connections: Arc<Places>,
+    pub(crate) connections: Arc<PermitPool>,
     /// Limits on client calls.
     pub(crate) calls: CallLimits,
     /// Permits for appends that wait for their predecessors.

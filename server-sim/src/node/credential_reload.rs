@@ -28,8 +28,9 @@ impl CredentialReload {
         let (mut of_certificates, mut of_tokens) = (LastError::default(), LastError::default());
         while tokio::time::timeout(POLL_INTERVAL, stop.cancelled()).await.is_err() {
             let (certificates, tokens) = (self.certificates.clone(), self.tokens.clone());
-            let read =
-                move || (certificates.map_or(Ok(false), |certificates| certificates.renew()), tokens.renew());
+            let read = move || {
+                (certificates.map_or(Ok(false), |certificates| certificates.renew()), tokens.reload())
+            };
             // Fails only when the runtime ends.
             let Ok((certificates, tokens)) = tokio::task::spawn_blocking(read).await else { return };
             if tokens == Ok(true) {

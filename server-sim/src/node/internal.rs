@@ -8,7 +8,7 @@ use crate::api::forwarded_identity::VerifyForwarded;
 use crate::api::response::ResponseLayer;
 use crate::cluster::gossip::InternalService;
 use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
-use crate::connection::{Door, Threshold};
+use crate::connection::{Acceptor, ListenSocket};
 use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
 use crate::store::background;
@@ -49,8 +49,8 @@ impl InternalServer {
             .max_encoding_message_size(usize::MAX);
         let clients = InterceptedService::new(clients, VerifyForwarded(node.clone()));
         let (sender, opened) = mpsc::channel(ACCEPT_QUEUE_LEN);
-        let door = Door { socket, key: None, tls: None };
-        background::spawn(door.serve(Threshold::new(&limits, sender)));
+        let door = ListenSocket { socket, key: None, tls: None };
+        background::spawn(door.serve(Acceptor::new(&limits, sender)));
         let stop = CancellationToken::new();
         let routes = Routes::new(service.into_server()).add_service(clients).prepare();
         // Relayed consumers are charged like direct ones.

@@ -3,7 +3,7 @@
 use super::config::{HttpListen, NodeConfig};
 use super::credential_reload::CredentialReload;
 use super::start_error::StartError;
-use crate::connection::Door;
+use crate::connection::ListenSocket;
 use crate::http::HttpSocket;
 use crate::listener::{Address, Advertised, check_ports};
 use crate::net::{Datagrams, Listener, Net};
@@ -19,7 +19,7 @@ pub(super) const ACCEPT_QUEUE_LEN: usize = 64;
 #[derive(Debug)]
 pub(crate) struct NodeSockets {
     /// The client listeners, main listener first.
-    clients: Vec<Door>,
+    clients: Vec<ListenSocket>,
     /// The address of the main listener.
     pub(crate) address: SocketAddr,
     pub(crate) advertised: Advertised,
@@ -60,7 +60,7 @@ impl NodeSockets {
             let failed = |source| StartError::Listen { address, source };
             let socket = net.listen(address).map_err(failed)?;
             let address = socket.local_addr().map_err(failed)?;
-            Ok::<_, StartError>((Door { socket, key, tls }, address))
+            Ok::<_, StartError>((ListenSocket { socket, key, tls }, address))
         };
         let (door, address) = open(config.port, None, grpc.clone().filter(|_| config.enable_tls))?;
         let host = config.advertised_address.clone().unwrap_or_else(|| {
@@ -103,7 +103,7 @@ impl NodeSockets {
     }
 
     /// Takes the client listeners.
-    pub(super) fn clients(&mut self) -> Vec<Door> {
+    pub(super) fn clients(&mut self) -> Vec<ListenSocket> {
         std::mem::take(&mut self.clients)
     }
 

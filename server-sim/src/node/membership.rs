@@ -147,7 +147,7 @@ impl Membership {
         let start = BootstrapStart {
             me,
             cluster_name: cluster.cluster_name.clone(),
-            place: bootstrap::Place { internal: *internal, bind: config.bind_address },
+            place: bootstrap::NodeAddress { internal: *internal, bind: config.bind_address },
             seeds: seeds.clone(),
             auto_init: cluster.auto_init,
             delay,

@@ -47,7 +47,7 @@ use crate::store::{StoreError, StoreId};
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use futures::future::BoxFuture;
-use hstream_query::Standstill;
+use hstream_query::QuiesceGate;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -262,7 +262,7 @@ impl Node {
             catalog: known,
             max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
             tokens: config.tokens.clone(),
-            quiesce: Standstill::default(),
+            quiesce: QuiesceGate::default(),
         });
         let queries =
             progress.work("reading the positions of its queries", queries).await.map_err(unusable)?;

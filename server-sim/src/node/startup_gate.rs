@@ -11,10 +11,10 @@ use super::listeners::{ACCEPT_QUEUE_LEN, NodeSockets};
 use super::progress::Progress;
 use crate::api::response::ResponseLayer;
 use crate::api::{Api, RawService};
-use crate::connection::Threshold;
+use crate::connection::Acceptor;
 use crate::error::{Class, ServerError};
 use crate::http::{Hosts, HttpContext, HttpPort, Loopback, ResponseMemory};
-use crate::limits::{CallLimits, Places};
+use crate::limits::{CallLimits, PermitPool};
 use crate::node::context::NodeContext;
 use crate::store::background;
 use futures::future::{BoxFuture, Either};
@@ -59,7 +59,7 @@ pub(super) struct ClientServer {
     pub(super) http: Option<HttpPort>,
     /// Limits on client calls.
     pub(super) calls: CallLimits,
-    pub(super) connections: Arc<Places>,
+    pub(super) connections: Arc<PermitPool>,
     max_request_bytes: usize,
     opened: Arc<SetOnce<RawService>>,
     /// For the HTTP port.
@@ -94,8 +94,8 @@ impl ClientServer {
             };
             HttpPort::open(socket, context, stop.clone())
         });
-        let threshold = Threshold::new(&config.limits, sender);
-        let (places, calls) = (threshold.places(), CallLimits::new(&config.limits, max_request_bytes));
+        let threshold = Acceptor::new(&config.limits, sender);
+        let (places, calls) = (threshold.permits(), CallLimits::new(&config.limits, max_request_bytes));
         for door in sockets.clients() {
             background::spawn(door.serve(threshold.clone()));
         }

@@ -5,7 +5,7 @@ use super::report::Report;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Fitness};
 use crate::error::Result;
-use crate::store::{Follower, Mirror, StoreError, Versioned, now_ms};
+use crate::store::{MetaMirror, Mirror, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
 use crate::task::{DesiredState, TaskCatalog};
 use async_trait::async_trait;
@@ -216,12 +216,12 @@ impl Catalog {
 
 /// Tells the stream catalog which streams a query reads.
 #[derive(Debug)]
-pub struct QueryReaders(pub Arc<Follower<Catalog>>);
+pub struct QueryReaders(pub Arc<MetaMirror<Catalog>>);
 
 #[async_trait]
 impl StreamReaders for QueryReaders {
     async fn reader_of(&self, stream: StreamId) -> Result<Option<String>> {
-        self.0.fresh().await?;
+        self.0.catch_up().await?;
         let catalog = self.0.read();
         let reads =
             |definition: &&Arc<Definition>| definition.sources.iter().any(|from| from.stream == stream);

@@ -7,7 +7,7 @@ use crate::auth::Tokens;
 use crate::cluster::ownership::{Claim, Ownership};
 use crate::error::{Result, ServerError};
 use crate::store::{
-    Appended, Follower, Layer, Layered, LogStore, Lsn, MetaStore, NewBatch, ReadChunk, ReadLimits, ShardId,
+    Appended, Layer, Layered, LogStore, Lsn, MetaMirror, MetaStore, NewBatch, ReadChunk, ReadLimits, ShardId,
     StoreError,
 };
 use crate::stream::Streams;
@@ -35,7 +35,7 @@ pub struct QueryContext {
     /// Resource ownership.
     pub ownership: Arc<Ownership>,
     /// All queries of the store.
-    pub catalog: Arc<Follower<Catalog>>,
+    pub catalog: Arc<MetaMirror<Catalog>>,
     /// Maximum size of an encoded batch in bytes.
     pub max_record_size: usize,
     /// The tokens whose rights queries run with.

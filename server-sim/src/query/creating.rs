@@ -283,7 +283,7 @@ impl Queries {
                 return Err(ServerError::new(Class::StreamNotFound, source.name.clone()));
             }
         }
-        self.context.catalog.fresh().await?;
+        self.context.catalog.catch_up().await?;
         if definition.is_view {
             self.check_view(definition)?;
         }

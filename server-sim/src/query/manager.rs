@@ -10,7 +10,7 @@ use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
 use crate::error::{Class, Result, ServerError};
-use crate::store::{Expect, Follower, Lag, Lsn, MetaStore, ShardId, StoreError};
+use crate::store::{Expect, Lag, Lsn, MetaMirror, MetaStore, ShardId, StoreError};
 use crate::task::{DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
 use async_trait::async_trait;
 use std::collections::HashMap;
@@ -84,8 +84,8 @@ impl Queries {
     ///
     /// # Errors
     /// Store errors.
-    pub async fn follow(meta: Arc<dyn MetaStore>) -> Result<Arc<Follower<Catalog>>> {
-        Ok(Follower::open(meta, &PREFIXES, Catalog::default()).await?)
+    pub async fn follow(meta: Arc<dyn MetaStore>) -> Result<Arc<MetaMirror<Catalog>>> {
+        Ok(MetaMirror::open(meta, &PREFIXES, Catalog::default()).await?)
     }
 
     /// Opens the query manager. No query runs before [`Queries::start`].

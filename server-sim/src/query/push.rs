@@ -129,7 +129,7 @@ impl Queries {
         definition.check_read(caller)?;
         if streams.by_id(definition.result.stream).is_none() {
             // Another node may have created it a moment ago.
-            streams.fresh().await?;
+            streams.catch_up().await?;
         }
         let stream = streams.by_id(definition.result.stream).ok_or_else(gone)?;
         let shard = stream.shards.first().ok_or_else(gone)?.id;

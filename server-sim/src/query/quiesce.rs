@@ -6,7 +6,7 @@
 //! suspended.
 
 use super::definition::JOURNALS;
-use crate::store::{Expect, MetaChange, MetaStore, MetaWatch, Seen, ShardId, StoreError};
+use crate::store::{Expect, MetaChange, MetaStore, MetaWatch, ShardId, StoreError, WatchEvent};
 use crate::stream::Stream;
 use bytes::Bytes;
 use hstream_query::QuiesceGate;
@@ -38,7 +38,7 @@ pub(super) async fn follow(mut requests: MetaWatch, quiesce: QuiesceGate, closed
             },
         };
         // The backup detects a missed request from the journals.
-        let Seen::Change(MetaChange { value: Some(_), .. }) = seen else { continue };
+        let WatchEvent::Change(MetaChange { value: Some(_), .. }) = seen else { continue };
         let until = Instant::now() + MAX_QUIESCE_TIME;
         let Ok(_still) = timeout_at(until, quiesce.begin(JOURNAL_RETENTION)).await else { continue };
         // The next change withdraws this request.
@@ -107,7 +107,7 @@ mod tests {
         tokio::spawn(follow(feeds.watch(REQUEST), quiesce.clone(), CancellationToken::new()));
         let publish = |value: Option<&'static str>, version| {
             let value = value.map(|value| Bytes::from_static(value.as_bytes()));
-            feeds.tell(&[MetaChange { key: REQUEST.to_owned(), value, version }]);
+            feeds.publish(&[MetaChange { key: REQUEST.to_owned(), value, version }]);
         };
         let moment = Duration::from_millis(1);
         publish(Some("1"), 1);
@@ -137,6 +137,6 @@ mod tests {
         assert!(node.meta().get(REQUEST).await.unwrap().is_some());
         assert_eq!(requests.try_next(), None);
         QuiesceRequest::new(backup.meta()).await.unwrap();
-        assert!(matches!(requests.next().await, Some(Seen::Change(MetaChange { value: Some(_), .. }))));
+        assert!(matches!(requests.next().await, Some(WatchEvent::Change(MetaChange { value: Some(_), .. }))));
     }
 }

@@ -224,7 +224,7 @@ async fn prepare(
         | Statement::CreateView { query, .. } => engine.begin(&query)?,
         _ => return Err(RunError::lasting("its statement is no query")),
     };
-    context.streams.fresh().await.map_err(RunError::passing)?;
+    context.streams.catch_up().await.map_err(RunError::passing)?;
     let journal = context.streams.by_id(definition.journal).filter(|stream| !stream.archived);
     let journal = journal.and_then(|stream| Some(stream.shards.first()?.id));
     let journal = journal.ok_or(Failure::NoJournal)?;

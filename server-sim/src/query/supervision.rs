@@ -58,7 +58,7 @@ impl Queries {
         let hidden = [JOURNALS, PUSH_RESULTS].into_iter().flat_map(|prefix| streams.with_prefix(prefix));
         let hidden: Vec<String> =
             hidden.filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();
-        catalog.fresh().await?;
+        catalog.catch_up().await?;
         for stream in hidden {
             let is_used = catalog.read().definitions().any(|one| one.owns(&stream));
             if !is_used {

@@ -30,7 +30,7 @@ impl Queries {
         if let Some(known) = known() {
             return Ok(known);
         }
-        self.context.catalog.fresh().await?;
+        self.context.catalog.catch_up().await?;
         known().ok_or_else(|| ServerError::new(Class::ViewNotFound, name))
     }
 

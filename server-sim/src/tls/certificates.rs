@@ -5,7 +5,7 @@
 
 use super::error::TlsError;
 use super::files::TlsFiles;
-use hstreamdb_proto::written::encoding;
+use hstreamdb_proto::parse::encoding;
 use parking_lot::{Mutex, RwLock};
 use std::fmt::Debug;
 use std::path::Path;

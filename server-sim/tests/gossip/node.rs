@@ -5,7 +5,7 @@ use crate::process::say;
 use hstream_server::cluster::gossip::{Gossip, GossipKey, GossipStart};
 use hstream_server::cluster::ownership::Session;
 use hstream_server::cluster::{GossipSettings, Member, MemberState, Members, NodeId, Phase, Seed};
-use hstream_server::connection::{Door, Threshold};
+use hstream_server::connection::{Acceptor, ListenSocket};
 use hstream_server::limits::Limits;
 use hstream_server::listener::{Address, Advertised};
 use hstream_server::net::Net;
@@ -101,7 +101,7 @@ async fn gossip(id: u32, nodes: u32) {
     .unwrap();
     let (sender, opened) = mpsc::channel(64);
     tokio::spawn(
-        Door { socket: calls, key: None, tls: None }.serve(Threshold::new(&Limits::default(), sender)),
+        ListenSocket { socket: calls, key: None, tls: None }.serve(Acceptor::new(&Limits::default(), sender)),
     );
     let server = Server::builder().add_service(gossip.service().into_server());
     tokio::spawn(server.serve_with_incoming(ReceiverStream::new(opened)));

@@ -3,7 +3,7 @@
 use crate::engines::{DEADLINE, Engine, all, change, value};
 use bytes::Bytes;
 use hstream_server::store::{
-    Expect, Follower, Guard, MetaChange, MetaStore, MetaWatch, Seen, StoreError, StoreId, Versioned,
+    Expect, Guard, MetaChange, MetaMirror, MetaStore, MetaWatch, StoreError, StoreId, Versioned, WatchEvent,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ fn conflict<T>(key: &str) -> Result<T, StoreError> {
     Err(StoreError::Conflict { key: key.into() })
 }
 
-async fn next(watch: &mut MetaWatch) -> Option<Seen> {
+async fn next(watch: &mut MetaWatch) -> Option<WatchEvent> {
     timeout(DEADLINE, watch.next()).await.expect("a change is shown")
 }
 
@@ -97,9 +97,12 @@ async fn a_key_that_comes_back_has_a_version_it_never_had(engine: Engine) {
     for _ in 0..5 {
         let version = meta.put("k", value("a"), Expect::Absent).await.unwrap();
         assert!(version > last);
-        assert!(matches!(next(&mut watch).await, Some(Seen::Change(change)) if change.version == version));
+        assert!(
+            matches!(next(&mut watch).await, Some(WatchEvent::Change(change)) if change.version == version)
+        );
         meta.delete("k", Expect::Version(version)).await.unwrap();
-        let Some(Seen::Change(MetaChange { value: None, version: removal, .. })) = next(&mut watch).await
+        let Some(WatchEvent::Change(MetaChange { value: None, version: removal, .. })) =
+            next(&mut watch).await
         else {
             panic!("no removal")
         };
@@ -146,7 +149,7 @@ async fn every_key_and_value_comes_back_as_it_was(engine: Engine) {
     assert_eq!(listed, expected);
     let mut watch = meta.watch("a.");
     meta.put("a.b", value("x"), Expect::Any).await.unwrap();
-    assert!(matches!(next(&mut watch).await, Some(Seen::Change(change)) if change.key == "a.b"));
+    assert!(matches!(next(&mut watch).await, Some(WatchEvent::Change(change)) if change.key == "a.b"));
 }
 
 async fn what_one_node_was_answered_another_one_reads(engine: Engine) {
@@ -182,7 +185,7 @@ async fn a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_version
         // A change that another one overtook before it was told may be missing; none comes out of order.
         let mut seen = Vec::new();
         while seen.last().map(|seen: &MetaChange| seen.version) != Some(last) {
-            let Some(Seen::Change(change)) = next(&mut watch).await else { panic!("no change") };
+            let Some(WatchEvent::Change(change)) = next(&mut watch).await else { panic!("no change") };
             seen.push(change);
         }
         assert!(seen.windows(2).all(|pair| pair[0].version < pair[1].version), "{seen:?}");
@@ -207,10 +210,12 @@ async fn a_change_is_in_every_watch_of_the_node_before_its_write_is_answered(eng
             .unwrap()
             .unwrap();
         for watch in &mut watches {
-            assert!(watch.has_news());
-            assert!(matches!(watch.try_next(), Some(Seen::Change(change)) if change.key == format!("k/{n}")));
+            assert!(watch.has_pending());
+            assert!(
+                matches!(watch.try_next(), Some(WatchEvent::Change(change)) if change.key == format!("k/{n}"))
+            );
             assert_eq!(watch.try_next(), None);
-            assert!(!watch.has_news());
+            assert!(!watch.has_pending());
         }
     }
 }
@@ -222,7 +227,7 @@ async fn settling_brings_what_others_wrote_into_the_watches(engine: Engine) {
         let key = format!("k/{n}");
         two.put(&key, value("v"), Expect::Absent).await.unwrap();
         assert!(one.settle().await.unwrap());
-        assert!(matches!(watch.try_next(), Some(Seen::Change(change)) if change.key == key), "{key}");
+        assert!(matches!(watch.try_next(), Some(WatchEvent::Change(change)) if change.key == key), "{key}");
         assert_eq!(watch.try_next(), None);
     }
 }
@@ -266,7 +271,7 @@ async fn a_removed_guard_lets_nothing_through(engine: Engine) {
     let mut watch = meta.watch("owner");
     other.delete("owner", Expect::Version(held)).await.unwrap();
     assert!(meta.settle().await.unwrap());
-    let Some(Seen::Change(removal)) = watch.try_next() else { panic!("no removal") };
+    let Some(WatchEvent::Change(removal)) = watch.try_next() else { panic!("no removal") };
     assert_eq!(removal.value, None);
     for version in [held, removal.version] {
         for meta in [&meta, &other] {
@@ -356,18 +361,18 @@ async fn a_copy_in_memory_follows_all_nodes(engine: Engine) {
     let (one, two) = (engine.meta(), engine.another().await);
     one.put("k/0", value("0"), Expect::Absent).await.unwrap();
     let copies = [
-        Follower::open(one.clone(), &["k/"], Copy::new()).await.unwrap(),
-        Follower::open(two.clone(), &["k/"], Copy::new()).await.unwrap(),
+        MetaMirror::open(one.clone(), &["k/"], Copy::new()).await.unwrap(),
+        MetaMirror::open(two.clone(), &["k/"], Copy::new()).await.unwrap(),
     ];
     for n in 1..40 {
         let (writer, reader) = (&copies[n % 2], &copies[(n + 1) % 2]);
         let version = writer.put(&format!("k/{n}"), value("v"), Expect::Absent).await.unwrap();
         assert!(writer.read().contains_key(&format!("k/{n}")), "the own copy has the own writes");
-        reader.fresh().await.unwrap();
+        reader.catch_up().await.unwrap();
         assert_eq!(reader.read().get(&format!("k/{n}")).map(|found| found.version), Some(version));
         reader.delete(&format!("k/{n}"), Expect::Version(version)).await.unwrap();
         assert!(!reader.read().contains_key(&format!("k/{n}")));
-        writer.fresh().await.unwrap();
+        writer.catch_up().await.unwrap();
         assert_eq!(writer.read().len(), 1);
     }
 }

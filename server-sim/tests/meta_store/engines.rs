@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore};
-use hstream_server::store::{MetaChange, MetaStore, Seen, Versioned};
+use hstream_server::store::{MetaChange, MetaStore, Versioned, WatchEvent};
 use hstream_testkit::nats::Nats;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +22,8 @@ pub fn value(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub fn change(key: &str, text: Option<&str>, version: u64) -> Option<Seen> {
-    Some(Seen::Change(MetaChange { key: key.into(), value: text.map(value), version }))
+pub fn change(key: &str, text: Option<&str>, version: u64) -> Option<WatchEvent> {
+    Some(WatchEvent::Change(MetaChange { key: key.into(), value: text.map(value), version }))
 }
 
 /// A name that no other test has.

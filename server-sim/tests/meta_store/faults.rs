@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use hstream_server::store::jetstream::JetStreamStore;
 use hstream_server::store::{
-    Expect, FIRST_LSN, Follower, Guard, LogStore, MetaStore, NewBatch, ReadLimits, Seen, ShardSpec,
-    StoreError, Versioned, Written,
+    Expect, FIRST_LSN, Guard, LogStore, MetaMirror, MetaStore, NewBatch, ReadLimits, ShardSpec, StoreError,
+    Versioned, WatchEvent, Written,
 };
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Ending, Flow, Link, Way, eventually};
@@ -341,7 +341,8 @@ async fn changes_made_while_a_node_was_cut_off_come_to_its_watches_and_copies() 
     for key in ["k/same", "k/changed", "k/removed", "k/purged", "k/back"] {
         near.put(key, value("before"), Expect::Absent).await.unwrap();
     }
-    let copy = Follower::open(pair.far.clone(), &["k/"], BTreeMap::<String, Versioned>::new()).await.unwrap();
+    let copy =
+        MetaMirror::open(pair.far.clone(), &["k/"], BTreeMap::<String, Versioned>::new()).await.unwrap();
     let mut watch = pair.far.watch("k/");
     assert_eq!(copy.read().len(), 5);
     pair.link.refuse();
@@ -363,7 +364,7 @@ async fn changes_made_while_a_node_was_cut_off_come_to_its_watches_and_copies() 
     let mut seen = BTreeMap::new();
     while seen.len() < 5 {
         match tokio::time::timeout(DEADLINE, watch.next()).await.expect("changes come") {
-            Some(Seen::Change(change)) => {
+            Some(WatchEvent::Change(change)) => {
                 let before = seen.insert(change.key.clone(), (change.version, change.value));
                 assert!(before.is_none_or(|(version, _)| version < change.version));
             }

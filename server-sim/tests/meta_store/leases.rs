@@ -7,7 +7,7 @@ use hstream_server::listener::{Address, Advertised};
 use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_server::store::jetstream::JetStreamStore;
-use hstream_server::store::{Expect, MetaStore, StoreError, StoreLink};
+use hstream_server::store::{Expect, FaultLink, MetaStore, StoreError};
 use hstream_testkit::eventually;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const LEASE: Duration = Duration::from_secs(3);
 /// A node with an engine of its own.
 struct Node {
     store: JetStreamStore,
-    link: StoreLink,
+    link: FaultLink,
     members: watch::Sender<Members>,
     session: Arc<Session>,
     ownership: Arc<Ownership>,
@@ -47,7 +47,7 @@ impl Node {
         let timeout = Some(Duration::from_millis(300));
         let log =
             EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap().log();
-        let link = StoreLink::new(log, store.meta(), timeout);
+        let link = FaultLink::new(log, store.meta(), timeout);
         let members = watch::Sender::new(members(id, MemberState::Alive));
         let address = format!("127.0.0.1:{id}");
         let start = SessionStart { meta: link.meta(), node: NodeId(id), address, lease: LEASE };

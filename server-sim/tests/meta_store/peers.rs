@@ -150,7 +150,7 @@ async fn everything_goes_on_when_all_peers_were_away_and_nothing_is_lost() {
     let mut keys = Vec::new();
     while !keys.contains(&"k/3".to_owned()) {
         match tokio::time::timeout(DEADLINE, watch.next()).await.expect("the watch goes on") {
-            Some(hstream_server::store::Seen::Change(change)) => keys.push(change.key),
+            Some(hstream_server::store::WatchEvent::Change(change)) => keys.push(change.key),
             other => panic!("{other:?}"),
         }
     }

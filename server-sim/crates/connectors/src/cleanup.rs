@@ -46,7 +46,7 @@ pub(super) async fn clean(context: &ConnectorContext) -> Result<()> {
     // other keys.
     let kept = context.meta.list(TASKS).await?;
     let statuses = context.meta.list(STATUSES).await?;
-    context.catalog.fresh().await?;
+    context.catalog.catch_up().await?;
     let (tasks, names): (BTreeSet<String>, BTreeSet<String>) = {
         let catalog = context.catalog.read();
         let all = catalog.definitions();

@@ -10,7 +10,7 @@ use super::scratch_dir::{SCRATCH_PREFIX, ScratchDir};
 use super::specs::Specs;
 use super::task_log::TaskLog;
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Follower, LogStore, MetaStore, StoreError};
+use hstream_store::{LogStore, MetaMirror, MetaStore, StoreError};
 use hstream_streams::auth::Tokens;
 use hstream_streams::stream::Streams;
 use hstream_task::{CheckpointStore, Status};
@@ -46,7 +46,7 @@ pub struct ConnectorsStart {
 #[derive(Debug)]
 pub(super) struct ConnectorContext {
     pub start: ConnectorsStart,
-    pub catalog: Arc<Follower<Catalog>>,
+    pub catalog: Arc<MetaMirror<Catalog>>,
     pub run_slots: RunSlots,
     pub specs: Specs,
     /// Started with the first program.
@@ -64,7 +64,7 @@ impl Deref for ConnectorContext {
 }
 
 impl ConnectorContext {
-    pub fn new(start: ConnectorsStart, catalog: Arc<Follower<Catalog>>) -> ConnectorContext {
+    pub fn new(start: ConnectorsStart, catalog: Arc<MetaMirror<Catalog>>) -> ConnectorContext {
         let (run_slots, specs, launcher) =
             (RunSlots::new(&start.registry), Specs::default(), Mutex::default());
         ConnectorContext { start, catalog, run_slots, specs, launcher, is_swept: CancellationToken::new() }

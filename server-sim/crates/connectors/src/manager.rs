@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::placement::place;
 use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
-use hstream_store::Follower;
+use hstream_store::MetaMirror;
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_streams::stats::Counter;
 use hstream_task::{Activity, DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
@@ -106,7 +106,7 @@ impl Connectors {
     /// # Errors
     /// An error of the store.
     pub async fn open(start: ConnectorsStart) -> Result<Arc<Connectors>> {
-        let catalog = Follower::open(start.meta.clone(), &PREFIXES, Catalog::default()).await?;
+        let catalog = MetaMirror::open(start.meta.clone(), &PREFIXES, Catalog::default()).await?;
         let sinks: Vec<Arc<Definition>> = {
             let catalog = catalog.read();
             catalog.definitions().filter(|one| one.kind == ConnectorKind::Sink).cloned().collect()

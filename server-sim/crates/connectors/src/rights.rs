@@ -6,7 +6,7 @@
 
 use super::definition::Definition;
 use super::registry::ConnectorKind;
-use hstream_streams::auth::{Names, Principal, Right, Tokens};
+use hstream_streams::auth::{Principal, Right, StreamPattern, Tokens};
 use hstream_streams::error::{Class, Result, ServerError};
 
 impl Definition {
@@ -21,12 +21,12 @@ impl Definition {
             return Ok(());
         }
         let settings = self.settings().map_err(|why| ServerError::new(Class::ConnectorCheckFailed, why))?;
-        let errors = settings.error_stream.map(Names::One).map(|names| (Right::Write, names));
+        let errors = settings.error_stream.map(StreamPattern::One).map(|names| (Right::Write, names));
         let moved: Vec<_> = match self.kind {
             // A source may write to any stream with its prefix.
-            ConnectorKind::Source => vec![(Right::Write, Names::Beginning(settings.prefix))],
+            ConnectorKind::Source => vec![(Right::Write, StreamPattern::Beginning(settings.prefix))],
             ConnectorKind::Sink => {
-                settings.streams.into_iter().map(|name| (Right::Read, Names::One(name))).collect()
+                settings.streams.into_iter().map(|name| (Right::Read, StreamPattern::One(name))).collect()
             }
         };
         for (right, names) in moved.into_iter().chain(errors) {
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(sink.check_maker(&tokens("read:orders manage:orders")), Ok(()));
         assert!(sink.check_maker(&tokens("read")).unwrap_err().contains("app may not manage orders"));
         assert!(sink.check_maker(&Tokens::default()).unwrap_err().contains("no token of that name"));
-        sink.belongs_to(&Principal::anybody());
+        sink.belongs_to(&Principal::anonymous());
         assert_eq!(sink.check_maker(&Tokens::default()), Ok(()));
     }
 }

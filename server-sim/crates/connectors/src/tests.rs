@@ -104,7 +104,7 @@ impl Harness {
 }
 
 async fn create(connectors: &Connectors, name: &str, target: &str) -> Result<ConnectorInfo, ServerError> {
-    connectors.create(&Principal::anybody(), name, "SOURCE", target, "{}").await
+    connectors.create(&Principal::anonymous(), name, "SOURCE", target, "{}").await
 }
 
 async fn until(connectors: &Connectors, name: &str, holds: impl Fn(&ConnectorInfo) -> bool) -> ConnectorInfo {
@@ -154,7 +154,7 @@ async fn the_next_run_of_an_interval_is_kept_over_a_restart() {
     let registry = Registry::default().with(harness.program("some", ACCEPT, ONE_RECORD));
     let connectors = harness.start(registry.clone()).await;
     let config = r#"{"config": {}, "interval": "1h"}"#;
-    connectors.create(&Principal::anybody(), "people", "source", "some", config).await.unwrap();
+    connectors.create(&Principal::anonymous(), "people", "source", "some", config).await.unwrap();
     let rests = until(&connectors, "people", is(Activity::Resting)).await;
     assert_eq!((rests.status.word(), rests.status.delivered().0), ("RUNNING", 1));
     connectors.close(Duration::from_secs(5)).await;
@@ -186,7 +186,7 @@ async fn a_warning_stays_until_a_run_has_completed_without_it() {
     );
     let connectors = harness.start(Registry::default().with(harness.program("some", ACCEPT, &read))).await;
     let config = r#"{"config": {}, "interval": "1s"}"#;
-    connectors.create(&Principal::anybody(), "people", "source", "some", config).await.unwrap();
+    connectors.create(&Principal::anonymous(), "people", "source", "some", config).await.unwrap();
     let warned =
         |shown: &ConnectorInfo| shown.status.notes.iter().any(|note| note.contains("skipped stream s"));
     let rests = until(&connectors, "people", |shown| is(Activity::Resting)(shown) && warned(shown)).await;
@@ -267,14 +267,14 @@ else say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}
     let registry = Registry::default().with(harness.program("tokens", check, "exec sleep 1000"));
     let connectors = harness.start(registry).await;
     let config = r#"{"n": 1, "token": "old", "password": "hunter2"}"#;
-    connectors.create(&Principal::anybody(), "people", "SOURCE", "tokens", config).await.unwrap();
+    connectors.create(&Principal::anonymous(), "people", "SOURCE", "tokens", config).await.unwrap();
     let own = async || connectors.get("people").await.unwrap().definition.config.own.clone();
     let expect = |token: &str, n: u32| json!({"n": n, "password": "hunter2", "token": token});
     assert_eq!(Value::Object(own().await), expect("new 1", 1));
     let alter = async |n: u32, token: &str| {
         connectors
             .alter(
-                &Principal::anybody(),
+                &Principal::anonymous(),
                 "people",
                 &json!({"n": n, "token": token, "password": "hunter2"}).to_string(),
             )
@@ -296,23 +296,23 @@ async fn a_change_that_keeps_secrets_back_never_reaches_the_program() {
     let connectors =
         harness.start(Registry::default().with(harness.program("some", &check, "exec sleep 1000"))).await;
     let own = json!({"host": "db", "password": "hunter2"});
-    connectors.create(&Principal::anybody(), "people", "SOURCE", "some", &own.to_string()).await.unwrap();
+    connectors.create(&Principal::anonymous(), "people", "SOURCE", "some", &own.to_string()).await.unwrap();
     for change in [
         json!({"host": "evil"}),
         json!({"host": "evil", "password": "**********"}),
         json!({"config": {"proxy": "evil"}, "interval": "1h"}),
     ] {
         let refused =
-            connectors.alter(&Principal::anybody(), "people", &change.to_string()).await.unwrap_err();
+            connectors.alter(&Principal::anonymous(), "people", &change.to_string()).await.unwrap_err();
         assert_eq!(refused.class(), Some(Class::ConnectorCheckFailed));
         assert!(refused.to_wire().1.contains("give again: \\\"password\\\""), "{refused}");
     }
     // A change to the server's settings cannot redirect a secret.
     let settings = json!({"config": {"host": "db", "password": "**********"}, "interval": "1h"});
-    connectors.alter(&Principal::anybody(), "people", &settings.to_string()).await.unwrap();
-    connectors.alter(&Principal::anybody(), "people", r#"{"config": {}, "prefix": "p_"}"#).await.unwrap();
+    connectors.alter(&Principal::anonymous(), "people", &settings.to_string()).await.unwrap();
+    connectors.alter(&Principal::anonymous(), "people", r#"{"config": {}, "prefix": "p_"}"#).await.unwrap();
     connectors
-        .alter(&Principal::anybody(), "people", r#"{"host": "new", "password": "hunter2"}"#)
+        .alter(&Principal::anonymous(), "people", r#"{"host": "new", "password": "hunter2"}"#)
         .await
         .unwrap();
     let seen: Vec<Value> = fs::read_to_string(&checked)
@@ -343,7 +343,7 @@ async fn a_refused_connector_leaves_nothing() {
         ("none", "{}", Class::ConnectorUnimplemented),
     ] {
         let error =
-            connectors.create(&Principal::anybody(), "people", "SOURCE", target, config).await.unwrap_err();
+            connectors.create(&Principal::anonymous(), "people", "SOURCE", target, config).await.unwrap_err();
         assert_eq!(error.class(), Some(class), "{target} {config}: {error}");
     }
     assert_eq!(harness.keys("io/").await, Vec::<String>::new());
@@ -462,7 +462,7 @@ async fn a_destination_may_write_what_it_has_while_its_connector_is_paused_and_r
     let registry = Registry::default().with(harness.slow_sink().await);
     let connectors = harness.start(registry).await;
     let config = r#"{"config": {}, "stream": "s", "state_every": "100ms"}"#;
-    connectors.create(&Principal::anybody(), "lake", "SINK", "slow", config).await.unwrap();
+    connectors.create(&Principal::anonymous(), "lake", "SINK", "slow", config).await.unwrap();
     let says = |text: &'static str| move |shown: &ConnectorInfo| shown.status.line(0).contains(text);
     until(&connectors, "lake", says("1 record was handed over")).await;
     connectors.pause("lake").await.unwrap();
@@ -485,7 +485,7 @@ async fn a_destination_that_does_not_end_is_ended_when_its_time_is_over() {
     let program = Program { end_within: Duration::from_millis(200), ..harness.slow_sink().await };
     let connectors = harness.start(Registry::default().with(program)).await;
     let config = r#"{"config": {}, "stream": "s", "state_every": "100ms"}"#;
-    connectors.create(&Principal::anybody(), "lake", "SINK", "slow", config).await.unwrap();
+    connectors.create(&Principal::anonymous(), "lake", "SINK", "slow", config).await.unwrap();
     until(&connectors, "lake", |shown| shown.status.line(0).contains("was handed over")).await;
     connectors.pause("lake").await.unwrap();
     let paused = until(&connectors, "lake", |shown| shown.status.waits_for.is_none()).await;
@@ -505,7 +505,7 @@ async fn a_sink_of_streams_that_do_not_exist_is_not_created() {
     let connectors = harness.start(Registry::default().with(harness.slow_sink().await)).await;
     let create = async |streams: Value| {
         let config = json!({"config": {}, "streams": streams}).to_string();
-        connectors.create(&Principal::anybody(), "lake", "SINK", "slow", &config).await
+        connectors.create(&Principal::anonymous(), "lake", "SINK", "slow", &config).await
     };
     let many: Vec<String> = (0..9).map(|number| format!("s{number}")).collect();
     for (streams, why) in [
@@ -522,7 +522,7 @@ async fn a_sink_of_streams_that_do_not_exist_is_not_created() {
     create(json!(["people_users"])).await.expect("the name is free");
     // An alter also rejects a misspelt stream, but a deleted stream does not block other changes.
     let alter =
-        async |change: Value| connectors.alter(&Principal::anybody(), "lake", &change.to_string()).await;
+        async |change: Value| connectors.alter(&Principal::anonymous(), "lake", &change.to_string()).await;
     assert!(alter(json!({"config": {}, "stream": "userss"})).await.is_err());
     streams.delete("people_users", true, |_| Box::pin(async { Ok(false) })).await.unwrap();
     alter(json!({"config": {}, "state_every": "5s"})).await.unwrap();

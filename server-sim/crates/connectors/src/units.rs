@@ -1,6 +1,6 @@
 //! Parses durations and sizes in configurations.
 
-use hstreamdb_proto::written::{size, span};
+use hstreamdb_proto::parse::{duration, size};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub fn duration(value: &Value) -> Option<Duration> {
         Value::String(text) => match text.trim().parse() {
             Ok(seconds) => seconds,
             // Units are case-insensitive here, so `5M` is five minutes and not five months.
-            Err(_) => span::parse(&text.to_ascii_lowercase()).ok()?.as_secs_f64(),
+            Err(_) => duration::parse(&text.to_ascii_lowercase()).ok()?.as_secs_f64(),
         },
         _ => return None,
     };

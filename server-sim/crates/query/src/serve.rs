@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::run::{Run, RunStart};
 use crate::view_reads::{ViewRead, ViewReads};
 use futures::future::BoxFuture;
-use hstream_records::followers::{Followers, Found, IN_BULK};
+use hstream_records::followers::{BULK_READ_LIMITS, TailEvent, Tailer};
 use hstream_store::{Gap, GapKind, ShardId, StoreError, StoredBatch};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -29,7 +29,7 @@ pub async fn serve(
     let mut step = quiesce.step().await;
     let mut run = Run::begin(start, operator).await?;
     let shards = run.positions().map(|(shard, next)| (shard, Some((next, 0)))).collect::<Vec<_>>();
-    let mut followers = Followers::open(log, shards.into_iter(), IN_BULK).map_err(unreadable)?;
+    let mut followers = Tailer::open(log, shards.into_iter(), BULK_READ_LIMITS).map_err(unreadable)?;
     let mut view_reads = ViewReads::new(view_reads);
     loop {
         let batches = gather(&mut run, &mut followers).await?;
@@ -80,7 +80,7 @@ fn is_full(batches: &[(ShardId, StoredBatch)]) -> bool {
 }
 
 /// Collects the available batches, up to the limits of a step.
-async fn gather(run: &mut Run, followers: &mut Followers) -> Result<Vec<(ShardId, StoredBatch)>, Failure> {
+async fn gather(run: &mut Run, followers: &mut Tailer) -> Result<Vec<(ShardId, StoredBatch)>, Failure> {
     let mut batches = Vec::new();
     while let Some((shard, gap)) = fill(&mut batches, followers).await? {
         // Process the batches before the gap as a separate step, so that positions never decrease.
@@ -95,17 +95,17 @@ async fn gather(run: &mut Run, followers: &mut Followers) -> Result<Vec<(ShardId
 /// Adds batches until the step is full, no more are available, or there is a gap, which it returns.
 pub(crate) async fn fill(
     batches: &mut Vec<(ShardId, StoredBatch)>,
-    followers: &mut Followers,
+    followers: &mut Tailer,
 ) -> Result<Option<(ShardId, Gap)>, Failure> {
     let (mut rows, mut bytes) = (0_u32, 0);
     while rows < MAX_STEP_ROWS && bytes < MAX_STEP_BYTES {
         match followers.try_next().await.map_err(unreadable)? {
             None => break,
-            Some(Found::Batch { shard, batch, .. }) => {
+            Some(TailEvent::Batch { shard, batch, .. }) => {
                 (rows, bytes) = (rows.saturating_add(batch.records), bytes + batch.bytes.len());
                 batches.push((shard, batch));
             }
-            Some(Found::Missing { shard, gap }) => {
+            Some(TailEvent::Missing { shard, gap }) => {
                 if gap.kind == GapKind::DataLoss {
                     tracing::error!(shard, from = gap.from, to = gap.to, "query skips lost records");
                 }

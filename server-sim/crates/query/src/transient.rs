@@ -5,7 +5,7 @@ use crate::engine::{Operator, Output};
 use crate::failure::Failure;
 use crate::serve::{fill, unreadable};
 use crate::watermark::{IDLE_LAG_MS, Watermark};
-use hstream_records::followers::{Followers, IN_BULK};
+use hstream_records::followers::{BULK_READ_LIMITS, Tailer};
 use hstream_store::{LogStore, Lsn, ShardId, now_ms};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// A query without a journal. It stops when it is dropped.
 pub struct TransientQuery {
-    followers: Followers,
+    followers: Tailer,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
     /// For each shard, the next LSN and the index of its stream in the query.
@@ -43,7 +43,7 @@ impl TransientQuery {
         operator: Box<dyn Operator>,
     ) -> Result<TransientQuery, Failure> {
         let places = sources.iter().map(|(shard, (next, _))| (*shard, Some((*next, 0))));
-        let followers = Followers::open(log.clone(), places, IN_BULK).map_err(unreadable)?;
+        let followers = Tailer::open(log.clone(), places, BULK_READ_LIMITS).map_err(unreadable)?;
         Ok(TransientQuery {
             followers,
             operator: Some(operator),

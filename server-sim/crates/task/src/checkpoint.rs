@@ -5,7 +5,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Expect, MetaStore, StoreError, Tries, background};
+use hstream_store::{Expect, MetaStore, Retry, StoreError, background};
 use hstreamdb_proto::api::CompressionType;
 use hstreamdb_proto::compression::{compress, decompress};
 use std::sync::Arc;
@@ -110,7 +110,7 @@ impl CheckpointStore {
     /// # Errors
     /// As [`CheckpointStore::put`]. An ended claim is a [`StoreError::Conflict`].
     pub async fn put_with_retry(&self, values: Vec<(String, Bytes)>) -> Result<(), StoreError> {
-        let mut tries = Tries::default();
+        let mut tries = Retry::default();
         while self.claim.is_valid() {
             match self.put(values.clone()).await {
                 Err(StoreError::Unreachable(_) | StoreError::DiskFull(_)) if tries.again().await => {}

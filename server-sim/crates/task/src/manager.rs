@@ -6,7 +6,7 @@ use super::registry::{TaskHandle, TaskRegistry};
 use super::status::Status;
 use super::supervision::{Tasks, supervise};
 use hstream_cluster::ownership::{Claim, Kind, Ownership};
-use hstream_store::{Expect, Follower, StoreError, now_ms};
+use hstream_store::{Expect, MetaMirror, StoreError, now_ms};
 use hstream_streams::error::{Result, ServerError};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub trait ManagedTask: TaskHandle {
 pub struct Manager<T: ManagedTask> {
     context: Arc<T::Context>,
     ownership: Arc<Ownership>,
-    catalog: Arc<Follower<T::Catalog>>,
+    catalog: Arc<MetaMirror<T::Catalog>>,
     registry: TaskRegistry<T>,
     wake: Arc<Notify>,
     closed: CancellationToken,
@@ -61,7 +61,7 @@ impl<T: ManagedTask> Manager<T> {
     pub fn new(
         context: Arc<T::Context>,
         ownership: Arc<Ownership>,
-        catalog: Arc<Follower<T::Catalog>>,
+        catalog: Arc<MetaMirror<T::Catalog>>,
     ) -> Self {
         let closed = CancellationToken::new();
         let _close_on_drop = closed.clone().drop_guard();

@@ -4,7 +4,7 @@ use super::super::{cluster, placement};
 use super::output::CommandOutput;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::io::{ConnectorStatus as _, Shown};
+use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node::access::Access;
 use crate::node::resources::Resources;
 use crate::store::now_ms;
@@ -79,7 +79,7 @@ async fn here(node: &Access, id: &str) -> Result<()> {
     Err(ServerError::new(Class::WrongServer, text))
 }
 
-fn row(shown: &Shown) -> [String; 7] {
+fn row(shown: &ConnectorInfo) -> [String; 7] {
     let definition = &shown.definition;
     let created = i64::try_from(definition.created_ms).ok().and_then(DateTime::<Utc>::from_timestamp_millis);
     [

@@ -1,6 +1,6 @@
 //! Parses the intervals of admin commands: `500ms`, `10s`, `1min`, `1h`.
 
-use hstreamdb_proto::written::span;
+use hstreamdb_proto::parse::duration;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -16,7 +16,7 @@ impl FromStr for Interval {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(Interval { text: text.to_owned(), duration: span::parse(text)? })
+        Ok(Interval { text: text.to_owned(), duration: duration::parse(text)? })
     }
 }
 

@@ -5,7 +5,7 @@ use super::sub;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
-use crate::io::{ConnectorStatus as _, Shown};
+use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node::access::Access;
 use crate::subscription::Definition;
 use clap::{Args, Subcommand, ValueEnum};
@@ -140,13 +140,13 @@ async fn list(node: &Access, kind: ListKind) -> Result<CommandOutput> {
     })
 }
 
-fn names<'a>(connectors: impl Iterator<Item = &'a Shown>) -> CommandOutput {
-    let row = |one: &Shown| [one.definition.name.clone(), one.definition.task.clone()];
+fn names<'a>(connectors: impl Iterator<Item = &'a ConnectorInfo>) -> CommandOutput {
+    let row = |one: &ConnectorInfo| [one.definition.name.clone(), one.definition.task.clone()];
     CommandOutput::table(["Connector Name", "Task ID"], connectors.map(row))
 }
 
-fn infos<'a>(connectors: impl Iterator<Item = &'a Shown>) -> CommandOutput {
-    let row = |Shown { definition, status, .. }: &Shown| {
+fn infos<'a>(connectors: impl Iterator<Item = &'a ConnectorInfo>) -> CommandOutput {
+    let row = |ConnectorInfo { definition, status, .. }: &ConnectorInfo| {
         let (kind, status) = (definition.kind.name().to_owned(), status.word().to_owned());
         [definition.task.clone(), definition.name.clone(), kind, definition.target.clone(), status]
     };

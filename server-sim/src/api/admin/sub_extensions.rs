@@ -8,7 +8,7 @@ use crate::node::resources::Resources;
 use crate::subscription::{Policy, PolicyChange, Position, ShardLag};
 use clap::Subcommand;
 use hstreamdb_proto::api::RecordId;
-use hstreamdb_proto::written::time::{self, Zone};
+use hstreamdb_proto::parse::time::{self, Zone};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SubExtension {

@@ -6,7 +6,7 @@ use super::listing::{Listing, Page};
 use super::view::View;
 use crate::api::node_stats;
 use crate::http::problem::Problem;
-use crate::io::Shown;
+use crate::io::ConnectorInfo;
 use crate::node::access::Access;
 use axum::Json;
 use axum::extract::{Path, Query};
@@ -46,7 +46,7 @@ pub(super) struct Row {
 }
 
 /// Builds a row from the owner's live status if available, otherwise from the last stored status.
-fn row(shown: &Shown, seen: &ClusterStats) -> Row {
+fn row(shown: &ConnectorInfo, seen: &ClusterStats) -> Row {
     let report = seen.connectors.get(&shown.definition.name).cloned();
     let ConnectorFigures { name, status, line, error, failures, restarts, next_ms, records, bytes } =
         report.unwrap_or_else(|| node_stats::connector(shown));
@@ -67,7 +67,7 @@ fn row(shown: &Shown, seen: &ClusterStats) -> Row {
 }
 
 /// Lists the visible connectors. Reads their owners from the store.
-pub(super) async fn all(node: &Access) -> Result<Vec<Shown>, Problem> {
+pub(super) async fn all(node: &Access) -> Result<Vec<ConnectorInfo>, Problem> {
     with_store_timeout(node.visible_connectors()).await
 }
 

@@ -8,9 +8,9 @@ use super::view::View;
 use crate::api::node_stats;
 use crate::cluster::{Member, MemberState, Phase};
 use crate::http::problem::Problem;
-use crate::io::Shown;
+use crate::io::ConnectorInfo;
 use crate::store::now_ms;
-use crate::stream::CopyNotice;
+use crate::stream::ReplicaWarning;
 use axum::Json;
 use serde::Serialize;
 use std::collections::HashSet;
@@ -128,8 +128,8 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
     }))
 }
 
-impl From<CopyNotice> for MissingReplicas {
-    fn from(CopyNotice { is_reachable, text, .. }: CopyNotice) -> Self {
+impl From<ReplicaWarning> for MissingReplicas {
+    fn from(ReplicaWarning { is_reachable, text, .. }: ReplicaWarning) -> Self {
         MissingReplicas { is_reachable, text }
     }
 }
@@ -175,7 +175,7 @@ impl Node {
     }
 }
 
-fn failed(all: &[Shown], seen: &ClusterStats) -> Alerts {
+fn failed(all: &[ConnectorInfo], seen: &ClusterStats) -> Alerts {
     let known = all.iter().map(|shown| {
         let own = || node_stats::connector(shown);
         seen.connectors.get(&shown.definition.name).cloned().unwrap_or_else(own)

@@ -9,7 +9,7 @@ use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node::resources::Resources;
-use crate::records::MAX_CONTENT;
+use crate::records::MAX_CONTENT_BYTES;
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
 use crate::store::{ReadLimits, ShardId, StoreError, StoredBatch};
@@ -194,12 +194,12 @@ pub(super) async fn show(
 }
 
 /// Returns the memory needed to unpack the largest of these batches, which are unpacked one at a time. A
-/// batch may exceed its declared size, but not [`MAX_CONTENT`].
+/// batch may exceed its declared size, but not [`MAX_CONTENT_BYTES`].
 fn largest<'a>(batches: impl IntoIterator<Item = &'a StoredBatch>) -> usize {
     let content = |batch: &StoredBatch| {
         let envelope = BatchedRecord::decode(batch.bytes.clone()).unwrap_or_default();
         let kind = CompressionType::try_from(envelope.compression_type).unwrap_or_default();
-        stated_len(kind, &envelope.payload).unwrap_or(MAX_CONTENT).min(MAX_CONTENT)
+        stated_len(kind, &envelope.payload).unwrap_or(MAX_CONTENT_BYTES).min(MAX_CONTENT_BYTES)
     };
     // A growing buffer takes up to twice its length.
     2 * batches.into_iter().map(content).max().unwrap_or_default()

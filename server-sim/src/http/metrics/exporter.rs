@@ -7,7 +7,7 @@ use super::page::Page;
 use super::queries;
 use super::scrapes::Scrapes;
 use super::snapshot::Snapshot;
-use crate::io::Counted;
+use crate::io::ConnectorCounters;
 use crate::query::QueryDetails;
 use crate::stats::{Histogram, StreamStats, SubscriptionStats};
 use std::fmt;
@@ -75,7 +75,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         counters(page, "subscription", name, "of each subscription on this node", values)?;
     }
     let connectors = node.as_server().connectors.counted();
-    for (name, value) in Counted::COUNTERS {
+    for (name, value) in ConnectorCounters::COUNTERS {
         // Different releases of the exporter use different labels for the name.
         let labels = |name| [("connector", name), ("task", name), ("server_host", host)];
         let values = connectors.iter().map(|counted| (labels(counted.name.as_str()), value(counted)));

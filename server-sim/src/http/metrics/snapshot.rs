@@ -2,7 +2,7 @@
 
 use super::scrapes::Scrapes;
 use crate::http::memory::ResponseMemory;
-use crate::io::Shown;
+use crate::io::ConnectorInfo;
 use crate::node::context::NodeContext;
 use crate::query;
 use crate::store::now_ms;
@@ -21,7 +21,7 @@ pub(super) struct Snapshot {
     pub(super) memory: ResponseMemory,
     pub(super) scrapes: Arc<Scrapes>,
     pub(super) lags: Vec<SubscriptionLag>,
-    pub(super) connectors: Vec<Shown>,
+    pub(super) connectors: Vec<ConnectorInfo>,
     pub(super) queries: Vec<query::QueryDetails>,
     pub(super) now_ms: u64,
 }

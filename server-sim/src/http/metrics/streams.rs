@@ -2,9 +2,9 @@
 
 use super::page::Page;
 use super::snapshot::Snapshot;
-use crate::io::Shown;
+use crate::io::ConnectorInfo;
 use crate::node::context::NodeContext;
-use crate::stream::copy_notices;
+use crate::stream::replica_warnings;
 use crate::task::Activity;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,7 +26,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let shards: usize = streams.iter().map(|stream| stream.shards.len()).sum();
     page.gauge("hstream_streams", "Streams in the cluster; every node reports the total.", streams.len())?;
     page.gauge("hstream_shards", "Shards of all streams.", shards)?;
-    let notices = copy_notices(&*node.as_server().log, &node.as_server().streams, |_| true);
+    let notices = replica_warnings(&*node.as_server().log, &node.as_server().streams, |_| true);
     let lacking = |is_reachable| {
         let notices = notices.iter().filter(|notice| notice.is_reachable == is_reachable);
         notices.flat_map(|notice| &notice.streams).collect::<BTreeSet<_>>().len()
@@ -81,7 +81,7 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     )
 }
 
-fn connectors(node: &NodeContext, connectors: &[Shown], page: &mut Page<'_>) -> fmt::Result {
+fn connectors(node: &NodeContext, connectors: &[ConnectorInfo], page: &mut Page<'_>) -> fmt::Result {
     // Every node reports a connector that no node can run.
     let mine = || connectors.iter().filter(|one| one.node.is_none_or(|owner| owner == node.me()));
     page.gauge(

@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
 use futures::StreamExt as _;
-use hstreamdb_proto::written::{self, encoding};
+use hstreamdb_proto::parse::{self, encoding};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize as _, Deserializer};
 use serde_json::Number;
@@ -126,7 +126,7 @@ pub(super) fn read<T: DeserializeOwned>(json: &[u8], several: &str) -> Result<T,
         let path = path.trim_end_matches(['?', '.']);
         let at = if path.is_empty() { String::new() } else { format!(" at {path}") };
         let error = error.into_inner();
-        let advice = written::json::advice(json, &error);
+        let advice = parse::json::advice(json, &error);
         format!("{at}: {}{advice}", with_suggestion(error.to_string()))
     });
     let read = read?;

@@ -5,7 +5,7 @@ use crate::http::problem::Problem;
 use hstreamdb_proto::api::{
     RecordId, ShardOffset, SpecialOffset, StreamOffset, TimestampOffset, shard_offset, stream_offset,
 };
-use hstreamdb_proto::written::time::{self, Zone};
+use hstreamdb_proto::parse::time::{self, Zone};
 
 /// Where a read starts or ends.
 #[derive(Debug, Clone, Copy, PartialEq)]

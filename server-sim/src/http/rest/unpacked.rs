@@ -3,7 +3,7 @@
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::limits::Charge;
-use crate::records::MAX_CONTENT;
+use crate::records::MAX_CONTENT_BYTES;
 use bytes::Bytes;
 use hstreamdb_proto::api::{BatchedRecord, CompressionType, ReceivedRecord, RecordId};
 use hstreamdb_proto::batch::split_exactly;
@@ -59,19 +59,19 @@ impl Unpacked {
             }
             Err(CompressionError::TooLarge { .. }) => {
                 let stated = stated_len(kind, &payload)
-                    .filter(|len| (MAX_UNCHARGED_BYTES..=MAX_CONTENT).contains(len));
-                let mut max_bytes = stated.unwrap_or(MAX_CONTENT);
+                    .filter(|len| (MAX_UNCHARGED_BYTES..=MAX_CONTENT_BYTES).contains(len));
+                let mut max_bytes = stated.unwrap_or(MAX_CONTENT_BYTES);
                 loop {
                     let charge = memory.content(GROWTH * max_bytes).await.map_err(UnpackError::NoRoom)?;
                     let packed = payload.clone();
                     let unpack = move || match decompress(kind, &packed, max_bytes) {
                         // The batch is larger than its declared size.
-                        Err(CompressionError::TooLarge { .. }) if max_bytes < MAX_CONTENT => Ok(None),
+                        Err(CompressionError::TooLarge { .. }) if max_bytes < MAX_CONTENT_BYTES => Ok(None),
                         content => split(&content.map_err(damaged)?).map(Some),
                     };
                     match tokio::task::spawn_blocking(unpack).await.map_err(damaged)?? {
                         Some(records) => break (records, Some(charge)),
-                        None => max_bytes = MAX_CONTENT,
+                        None => max_bytes = MAX_CONTENT_BYTES,
                     }
                 }
             }

@@ -8,7 +8,7 @@ use super::record::{self, Record};
 use super::start::BootstrapStart;
 use crate::ownership::lease_holders;
 use crate::{MemberState, Members, Seed};
-use hstream_store::{MetaStore, MetaWatch, Seen, background};
+use hstream_store::{MetaStore, MetaWatch, WatchEvent, background};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,11 +119,11 @@ impl Driver {
                 Err(_) => std::future::pending().await,
             },
             seen = self.changes.next() => match seen {
-                Some(Seen::Change(change)) if change.key == record::KEY => {
+                Some(WatchEvent::Change(change)) if change.key == record::KEY => {
                     change.value.map(|bytes| Record::decode(&bytes, name)).transpose()
                 }
-                Some(Seen::Change(_)) => Ok(None),
-                Some(Seen::Missed) => record::read(&*self.start.meta, name).await,
+                Some(WatchEvent::Change(_)) => Ok(None),
+                Some(WatchEvent::Missed) => record::read(&*self.start.meta, name).await,
                 // The store is closed: the node is stopping.
                 None => std::future::pending().await,
             },

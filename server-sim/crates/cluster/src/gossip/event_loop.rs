@@ -11,7 +11,7 @@ use crate::ownership::Session;
 use crate::swim::{Event, Input, Membership, Output, Packet, SwimStats, TimerToken};
 use bytes::Bytes;
 use futures::FutureExt as _;
-use hstream_store::{Notice, background};
+use hstream_store::{LogThrottle, background};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,8 +50,8 @@ pub(super) struct EventLoop {
     pub(super) sync_client: Arc<SyncClient>,
     pub(super) visits: Arc<Semaphore>,
     pub(super) stop: CancellationToken,
-    pub(super) lost: Notice,
-    pub(super) doubles: Notice,
+    pub(super) lost: LogThrottle,
+    pub(super) doubles: LogThrottle,
 }
 
 impl EventLoop {

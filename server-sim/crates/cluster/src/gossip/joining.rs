@@ -5,7 +5,7 @@ use super::error::GossipError;
 use super::push_pull::{SyncClient, SyncError, SyncOutcome};
 use crate::{MemberState, Members, NodeId, Seed};
 use futures::future::join_all;
-use hstream_store::{Notice, background};
+use hstream_store::{LogThrottle, background};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::net::SocketAddr;
@@ -66,7 +66,7 @@ pub(super) fn search_seeds(
             members: members.clone(),
             statuses: statuses.clone(),
             rng: StdRng::seed_from_u64(rng.random()),
-            notice: Notice::default(),
+            notice: LogThrottle::default(),
         };
         let stop = stop.clone();
         background::spawn(async move {
@@ -133,7 +133,7 @@ struct SeedSearch {
     members: watch::Receiver<Members>,
     statuses: Arc<watch::Sender<Vec<SeedStatus>>>,
     rng: StdRng,
-    notice: Notice,
+    notice: LogThrottle,
 }
 
 impl SeedSearch {

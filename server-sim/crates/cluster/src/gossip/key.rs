@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use hstreamdb_proto::written::encoding;
+use hstreamdb_proto::parse::encoding;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;

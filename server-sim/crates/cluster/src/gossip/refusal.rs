@@ -1,7 +1,7 @@
 //! Reasons for rejecting a gossip packet, and their counters.
 
 use crate::NodeId;
-use hstream_store::Notice;
+use hstream_store::LogThrottle;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -135,7 +135,7 @@ pub struct Refusals {
 #[derive(Debug, Default)]
 struct Reason {
     count: AtomicU64,
-    notice: Notice,
+    notice: LogThrottle,
 }
 
 impl Refusals {

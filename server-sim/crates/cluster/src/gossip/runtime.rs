@@ -17,7 +17,7 @@ use crate::net::{Datagrams, Net};
 use crate::ownership::Session;
 use crate::swim::{GossipSettings, Membership, SwimStats};
 use crate::{Member, Members, NodeId, Phase, Seed};
-use hstream_store::{Notice, background};
+use hstream_store::{LogThrottle, background};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -150,8 +150,8 @@ impl Gossip {
             sync_client: sync_client.clone(),
             visits: EventLoop::sync_permits(),
             stop: stop.clone(),
-            lost: Notice::default(),
-            doubles: Notice::default(),
+            lost: LogThrottle::default(),
+            doubles: LogThrottle::default(),
         };
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();

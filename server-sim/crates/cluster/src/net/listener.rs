@@ -4,7 +4,7 @@ use super::address::canonical;
 use super::descriptors;
 use super::socket::Socket;
 use super::switch::{Switch, WaitSlot};
-use hstream_store::Notice;
+use hstream_store::LogThrottle;
 use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ pub struct Listener {
     /// Taken only by `drop`.
     socket: Option<TcpListener>,
     switch: Arc<Switch>,
-    failed: Notice,
+    failed: LogThrottle,
 }
 
 impl Listener {
@@ -40,7 +40,7 @@ impl Listener {
         Ok(Listener {
             socket: Some(TcpListener::from_std(socket.into())?),
             switch: switch.clone(),
-            failed: Notice::default(),
+            failed: LogThrottle::default(),
         })
     }
 

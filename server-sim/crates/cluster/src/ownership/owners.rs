@@ -11,7 +11,7 @@ use super::resource_handler::{Candidate, Fitness, ResourceHandler};
 use super::session::Session;
 use super::table::Table;
 use crate::{Members, NodeId, Phase};
-use hstream_store::{Follower, MetaStore, StoreError, background};
+use hstream_store::{MetaMirror, MetaStore, StoreError, background};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Deref;
@@ -43,7 +43,7 @@ pub(super) struct OwnershipState {
     pub(super) meta: Arc<dyn MetaStore>,
     pub(super) members: watch::Receiver<Members>,
     pub(super) leases: Leases,
-    pub(super) table: Arc<Follower<Table>>,
+    pub(super) table: Arc<MetaMirror<Table>>,
     claims: Mutex<HashMap<Resource, Claim>>,
     /// Resources that are being handed over, with their target nodes.
     leaving: Mutex<HashMap<Resource, NodeId>>,
@@ -82,7 +82,7 @@ impl Ownership {
         let (leases, owners) = (meta.watch(LEASE_PREFIX), meta.watch(OWNER_PREFIX));
         let state = Arc::new(OwnershipState {
             leases: Leases::new(session.node(), session.term().lease()),
-            table: Follower::open(meta.clone(), &[OWNER_PREFIX], Table::default()).await?,
+            table: MetaMirror::open(meta.clone(), &[OWNER_PREFIX], Table::default()).await?,
             claims: Mutex::default(),
             leaving: Mutex::default(),
             write_locks: Mutex::default(),
@@ -157,7 +157,7 @@ impl Ownership {
         if let Some(to) = leaving.filter(|_| state.session.term().is_valid()) {
             return Ok(to);
         }
-        state.table.make_good().await?;
+        state.table.resync_if_stale().await?;
         let record = state.table().get(&resource).map(|(record, _)| record.clone());
         let owner = locate(record.as_ref(), &state.view(&resource)).ok_or(ClaimError::NoTaker)?;
         if owner == state.me() && !state.session.term().is_valid() {
@@ -175,7 +175,7 @@ impl Ownership {
     pub async fn stored_owner_of(&self, kind: Kind, id: &str) -> Result<Option<NodeId>, StoreError> {
         let Some(SharedOwnership { state, .. }) = &self.shared else { return Ok(None) };
         let resource = Resource::new(kind, id);
-        state.table.make_good().await?;
+        state.table.resync_if_stale().await?;
         let record = state.table().get(&resource).map(|(record, _)| record.clone());
         Ok(stays(record.as_ref(), &state.view(&resource)))
     }

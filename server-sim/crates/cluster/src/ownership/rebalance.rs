@@ -111,7 +111,7 @@ impl OwnershipState {
             if self.draining.load(Ordering::Acquire) || !self.session.term().is_valid() {
                 continue;
             }
-            if self.table.make_good().await.is_err() {
+            if self.table.resync_if_stale().await.is_err() {
                 continue;
             }
             self.give(self.misplaced(), "nodes that can serve them").await;
@@ -181,7 +181,7 @@ impl OwnershipState {
     pub(super) async fn drain(&self, patience: Duration) {
         self.draining.store(true, Ordering::Release);
         let all = async {
-            if let Err(error) = self.table.make_good().await {
+            if let Err(error) = self.table.resync_if_stale().await {
                 tracing::warn!(%error, "cannot read the owner records of this node");
             }
             let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();

@@ -4,7 +4,7 @@ use super::claim::Claim;
 use super::owners::OwnershipState;
 use super::record::{Holder, OwnerRecord};
 use super::resource::Resource;
-use hstream_store::{Expect, MetaChange, MetaWatch, Seen, StoreError, background};
+use hstream_store::{Expect, MetaChange, MetaWatch, StoreError, WatchEvent, background};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +23,11 @@ impl OwnershipState {
         loop {
             tokio::select! {
                 seen = leases.next() => match seen {
-                    Some(Seen::Change(MetaChange { key, value, version })) => {
+                    Some(WatchEvent::Change(MetaChange { key, value, version })) => {
                         self.leases.note(&key, value.as_deref(), version);
                         self.note_leases();
                     }
-                    Some(Seen::Missed) => {
+                    Some(WatchEvent::Missed) => {
                         while let Err(error) = self.leases.list(&*self.meta).await {
                             tracing::debug!(%error, "cannot list the leases, trying again");
                             tokio::time::sleep(RETRY_DELAY).await;
@@ -36,8 +36,8 @@ impl OwnershipState {
                     None => return,
                 },
                 seen = owners.next() => match seen {
-                    Some(Seen::Change(change)) => self.changed(&change),
-                    Some(Seen::Missed) => self.compare_all().await,
+                    Some(WatchEvent::Change(change)) => self.changed(&change),
+                    Some(WatchEvent::Missed) => self.compare_all().await,
                     None => return,
                 },
                 changed = members.changed(), if told => match changed {
@@ -117,7 +117,7 @@ impl OwnershipState {
 
     /// Compares all claims with the store after changes were missed.
     async fn compare_all(self: &Arc<Self>) {
-        while let Err(error) = self.table.fresh().await {
+        while let Err(error) = self.table.catch_up().await {
             tracing::debug!(%error, "cannot list the owner records, trying again");
             tokio::time::sleep(RETRY_DELAY).await;
         }

@@ -11,7 +11,7 @@ use super::waits::Wait;
 use crate::run::{Failure, Run};
 use crate::task_log::Level;
 use hstream_records::content::Content;
-use hstream_records::followers::{Followers, Found, IN_BULK, IN_TURNS};
+use hstream_records::followers::{BULK_READ_LIMITS, SAMPLE_READ_LIMITS, TailEvent, Tailer};
 use hstream_store::ReadLimits;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -34,7 +34,7 @@ impl StreamContext {
         let mut throttle = SchemaThrottle::default();
         loop {
             // A process takes 100 MB, so start it only when there are records to send.
-            let mut shards = self.shards(IN_BULK)?;
+            let mut shards = self.shards(BULK_READ_LIMITS)?;
             self.waits(Some(Wait::NoRecords(None)));
             tokio::select! {
                 ready = shards.ready() => ready.map_err(|error| self.unreadable(error))?,
@@ -85,11 +85,11 @@ impl StreamContext {
     }
 
     /// Opens the shards after the confirmed offsets.
-    fn shards(&self, limits: ReadLimits) -> Result<Followers, Failure> {
+    fn shards(&self, limits: ReadLimits) -> Result<Tailer, Failure> {
         let offsets = self.confirmed.pending_states().offsets().clone();
         let shards =
             self.stream.shards.iter().map(|shard| (shard.id, offsets.get(&shard.id).map(|at| at.next())));
-        Followers::open(self.run.records.clone(), shards, limits).map_err(|error| self.unreadable(error))
+        Tailer::open(self.run.records.clone(), shards, limits).map_err(|error| self.unreadable(error))
     }
 
     fn columns_key(&self) -> String {
@@ -107,7 +107,7 @@ impl StreamContext {
 
     /// Infers the schema from up to `sample` undelivered records. Waits only briefly for new ones.
     async fn learn(&self, schema: &mut Schema, sample: usize) -> Result<(), Failure> {
-        let mut shards = self.shards(IN_TURNS)?;
+        let mut shards = self.shards(SAMPLE_READ_LIMITS)?;
         let began = Instant::now();
         let (mut records, mut scratch) = (0, Vec::new());
         while records < sample && began.elapsed() < MAX_SAMPLE_TIME && !self.stop.is_cancelled() {
@@ -121,7 +121,7 @@ impl StreamContext {
                     Err(_) => break,
                 },
             };
-            let Found::Batch { shard, batch, skip } = found else { continue };
+            let TailEvent::Batch { shard, batch, skip } = found else { continue };
             // The feed reports the corrupt batch later.
             let Ok(mut batch) = BatchCursor::open(shard, batch, skip).await else { continue };
             while records < sample

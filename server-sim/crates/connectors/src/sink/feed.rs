@@ -11,7 +11,7 @@ use super::waits::{Next, Wait};
 use crate::airbyte::{Status, StreamName};
 use crate::process::Input;
 use crate::run::Failure;
-use hstream_records::followers::{Followers, Found};
+use hstream_records::followers::{TailEvent, Tailer};
 use hstream_store::{ShardId, StoredBatch, now_ms};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
@@ -54,7 +54,7 @@ pub(super) struct Feed<'a> {
     schema: &'a Schema,
     stall_timer: &'a StallTimer,
     limits: Limits,
-    shards: Followers,
+    shards: Tailer,
     lines: Lines,
     batch: Option<BatchCursor>,
     buffer: Vec<u8>,
@@ -90,7 +90,7 @@ impl<'a> Feed<'a> {
     pub fn new(
         stream_context: &'a StreamContext,
         schema: &'a Schema,
-        shards: Followers,
+        shards: Tailer,
         stall_timer: &'a StallTimer,
     ) -> Feed<'a> {
         let settings = &stream_context.run.settings;
@@ -162,8 +162,8 @@ impl<'a> Feed<'a> {
             let Some(batch) = &mut self.batch else {
                 match self.shards.try_next().await.map_err(|error| self.stream_context.unreadable(error))? {
                     None => return Ok(Filled::Dry),
-                    Some(Found::Missing { shard, gap }) => self.stream_context.missing(shard, gap).await,
-                    Some(Found::Batch { shard, batch, skip }) => self.open(shard, batch, skip).await,
+                    Some(TailEvent::Missing { shard, gap }) => self.stream_context.missing(shard, gap).await,
+                    Some(TailEvent::Batch { shard, batch, skip }) => self.open(shard, batch, skip).await,
                 }
                 continue;
             };

@@ -14,7 +14,7 @@ use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, StreamName};
 use crate::process::{Exit, Process};
 use crate::run::Failure;
 use crate::task_log::Level;
-use hstream_records::followers::Followers;
+use hstream_records::followers::Tailer;
 use serde_json::value::to_raw_value;
 use std::ffi::OsString;
 use std::pin::pin;
@@ -39,7 +39,7 @@ const SIGTERM_GRACE: Duration = Duration::from_secs(10);
 pub(super) async fn session(
     stream_context: &StreamContext,
     schema: &Schema,
-    shards: Followers,
+    shards: Tailer,
 ) -> Result<FeedEnd, Failure> {
     let mut process = launch(stream_context, schema).await?;
     let group = process.group.clone();
@@ -103,7 +103,7 @@ async fn launch(stream_context: &StreamContext, schema: &Schema) -> Result<Proce
 async fn talk(
     stream_context: &StreamContext,
     schema: &Schema,
-    shards: Followers,
+    shards: Tailer,
     process: &mut Process,
 ) -> Result<(Option<Result<FeedEnd, Failure>>, Option<Failure>), Failure> {
     let Process { input, output, .. } = process;

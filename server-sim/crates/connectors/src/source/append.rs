@@ -2,8 +2,8 @@
 
 use crate::run::Failure;
 use hstream_cluster::ownership::Claim;
-use hstream_records::lanes::{LaneId, Parcel};
-use hstream_store::Tries;
+use hstream_records::lanes::{ReadyBatch, ShardQueueId};
+use hstream_store::Retry;
 use hstream_store::{LogStore, StampError, StoreError};
 use hstream_streams::stream::Stream;
 use hstream_task::Progress;
@@ -23,9 +23,9 @@ impl Destination {
     ///
     /// # Errors
     /// The batch was not stored, or the outcome is unknown.
-    pub async fn append(self: Arc<Self>, parcel: Parcel<Arc<Stream>>) -> Result<LaneId, Failure> {
-        let Parcel { lane, owner: stream, shard, batch } = parcel;
-        let mut tries = Tries::default();
+    pub async fn append(self: Arc<Self>, parcel: ReadyBatch<Arc<Stream>>) -> Result<ShardQueueId, Failure> {
+        let ReadyBatch { lane, owner: stream, shard, batch } = parcel;
+        let mut tries = Retry::default();
         loop {
             if !self.claim.is_valid() {
                 return Err(Failure::lost());

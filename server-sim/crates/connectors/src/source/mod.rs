@@ -34,7 +34,7 @@ use super::process::Process;
 use super::run::{End, Failure, Run};
 use super::task_log::Level;
 use checkpoint::DiscoveredStreams;
-use hstream_records::lanes::Lanes;
+use hstream_records::lanes::ShardBatcher;
 use plan::Plan;
 use reading::Reading;
 use std::ffi::OsString;
@@ -73,7 +73,7 @@ pub async fn run(run: Run) -> Result<End, Failure> {
 async fn conduct(run: &Run) -> Result<End, Failure> {
     let fencing = run.take_over().await?;
     let Plan { config, catalog, states, mut runs } = Plan::make(run).await?;
-    let lanes = Lanes::new(run.max_record_size, Some((run.producer, run.number)));
+    let lanes = ShardBatcher::new(run.max_record_size, Some((run.producer, run.number)));
     let targets = Targets::open(run, &catalog, &mut runs.names).await?;
     fencing.enter(targets.shards()).await?;
     let mut process = launch(run, &config, &catalog, &states).await?;

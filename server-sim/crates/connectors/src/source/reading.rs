@@ -18,7 +18,7 @@ use crate::task_log::Level;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hstream_records::encoder::NewRecord;
-use hstream_records::lanes::{LaneId, Lanes, TooLarge};
+use hstream_records::lanes::{ShardBatcher, ShardQueueId, TooLarge};
 use hstream_streams::stream::Stream;
 use memchr::memmem;
 use serde_json::{Value, json};
@@ -38,9 +38,9 @@ const MAX_KEY_CHARS: usize = 100;
 pub(super) struct Reading<'r> {
     run: &'r Run,
     targets: Targets,
-    lanes: Lanes<Arc<Stream>>,
+    lanes: ShardBatcher<Arc<Stream>>,
     destination: Arc<Destination>,
-    appends: JoinSet<Result<LaneId, Failure>>,
+    appends: JoinSet<Result<ShardQueueId, Failure>>,
     states: States,
     /// Pending states by stream. The key is `None` for states that cover all streams.
     waiting: PendingStates<Option<StreamName>, State>,
@@ -60,7 +60,7 @@ impl<'r> Reading<'r> {
         run: &'r Run,
         fencing: Arc<Fencing>,
         targets: Targets,
-        lanes: Lanes<Arc<Stream>>,
+        lanes: ShardBatcher<Arc<Stream>>,
         states: States,
     ) -> Reading<'r> {
         let (log, streams, claim) = (run.records.clone(), run.streams.clone(), run.claim.clone());
@@ -92,7 +92,8 @@ impl<'r> Reading<'r> {
     pub async fn read(&mut self, output: &mut Lines) -> Result<(), Failure> {
         loop {
             self.depart();
-            let room = self.lanes.held() + self.waiting.held() + self.saver.held() < MAX_BUFFERED_BYTES;
+            let room =
+                self.lanes.pending_bytes() + self.waiting.held() + self.saver.held() < MAX_BUFFERED_BYTES;
             self.idle_timer.held_back(!room);
             tokio::select! {
                 biased;
@@ -213,7 +214,7 @@ impl<'r> Reading<'r> {
             ))
         };
         let shard = target.stream.shard_of_key(&self.key).ok_or_else(no_shard)?.id;
-        let lane = self.lanes.lane(&target.stream, shard);
+        let lane = self.lanes.queue(&target.stream, shard);
         self.emitted_at.clear();
         let emitted_at = record.emitted_at.map(|time| {
             // Writing to a `String` cannot fail.
@@ -299,7 +300,7 @@ impl<'r> Reading<'r> {
         match self.states.check(&state).map_err(Failure::passing)? {
             StateUsability::Cursor => {
                 let bytes = state.text.len();
-                self.waiting.push(about, self.lanes.front().read(), state, bytes);
+                self.waiting.push(about, self.lanes.watermark().read(), state, bytes);
                 self.release();
             }
             StateUsability::Empty => {
@@ -313,7 +314,7 @@ impl<'r> Reading<'r> {
 
     /// Passes the states that cover only durable records to the saver.
     fn release(&mut self) {
-        for (about, state) in self.waiting.take(self.lanes.front().durable()) {
+        for (about, state) in self.waiting.take(self.lanes.watermark().durable()) {
             let changes = self.states.put(&state);
             let covered: Vec<String> = match about {
                 None => self.targets.iter().map(|target| target.stream.name.clone()).collect(),
@@ -328,12 +329,12 @@ impl<'r> Reading<'r> {
 
     /// Starts the appends of all batches that are ready.
     fn depart(&mut self) {
-        while let Some(parcel) = self.lanes.leave() {
+        while let Some(parcel) = self.lanes.next_ready() {
             self.appends.spawn(self.destination.clone().append(parcel));
         }
     }
 
-    fn stored(&mut self, stored: Result<Result<LaneId, Failure>, JoinError>) -> Result<(), Failure> {
+    fn stored(&mut self, stored: Result<Result<ShardQueueId, Failure>, JoinError>) -> Result<(), Failure> {
         self.lanes
             .stored(stored.map_err(|error| Failure::passing(format!("a batch was not stored: {error}")))??);
         self.release();

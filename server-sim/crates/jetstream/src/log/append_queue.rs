@@ -7,7 +7,7 @@
 use super::frame_header::{self, Frame, FrameHeader};
 use super::lsn::{self, MAX_FRAME_BATCHES};
 use super::precondition::AppendStreak;
-use hstream_store::producer_table::{ProducerLimits, ProducerTable, Verdict};
+use hstream_store::producer_table::{ProducerLimits, ProducerTable, StampOutcome};
 use hstream_store::{Appended, Lsn, NewBatch, ProducerStamp, Result, StampError, StoreError};
 use std::collections::VecDeque;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -216,7 +216,7 @@ impl Writer {
             let mut accepted = table.clone();
             for (number, waiting) in (self.first..).zip(&self.line) {
                 if let Some(stamp) = &waiting.batch.producer
-                    && accepted.check(stamp, limits, time_ms) == Ok(Verdict::Store)
+                    && accepted.check(stamp, limits, time_ms) == Ok(StampOutcome::Store)
                 {
                     accepted.record(stamp, QUEUED_LSN_BASE + number, waiting.batch.records, time_ms);
                 }
@@ -224,17 +224,17 @@ impl Writer {
             accepted
         });
         let mut verdict = accepted.check(stamp, limits, time_ms);
-        if matches!(&verdict, Ok(Verdict::Repeat(known)) if known.lsn >= QUEUED_LSN_BASE && known.lsn - QUEUED_LSN_BASE < self.first)
+        if matches!(&verdict, Ok(StampOutcome::Repeat(known)) if known.lsn >= QUEUED_LSN_BASE && known.lsn - QUEUED_LSN_BASE < self.first)
         {
             // The original has been stored since.
             verdict = table.check(stamp, limits, time_ms);
         }
         Ok(match verdict? {
-            Verdict::Store => DedupOutcome::Store,
-            Verdict::Repeat(known) if known.lsn >= QUEUED_LSN_BASE => DedupOutcome::Queued(
+            StampOutcome::Store => DedupOutcome::Store,
+            StampOutcome::Repeat(known) if known.lsn >= QUEUED_LSN_BASE => DedupOutcome::Queued(
                 usize::try_from(known.lsn - QUEUED_LSN_BASE - self.first).unwrap_or(usize::MAX),
             ),
-            Verdict::Repeat(known) => DedupOutcome::Known(Appended {
+            StampOutcome::Repeat(known) => DedupOutcome::Known(Appended {
                 lsn: known.lsn,
                 records: known.records,
                 time_ms: known.time_ms,

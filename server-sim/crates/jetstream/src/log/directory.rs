@@ -6,7 +6,9 @@ use super::lane::{Lane, LaneId};
 use super::shard::Shard;
 use super::shard_state::ShardState;
 use bytes::Bytes;
-use hstream_store::{Expect, Follower, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned};
+use hstream_store::{
+    Expect, MetaMirror, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned,
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -201,7 +203,7 @@ impl Mirror for ShardDirectory {
 /// The directory of existing shards.
 #[derive(Debug)]
 pub struct Directory {
-    present: Arc<Follower<ShardDirectory>>,
+    present: Arc<MetaMirror<ShardDirectory>>,
     pub lanes: Arc<Lanes>,
 }
 
@@ -213,7 +215,7 @@ impl Directory {
     pub async fn open(meta: Arc<dyn MetaStore>, lanes: Arc<Lanes>) -> Result<Directory> {
         let present =
             ShardDirectory { lanes: Arc::clone(&lanes), shards: HashMap::new(), calls: BTreeMap::new() };
-        Ok(Directory { present: Follower::open(meta, &[PREFIX], present).await?, lanes })
+        Ok(Directory { present: MetaMirror::open(meta, &[PREFIX], present).await?, lanes })
     }
 
     /// Looks up a shard in this node's mirror.
@@ -233,7 +235,7 @@ impl Directory {
     /// # Errors
     /// Returns any error from the metadata store.
     pub async fn fresh(&self) -> Result<()> {
-        self.present.fresh().await
+        self.present.catch_up().await
     }
 
     /// Returns those of `ids` that the stored directory does not list.

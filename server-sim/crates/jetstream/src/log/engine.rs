@@ -8,8 +8,8 @@ use super::settings::LogSettings;
 use super::shard::Shard;
 use super::snapshots::Snapshots;
 use futures::{StreamExt as _, TryStreamExt as _};
-use hstream_store::room_notice::RoomNotice;
-use hstream_store::{Result, SPACE_WITHIN, ShardId, ShardSpec, StoreError, background};
+use hstream_store::disk_full_log::DiskFullLog;
+use hstream_store::{RECLAIM_TIMEOUT, Result, ShardId, ShardSpec, StoreError, background};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) struct Engine {
     pub(super) backfill_permits: Arc<Semaphore>,
     /// The requested replica counts that have already caused a warning.
     pub(super) warned_replicas: Mutex<HashSet<u32>>,
-    pub(super) notice: RoomNotice,
+    pub(super) notice: DiskFullLog,
 }
 
 impl Engine {
@@ -129,6 +129,6 @@ impl Engine {
         let end = self.end.clone();
         let work = background::spawn(async move { end.run_until_cancelled(work).await });
         // The work continues after the timeout.
-        let _ = tokio::time::timeout(SPACE_WITHIN, work).await;
+        let _ = tokio::time::timeout(RECLAIM_TIMEOUT, work).await;
     }
 }

@@ -71,9 +71,9 @@ use async_trait::async_trait;
 use cache::Cache;
 use directory::{Directory, Lanes};
 use engine::Engine;
-use hstream_store::room_notice::RoomNotice;
+use hstream_store::disk_full_log::DiskFullLog;
 use hstream_store::{
-    Appended, Lag, LogFigures, LogStore, Lsn, MetaStore, MissingCopies, NewBatch, ReadChunk, ReadLimits,
+    Appended, Lag, LogStats, LogStore, Lsn, MetaStore, MissingReplicas, NewBatch, ReadChunk, ReadLimits,
     Result, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
 use parking_lot::Mutex;
@@ -128,7 +128,7 @@ impl JetStreamLog {
             closed: AtomicBool::new(false),
             backfill_permits: Arc::new(Semaphore::new(lag_backfill::MAX_CONCURRENT_BACKFILLS)),
             warned_replicas: Mutex::default(),
-            notice: RoomNotice::default(),
+            notice: DiskFullLog::default(),
             jetstream,
             directory,
             snapshots,
@@ -207,7 +207,7 @@ impl LogStore for JetStreamLog {
         self.engine.away(shards).await
     }
 
-    fn missing_copies(&self) -> Vec<MissingCopies> {
+    fn missing_copies(&self) -> Vec<MissingReplicas> {
         self.engine.missing_copies()
     }
 
@@ -255,16 +255,16 @@ impl LogStore for JetStreamLog {
         Ok(self.engine.lag(&shard, after.max(shard.known()?.trimmed)))
     }
 
-    fn figures(&self) -> LogFigures {
+    fn figures(&self) -> LogStats {
         let engine = &*self.engine;
         let queue = engine.settings.queue_bytes;
-        LogFigures {
+        LogStats {
             bytes: engine.jetstream.quota.used(),
             queued_bytes: queue.saturating_sub(engine.room.available_permits()) as u64,
             queue_bytes: queue as u64,
             free_bytes: engine.jetstream.quota.free(engine.settings.replicas),
             is_writable: !engine.is_closed() && engine.jetstream.is_connected(),
-            ..LogFigures::default()
+            ..LogStats::default()
         }
     }
 

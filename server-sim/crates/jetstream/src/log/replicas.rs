@@ -6,7 +6,7 @@ use super::lane::{Lane, LaneId};
 use super::replica_status::{Fault, ReplicaStatus};
 use super::responses::ApiFailure;
 use super::settings::LogSettings;
-use hstream_store::{MissingCopies, ShardId, ShardSpec};
+use hstream_store::{MissingReplicas, ShardId, ShardSpec};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -120,8 +120,8 @@ impl Engine {
     }
 
     /// Returns the shards whose replicas have been missing for longer than the grace period.
-    pub fn missing_copies(&self) -> Vec<MissingCopies> {
-        let mut missing: BTreeMap<LaneId, MissingCopies> = BTreeMap::new();
+    pub fn missing_copies(&self) -> Vec<MissingReplicas> {
+        let mut missing: BTreeMap<LaneId, MissingReplicas> = BTreeMap::new();
         let settled = self.settings.copies_interval.saturating_mul(GRACE_INTERVALS);
         for demux in self.directory.lanes.all() {
             let lane = &demux.lane;
@@ -130,7 +130,8 @@ impl Engine {
             {
                 let (is_reachable, servers) = (fault.is_reachable, fault.servers.clone());
                 let wanted = lane.id.replicas;
-                missing.insert(lane.id, MissingCopies { shards: Vec::new(), wanted, is_reachable, servers });
+                missing
+                    .insert(lane.id, MissingReplicas { shards: Vec::new(), wanted, is_reachable, servers });
             }
         }
         if !missing.is_empty() {

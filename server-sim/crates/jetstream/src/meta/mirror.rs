@@ -113,7 +113,7 @@ impl Mirror {
         let told = state.take(key, version, change, now);
         state.forget(now);
         drop(state);
-        self.feeds.tell(told.as_slice());
+        self.feeds.publish(told.as_slice());
     }
 
     /// Starts a full list. Keys that it omits count as deleted.
@@ -140,7 +140,7 @@ impl Mirror {
             told.extend(state.take(&key, position, absent, now));
         }
         drop(state);
-        self.feeds.tell(&told);
+        self.feeds.publish(&told);
     }
 
     /// Whether the servers have lost a change that the mirror holds. This is permanent, because readers may have acted
@@ -228,7 +228,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hstream_store::Seen;
+    use hstream_store::WatchEvent;
     use std::time::Duration;
 
     fn change(content: Content, id: u128) -> Change {
@@ -257,7 +257,7 @@ mod tests {
         mirror.end_list(9);
         assert_eq!(keys(&mirror), ["b", "c"]);
         let mut seen = Vec::new();
-        while let Some(Seen::Change(change)) = watch.try_next() {
+        while let Some(WatchEvent::Change(change)) = watch.try_next() {
             seen.push((change.key, change.value.is_some(), change.version));
         }
         assert_eq!(seen, [("c".to_owned(), true, 7), ("a".to_owned(), false, 9)]);

@@ -3,7 +3,7 @@
 use crate::functions::cast::Target;
 use crate::value::{Type, Value};
 use chrono::DateTime;
-use hstreamdb_proto::written::time::check;
+use hstreamdb_proto::parse::time::check;
 use std::collections::BTreeMap;
 
 /// A shard that is idle for this many milliseconds no longer holds back the watermark.

@@ -2,7 +2,7 @@
 //!
 //! Rights are written as words: `read`, `write:clicks`, `manage:orders-*,returns-*`, or `all` for everything.
 
-use hstreamdb_proto::written::name;
+use hstreamdb_proto::parse::name;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;

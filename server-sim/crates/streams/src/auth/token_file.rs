@@ -1,7 +1,7 @@
 //! Reads the token file, or the folder of token files, that `--token-path` names.
 
 use super::token::Entry;
-use hstreamdb_proto::written::{encoding, lines};
+use hstreamdb_proto::parse::{encoding, lines};
 use std::fs::DirEntry;
 use std::path::Path;
 

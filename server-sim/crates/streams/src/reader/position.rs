@@ -172,7 +172,7 @@ mod tests {
     use hstream_cluster::ownership::Kind;
     use hstream_store::disk::{Disk, FaultDisk};
     use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
-    use hstream_store::staged::{Call, FailpointStore, When};
+    use hstream_store::failpoints::{Call, FailpointStore, When};
     use std::sync::Arc;
     use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Validation of resource names.
 
 use crate::error::{Class, Result, ServerError};
-use hstreamdb_proto::written::name::{self, BadName};
+use hstreamdb_proto::parse::name::{self, BadName};
 
 /// Returns whether a stream is internal to the server.
 ///

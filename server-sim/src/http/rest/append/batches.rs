@@ -1,6 +1,6 @@
 //! Appends the records of an HTTP request to the shards of a stream.
 //!
-//! [`Lanes`] groups the records into batches. This module bounds the memory in use and reports which lines
+//! [`ShardBatcher`] groups the records into batches. This module bounds the memory in use and reports which lines
 //! were stored.
 
 use super::outcome::{AppendFailure, Span, Stored};
@@ -11,7 +11,7 @@ use crate::http::rest::calls::Calls;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::node::access::Access;
 use crate::node::append::append;
-use crate::records::lanes::{LaneId, Lanes, Parcel};
+use crate::records::lanes::{ReadyBatch, ShardBatcher, ShardQueueId};
 use crate::store::{Appended, ShardId, background};
 use crate::stream::Stream;
 use futures::stream::FuturesUnordered;
@@ -35,14 +35,14 @@ const MAX_CONCURRENT_APPENDS: usize = 16;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of appending one batch.
-type Outcome = (LaneId, ShardId, Result<Appended, ServerError>);
+type Outcome = (ShardQueueId, ShardId, Result<Appended, ServerError>);
 
 /// The batches of one append request, queued or in flight.
 #[derive(Debug)]
 pub(super) struct Batches {
     node: Access,
     stream: Arc<Stream>,
-    lanes: Lanes<()>,
+    lanes: ShardBatcher<()>,
     /// Bytes read since batches were last sent.
     read: usize,
     /// Appends run as separate tasks, so they complete even if the client disconnects.
@@ -57,9 +57,9 @@ pub(super) struct Batches {
 #[derive(Debug, Default)]
 struct Ids {
     /// The shard queue of each record.
-    lanes: Vec<LaneId>,
+    lanes: Vec<ShardQueueId>,
     /// The stored ids of each shard queue.
-    stored: HashMap<LaneId, VecDeque<RecordId>>,
+    stored: HashMap<ShardQueueId, VecDeque<RecordId>>,
 }
 
 impl Ids {
@@ -78,7 +78,7 @@ impl Batches {
         let node = calls.access()?;
         let stream = find(&node, name).await.map_err(problem)?;
         let max_record_bytes = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
-        let (lanes, ids) = (Lanes::new(max_record_bytes, None), Some(Ids::default()));
+        let (lanes, ids) = (ShardBatcher::new(max_record_bytes, None), Some(Ids::default()));
         let (appends, spans) = (FuturesUnordered::new(), BTreeMap::new());
         Ok(Batches { node, stream, lanes, read: 0, appends, stored: 0, spans, ids })
     }
@@ -97,8 +97,8 @@ impl Batches {
         let Some(shard) = self.stream.shard_of_key(key).map(|shard| shard.id) else {
             return Err(self.refused(no_shard(&self.stream)).await);
         };
-        let lane = self.lanes.lane(&(), shard);
-        let before = self.lanes.held();
+        let lane = self.lanes.queue(&(), shard);
+        let before = self.lanes.pending_bytes();
         self.lanes.skip(line - 1);
         if let Err(too_large) = self.lanes.push(lane, &record) {
             self.settle().await?;
@@ -108,7 +108,7 @@ impl Batches {
         if let Some(ids) = &mut self.ids {
             ids.lanes.push(lane);
         }
-        self.read += self.lanes.held() - before;
+        self.read += self.lanes.pending_bytes() - before;
         if self.read >= FLUSH_BYTES {
             self.read = 0;
             while let Some(Some(outcome)) = self.appends.next().now_or_never() {
@@ -116,7 +116,7 @@ impl Batches {
             }
             self.send_ready();
         }
-        while self.lanes.held() > MAX_PENDING_BYTES {
+        while self.lanes.pending_bytes() > MAX_PENDING_BYTES {
             self.wait().await?;
         }
         Ok(())
@@ -125,7 +125,7 @@ impl Batches {
     /// Starts appending the batches that are ready.
     fn send_ready(&mut self) {
         while self.appends.len() < MAX_CONCURRENT_APPENDS
-            && let Some(Parcel { lane, shard, batch, .. }) = self.lanes.leave()
+            && let Some(ReadyBatch { lane, shard, batch, .. }) = self.lanes.next_ready()
         {
             let node = self.node.clone();
             self.appends.push(background::spawn(async move {
@@ -183,7 +183,7 @@ impl Batches {
         AppendFailure {
             problem: problem(error),
             stored: self.stored,
-            line: Some(self.lanes.front().durable() + 1),
+            line: Some(self.lanes.watermark().durable() + 1),
         }
     }
 
@@ -192,7 +192,7 @@ impl Batches {
     /// # Errors
     /// The first failed append.
     pub(super) async fn settle(&mut self) -> Result<(), AppendFailure> {
-        while self.lanes.held() > 0 {
+        while self.lanes.pending_bytes() > 0 {
             self.wait().await?;
         }
         Ok(())

@@ -8,7 +8,7 @@ use axum::body::Body;
 use bytes::BytesMut;
 use encoding_rs::UTF_8;
 use futures::StreamExt as _;
-use hstreamdb_proto::written::{encoding, lines};
+use hstreamdb_proto::parse::{encoding, lines};
 use std::time::Duration;
 use tokio::time::timeout;
 

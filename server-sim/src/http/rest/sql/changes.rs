@@ -12,7 +12,7 @@ use crate::node::access::Access;
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode, Uri};
 use hstream_query::engine::Output;
-use hstream_query::{Failure, Watch};
+use hstream_query::{Failure, TransientQuery};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
@@ -87,7 +87,7 @@ impl From<Problem> for End {
 
 /// Writes results as they come.
 async fn write(
-    mut watch: Watch,
+    mut watch: TransientQuery,
     ended: impl Future<Output = ServerError>,
     memory: &ResponseMemory,
     outlet: &mut BodyWriter,

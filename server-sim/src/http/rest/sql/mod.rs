@@ -16,7 +16,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use hstream_query::engine::Statement;
 use hstreamdb_proto::api::CommandQuery;
-use hstreamdb_proto::written::encoding;
+use hstreamdb_proto::parse::encoding;
 use prost_types::{Struct, value::Kind};
 use serde::Deserialize;
 use utoipa::ToSchema;

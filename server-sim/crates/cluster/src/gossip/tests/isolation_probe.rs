@@ -4,12 +4,12 @@ use super::*;
 use crate::ownership::SessionStart;
 use hstream_store::disk::FaultDisk;
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
-use hstream_store::staged::{Call, Staged, When};
+use hstream_store::failpoints::{Call, FailpointStore, When};
 
 #[tokio::test]
 async fn a_node_whose_store_is_silent_keeps_its_session_as_long_as_another_node_answers() {
     let store = EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap();
-    let meta = Staged::over(store.meta());
+    let meta = FailpointStore::over(store.meta());
     let start = |meta, id| SessionStart { meta, node: NodeId(id), address: id.to_string(), lease: SOON * 3 };
     let session = Arc::new(Session::begin(start(meta.clone(), 1)).await.unwrap());
     // No regular gossip happens during this test.

@@ -192,12 +192,12 @@ impl SimStore {
             if std::mem::take(&mut way.missed) {
                 let junk = |prefix: &str| MetaChange { key: format!("{prefix}-"), value: None, version: 1 };
                 for prefix in ["lease/", "owner/"] {
-                    way.feeds.tell(&vec![junk(prefix); TOO_MANY]);
+                    way.feeds.publish(&vec![junk(prefix); TOO_MANY]);
                 }
             }
             while way.changes.front().is_some_and(|(arrives, _)| *arrives <= now) {
                 let (_, change) = way.changes.pop_front().unwrap();
-                way.feeds.tell(&[change]);
+                way.feeds.publish(&[change]);
             }
         }
     }

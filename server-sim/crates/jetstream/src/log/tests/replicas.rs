@@ -2,7 +2,7 @@
 
 use super::super::lsn;
 use super::*;
-use hstream_store::{MissingCopies, ShardId};
+use hstream_store::{MissingReplicas, ShardId};
 use serde_json::json;
 
 async fn three(further: String) -> (Nats, World) {
@@ -28,7 +28,7 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
     assert_eq!(log.missing_copies(), []);
     nats.kill(only).unwrap();
     let servers = vec![format!("peer-{only}")];
-    let missing = |shard, wanted, is_reachable| MissingCopies {
+    let missing = |shard, wanted, is_reachable| MissingReplicas {
         shards: vec![shard],
         wanted,
         is_reachable,
@@ -82,7 +82,7 @@ async fn shards_are_created_with_fewer_copies_if_there_are_fewer_servers() {
     take_out(&nats, 2).await;
     log.create_shards(&[copied(1)]).await.unwrap();
     log.append(1, batch("a")).await.unwrap();
-    let missing = MissingCopies { shards: vec![1], wanted: 3, is_reachable: true, servers: Vec::new() };
+    let missing = MissingReplicas { shards: vec![1], wanted: 3, is_reachable: true, servers: Vec::new() };
     eventually("it is told", SOON, || async { (log.missing_copies() == [missing.clone()]).then_some(()) })
         .await;
 }

@@ -13,7 +13,7 @@ use hstream_cluster::NodeId;
 use hstream_cluster::ownership::Session;
 use hstream_store::disk::{Disk, FaultDisk};
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
-use hstream_store::staged::{Call, FailpointStore, When};
+use hstream_store::failpoints::{Call, FailpointStore, When};
 use hstream_store::{Expect, FIRST_LSN, NewBatch, ReadLimits, StoreError};
 use std::collections::BTreeMap;
 use tokio::task::JoinHandle;
