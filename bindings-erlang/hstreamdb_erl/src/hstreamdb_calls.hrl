@@ -150,10 +150,10 @@
     nodes := [node_info()],
     uptime_secs := integer()
 }.
-%% What a node says about its cluster.
+%% A cluster, as one of its nodes reports it.
 %% <ul>
-%% <li>`protocol_version': Version of the protocol the cluster speaks.</li>
-%% <li>`nodes': All nodes, those that are not running included.</li>
+%% <li>`protocol_version': The cluster's protocol version.</li>
+%% <li>`nodes': All nodes, including those that are not running.</li>
 %% <li>`uptime_secs': Seconds since the cluster started.</li>
 %% </ul>
 
@@ -162,11 +162,11 @@
     nodes := [binary()],
     failures := [node_failure()]
 }.
-%% A rate of every stream over all nodes.
+%% A rate of every stream, summed over all nodes.
 %% <ul>
-%% <li>`rates': Per stream one number for each interval, per second: those of the nodes that answered, added up.</li>
-%% <li>`nodes': The nodes that answered.</li>
-%% <li>`failures': Nodes that did not answer: what happens there is missing in `rates'.</li>
+%% <li>`rates': For each stream, one per-second rate per interval, summed over the nodes that responded.</li>
+%% <li>`nodes': The nodes that responded.</li>
+%% <li>`failures': The nodes that did not respond. Their traffic is missing from `rates'.</li>
 %% </ul>
 
 -type cluster_stats() :: #{
@@ -175,13 +175,12 @@
     refusals := [stat_refusal()],
     failures := [node_failure()]
 }.
-%% What all nodes have counted together.
+%% Statistics summed over all nodes.
 %% <ul>
-%% <li>`totals': The numbers of the nodes that answered, added up: by statistic, then by the name of what was
-%% counted.</li>
-%% <li>`nodes': The nodes that answered.</li>
-%% <li>`refusals': What nodes that answered did not give: it is missing in `totals'.</li>
-%% <li>`failures': Nodes that did not answer: what they have counted is missing in `totals'.</li>
+%% <li>`totals': The sums over the nodes that responded, by statistic and then by resource name.</li>
+%% <li>`nodes': The nodes that responded.</li>
+%% <li>`refusals': Statistics that a responding node did not report. They are missing from `totals'.</li>
+%% <li>`failures': The nodes that did not respond. Their values are missing from `totals'.</li>
 %% </ul>
 
 -type column() :: #{
@@ -193,11 +192,11 @@
 }.
 %% A column of a schema.
 %% <ul>
-%% <li>`index': Place among the columns, from 0.</li>
+%% <li>`index': Position of the column, starting at 0.</li>
 %% <li>`name': Name.</li>
-%% <li>`data_type': Name of its SQL type, such as `INTEGER'.</li>
-%% <li>`nullable': Whether it may hold no value.</li>
-%% <li>`hidden': Whether `SELECT *' leaves it out.</li>
+%% <li>`data_type': Name of the SQL type, such as `INTEGER'.</li>
+%% <li>`nullable': Whether the column may be null.</li>
+%% <li>`hidden': Whether `SELECT *' omits the column.</li>
 %% </ul>
 
 -type connector_info() :: #{
@@ -213,19 +212,19 @@
     docker_status := binary(),
     image := binary()
 }.
-%% A connector.
+%% The configuration and the state of a connector.
 %% <ul>
 %% <li>`name': Name, unique in the cluster.</li>
-%% <li>`kind': Which way it moves records: `SOURCE' or `SINK'.</li>
-%% <li>`target': The other system, such as `mysql'.</li>
-%% <li>`created_ms': Creation in milliseconds since 1970, when the server says it.</li>
+%% <li>`kind': The direction: `SOURCE' or `SINK'.</li>
+%% <li>`target': The external system, such as `mysql'.</li>
+%% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
 %% <li>`state': `NEW', `RUNNING', `STOPPED', `FAILED', `COMPLETED' or `DELETED'.</li>
-%% <li>`config': Its configuration, JSON text. May hold secrets.</li>
-%% <li>`offsets': How far it has come, as its program reports it.</li>
-%% <li>`task_id': Number of its run.</li>
-%% <li>`node': The node it runs on, as the server names it.</li>
-%% <li>`docker_status': State of its container.</li>
-%% <li>`image': Image of its container.</li>
+%% <li>`config': The configuration as JSON text. It may contain secrets.</li>
+%% <li>`offsets': The connector's progress, as its program reports it.</li>
+%% <li>`task_id': Id of the connector's task.</li>
+%% <li>`node': The node that runs the connector, as the server reports it.</li>
+%% <li>`docker_status': State of the connector's container.</li>
+%% <li>`image': Image of the connector's container.</li>
 %% </ul>
 
 -type consumer_info() :: #{
@@ -235,9 +234,9 @@
 }.
 %% A consumer attached to a subscription.
 %% <ul>
-%% <li>`name': Name, unique in its subscription.</li>
-%% <li>`uri': Where it connects from.</li>
-%% <li>`user_agent': Its software.</li>
+%% <li>`name': Name, unique within the subscription.</li>
+%% <li>`uri': The address that the consumer connects from.</li>
+%% <li>`user_agent': The consumer's user agent.</li>
 %% </ul>
 
 -type node_info() :: #{
@@ -249,21 +248,21 @@
 }.
 %% A node of the cluster.
 %% <ul>
-%% <li>`id': Number of the node in its cluster.</li>
-%% <li>`address': Where this client connects to it, after `host_mapping': `host:port'.</li>
-%% <li>`state': Its state as the cluster sees it.</li>
-%% <li>`version': Version of its software, empty when it does not say.</li>
-%% <li>`commit': Commit its software was built from, empty when it does not say.</li>
+%% <li>`id': Node id, unique in the cluster.</li>
+%% <li>`address': The `host:port' that this client connects to, after `host_mapping' is applied.</li>
+%% <li>`state': State of the node, as reported by the cluster.</li>
+%% <li>`version': Server version, or empty if the node does not report it.</li>
+%% <li>`commit': Commit that the server was built from, or empty if the node does not report it.</li>
 %% </ul>
 
 -type node_failure() :: #{
     node := binary(),
     error := error()
 }.
-%% A node that did not answer.
+%% A node that did not respond.
 %% <ul>
 %% <li>`node': The node, as `host:port'.</li>
-%% <li>`error': Why.</li>
+%% <li>`error': The error.</li>
 %% </ul>
 
 -type node_stats() :: #{
@@ -271,11 +270,11 @@
     values := #{binary() => #{binary() => integer()}},
     refusals := [stat_refusal()]
 }.
-%% What one node has counted.
+%% The statistics of one node.
 %% <ul>
 %% <li>`node': The node, as `host:port'.</li>
-%% <li>`values': What it gave: by statistic, then by the name of what was counted.</li>
-%% <li>`refusals': What it did not give.</li>
+%% <li>`values': The values, by statistic and then by resource name.</li>
+%% <li>`refusals': The requested statistics that the node did not report.</li>
 %% </ul>
 
 -type query_info() :: #{
@@ -288,16 +287,16 @@
     kind := stream | view | unknown,
     node_id := integer()
 }.
-%% A query.
+%% The definition and the state of a query.
 %% <ul>
 %% <li>`id': Name, unique in the cluster.</li>
-%% <li>`state': What it is doing.</li>
-%% <li>`created_ms': Creation in milliseconds since 1970, when the server says it.</li>
-%% <li>`sql': Its statement.</li>
-%% <li>`sources': The streams it reads.</li>
-%% <li>`result': The stream or view it fills.</li>
-%% <li>`kind': What it makes.</li>
-%% <li>`node_id': Number of the node it runs on.</li>
+%% <li>`state': The current state.</li>
+%% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
+%% <li>`sql': The SQL statement.</li>
+%% <li>`sources': The streams that the query reads.</li>
+%% <li>`result': The stream or view that the query writes to.</li>
+%% <li>`kind': Whether the query writes to a stream or a view.</li>
+%% <li>`node_id': Id of the node that runs the query.</li>
 %% </ul>
 
 -type schema() :: #{
@@ -307,7 +306,7 @@
 %% The columns of a stream.
 %% <ul>
 %% <li>`owner': Name of the stream.</li>
-%% <li>`columns': Its columns.</li>
+%% <li>`columns': The columns.</li>
 %% </ul>
 
 -type shard_info() :: #{
@@ -319,11 +318,11 @@
 }.
 %% A shard: one ordered log of a stream, for the keys whose hash lies in its range.
 %% <ul>
-%% <li>`id': Number, unique in the cluster.</li>
-%% <li>`start': Start of its range of key hashes, inclusive.</li>
-%% <li>`end': End of its range of key hashes, inclusive.</li>
-%% <li>`epoch': Grows when shards are split or merged.</li>
-%% <li>`active': Whether it takes records.</li>
+%% <li>`id': Shard id, unique in the cluster.</li>
+%% <li>`start': Start of the shard's key hash range, inclusive.</li>
+%% <li>`end': End of the shard's key hash range, inclusive.</li>
+%% <li>`epoch': Increases when shards are split or merged.</li>
+%% <li>`active': Whether the shard accepts appends.</li>
 %% </ul>
 
 -type stat_refusal() :: #{
@@ -331,11 +330,11 @@
     stat := binary(),
     message := binary()
 }.
-%% A statistic that a node did not give.
+%% A statistic that a node did not report.
 %% <ul>
 %% <li>`node': The node, as `host:port'.</li>
 %% <li>`stat': The statistic.</li>
-%% <li>`message': Why, in the node's words.</li>
+%% <li>`message': The node's error message.</li>
 %% </ul>
 
 -type stream_info() :: #{
@@ -345,13 +344,13 @@
     shard_count := integer(),
     created_ms := integer() | undefined
 }.
-%% A stream.
+%% The settings of a stream.
 %% <ul>
 %% <li>`name': Name, unique in the cluster.</li>
-%% <li>`replication_factor': Copies of every record.</li>
-%% <li>`backlog_duration_secs': Retention in seconds; 0 keeps records for ever.</li>
-%% <li>`shard_count': Shards.</li>
-%% <li>`created_ms': Creation in milliseconds since 1970, when the server says it.</li>
+%% <li>`replication_factor': Number of replicas of each record.</li>
+%% <li>`backlog_duration_secs': Retention time in seconds. 0 keeps records indefinitely.</li>
+%% <li>`shard_count': Number of shards.</li>
+%% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
 %% </ul>
 
 -type subscription_details() :: #{
@@ -363,15 +362,15 @@
     created_ms := integer() | undefined,
     checkpoints := #{non_neg_integer() => non_neg_integer()}
 }.
-%% A subscription and how far it is.
+%% The settings and the position of a subscription.
 %% <ul>
 %% <li>`id': Id, unique in the cluster.</li>
-%% <li>`stream': Stream it reads.</li>
-%% <li>`ack_timeout_secs': Seconds after which a record that is not acknowledged is delivered again.</li>
-%% <li>`max_unacked_records': Delivery pauses while this many records wait for their acknowledgement.</li>
-%% <li>`offset': Where it started.</li>
-%% <li>`created_ms': Creation in milliseconds since 1970, when the server says it.</li>
-%% <li>`checkpoints': By shard, the last batch that is acknowledged with everything before it.</li>
+%% <li>`stream': The stream that the subscription reads.</li>
+%% <li>`ack_timeout_secs': Seconds after which the server redelivers an unacknowledged record.</li>
+%% <li>`max_unacked_records': Number of unacknowledged records at which the server suspends delivery.</li>
+%% <li>`offset': Where the subscription started.</li>
+%% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
+%% <li>`checkpoints': For each shard, the last batch up to which all records are acknowledged.</li>
 %% </ul>
 
 -type subscription_info() :: #{
@@ -382,14 +381,14 @@
     offset := earliest | latest,
     created_ms := integer() | undefined
 }.
-%% A subscription.
+%% The settings of a subscription.
 %% <ul>
 %% <li>`id': Id, unique in the cluster.</li>
-%% <li>`stream': Stream it reads.</li>
-%% <li>`ack_timeout_secs': Seconds after which a record that is not acknowledged is delivered again.</li>
-%% <li>`max_unacked_records': Delivery pauses while this many records wait for their acknowledgement.</li>
-%% <li>`offset': Where it started.</li>
-%% <li>`created_ms': Creation in milliseconds since 1970, when the server says it.</li>
+%% <li>`stream': The stream that the subscription reads.</li>
+%% <li>`ack_timeout_secs': Seconds after which the server redelivers an unacknowledged record.</li>
+%% <li>`max_unacked_records': Number of unacknowledged records at which the server suspends delivery.</li>
+%% <li>`offset': Where the subscription started.</li>
+%% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
 %% </ul>
 
 -type view_info() :: #{
@@ -400,14 +399,14 @@
     columns := [binary()],
     query := binary()
 }.
-%% A view.
+%% The definition and the state of a view.
 %% <ul>
 %% <li>`id': Name, unique in the cluster.</li>
-%% <li>`state': What the query that fills it is doing.</li>
-%% <li>`created_ms': Creation in milliseconds since 1970, when the server says it.</li>
-%% <li>`sql': Its statement.</li>
-%% <li>`columns': Names of its columns.</li>
-%% <li>`query': The query that fills it, to be terminated before the view is deleted.</li>
+%% <li>`state': State of the query that maintains the view.</li>
+%% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
+%% <li>`sql': The SQL statement.</li>
+%% <li>`columns': The column names.</li>
+%% <li>`query': The query that maintains the view. Terminate it before you delete the view.</li>
 %% </ul>
 
 %% == Streams ==
@@ -416,11 +415,11 @@
 -spec create_stream(client(), text()) -> ok | {error, error()}.
 create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 
-%% @doc Creates a stream and returns it.
+%% @doc Creates a stream.
 %%
 %% Options: `replication_factor', `backlog_duration_secs' (86400), `shard_count' (1).
 %%
-%% Errors: `already_exists'; `invalid_argument' for a name or number that the server refuses; `outcome_unknown'.
+%% Errors: `already_exists'; `invalid_argument' if the server rejects the name or an option; `outcome_unknown'.
 -spec create_stream(client(), text(), options()) -> ok | {error, error()}.
 create_stream(Client, Name, Options) ->
     created(manage(Client, create_stream, [{name, hstreamdb_term:text(Name)}], options, Options)).
@@ -429,12 +428,14 @@ create_stream(Client, Name, Options) ->
 -spec delete_stream(client(), text()) -> ok | {error, error()}.
 delete_stream(Client, Name) -> delete_stream(Client, Name, #{}).
 
-%% @doc Deletes a stream with its records. With `force' it may have subscriptions: each delivers the records that are
-%% left and then ends, which frees its name. With `ignore_missing' the call succeeds if the stream does not exist.
+%% @doc Deletes a stream and its records. With `force', the stream is deleted even if it has subscriptions: each one
+%% delivers its remaining records and then ends, which frees its name. With `ignore_missing', the call succeeds if the
+%% stream does not exist.
 %%
 %% Options: `force' (false), `ignore_missing' (false).
 %%
-%% Errors: `not_found'; `failed_precondition' when it has subscriptions and `force' is not set; `outcome_unknown'.
+%% Errors: `not_found'; `failed_precondition' if the stream has subscriptions and `force' is not set;
+%% `outcome_unknown'.
 -spec delete_stream(client(), text(), options()) -> ok | {error, error()}.
 delete_stream(Client, Name, Options) ->
     manage(Client, delete_stream, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -443,7 +444,7 @@ delete_stream(Client, Name, Options) ->
 -spec get_stream(client(), text()) -> {ok, stream_info()} | {error, error()}.
 get_stream(Client, Name) -> get_stream(Client, Name, #{}).
 
-%% @doc Describes a stream.
+%% @doc Returns the settings of a stream.
 %%
 %% Errors: `not_found'.
 -spec get_stream(client(), text(), options()) -> {ok, stream_info()} | {error, error()}.
@@ -454,7 +455,7 @@ get_stream(Client, Name, Options) ->
 -spec stream_exists(client(), text()) -> {ok, boolean()} | {error, error()}.
 stream_exists(Client, Name) -> stream_exists(Client, Name, #{}).
 
-%% @doc Whether a stream exists.
+%% @doc Returns whether a stream exists.
 -spec stream_exists(client(), text(), options()) -> {ok, boolean()} | {error, error()}.
 stream_exists(Client, Name, Options) ->
     manage(Client, stream_exists, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -463,7 +464,7 @@ stream_exists(Client, Name, Options) ->
 -spec list_streams(client()) -> {ok, [binary()]} | {error, error()}.
 list_streams(Client) -> list_streams(Client, #{}).
 
-%% @doc All streams, or those whose name begins with `prefix'. Gives the `name' of each.
+%% @doc Lists all streams, or those whose name begins with `prefix'. Returns the `name' of each.
 %%
 %% Options: `prefix'.
 -spec list_streams(client(), options() | text() | nothing()) -> {ok, [binary()]} | {error, error()}.
@@ -474,7 +475,7 @@ list_streams(Client, Options) ->
 -spec list_shards(client(), text()) -> {ok, [shard_info()]} | {error, error()}.
 list_shards(Client, Stream) -> list_shards(Client, Stream, #{}).
 
-%% @doc The shards of a stream, by ascending key range.
+%% @doc Lists the shards of a stream in ascending order of key range.
 %%
 %% Errors: `not_found'.
 -spec list_shards(client(), text(), options()) -> {ok, [shard_info()]} | {error, error()}.
@@ -485,9 +486,9 @@ list_shards(Client, Stream, Options) ->
 -spec shard_for_key(client(), text(), text()) -> {ok, shard_info()} | {error, error()}.
 shard_for_key(Client, Stream, Key) -> shard_for_key(Client, Stream, Key, #{}).
 
-%% @doc The shard that records of a key go to.
+%% @doc Returns the shard that stores the records with the given key.
 %%
-%% Errors: `not_found'; `routing' when no shard takes the key.
+%% Errors: `not_found'; `routing' if no shard covers the key.
 -spec shard_for_key(client(), text(), text(), options()) -> {ok, shard_info()} | {error, error()}.
 shard_for_key(Client, Stream, Key, Options) ->
     manage(
@@ -505,7 +506,7 @@ shard_for_key(Client, Stream, Key, Options) ->
 -spec tail_record_id(client(), text(), non_neg_integer()) -> {ok, #record_id{}} | {error, error()}.
 tail_record_id(Client, Stream, ShardId) -> tail_record_id(Client, Stream, ShardId, #{}).
 
-%% @doc The id of the newest record of a shard; its batch is 0 when nothing was appended yet.
+%% @doc Returns the id of the newest record in a shard. Its batch id is 0 if nothing has been appended yet.
 %%
 %% Errors: `not_found'.
 -spec tail_record_id(client(), text(), non_neg_integer(), options()) -> {ok, #record_id{}} | {error, error()}.
@@ -525,10 +526,10 @@ tail_record_id(Client, Stream, ShardId, Options) ->
 -spec trim_stream(client(), text(), offset()) -> ok | {error, error()}.
 trim_stream(Client, Stream, Before) -> trim_stream(Client, Stream, Before, #{}).
 
-%% @doc Deletes the records of all shards that were appended before a time, or with `latest' all records. What is
-%% appended during the call stays.
+%% @doc Deletes the records that were appended before a given time, in all shards. `latest' deletes all records.
+%% Records that are appended during the call are kept.
 %%
-%% Errors: `not_found'; `invalid_argument' for a record id, which `trim_shard' takes.
+%% Errors: `not_found'; `invalid_argument' for a record id; use `trim_shard' instead.
 -spec trim_stream(client(), text(), offset(), options()) -> ok | {error, error()}.
 trim_stream(Client, Stream, Before, Options) ->
     manage(
@@ -546,10 +547,10 @@ trim_stream(Client, Stream, Before, Options) ->
 -spec trim_shard(client(), text(), non_neg_integer(), offset()) -> ok | {error, error()}.
 trim_shard(Client, Stream, ShardId, Before) -> trim_shard(Client, Stream, ShardId, Before, #{}).
 
-%% @doc Deletes old records of one shard, as `trim_stream', or those before a record. Records that are stored in one
-%% batch with that record stay, too.
+%% @doc Deletes the records of one shard before a given time, like `trim_stream', or before a given record. The whole
+%% batch that contains that record is kept.
 %%
-%% Errors: `not_found'; `invalid_argument' for a record of another shard or beyond the newest one.
+%% Errors: `not_found'; `invalid_argument' if the record is in another shard or beyond the newest record.
 -spec trim_shard(client(), text(), non_neg_integer(), offset(), options()) -> ok | {error, error()}.
 trim_shard(Client, Stream, ShardId, Before, Options) ->
     manage(
@@ -568,10 +569,10 @@ trim_shard(Client, Stream, ShardId, Before, Options) ->
 -spec trim_shards(client(), text(), [#record_id{}]) -> {ok, [#record_id{}]} | {error, error()}.
 trim_shards(Client, Stream, Ids) -> trim_shards(Client, Stream, Ids, #{}).
 
-%% @doc For each shard, deletes the records before the earliest of the given ones, as `trim_shard'. Returns the
-%% earliest ids.
+%% @doc Trims each shard up to the earliest of its records in `ids', like `trim_shard'. Returns that earliest id for
+%% each shard.
 %%
-%% Errors: `not_found'; `invalid_argument' for a record of another stream or beyond the newest one.
+%% Errors: `not_found'; `invalid_argument' if a record is in another stream or beyond the newest record.
 -spec trim_shards(client(), text(), [#record_id{}], options()) -> {ok, [#record_id{}]} | {error, error()}.
 trim_shards(Client, Stream, Ids, Options) ->
     manage(Client, trim_shards, [{stream, hstreamdb_term:text(Stream)}, {ids, Ids}], named, Options).
@@ -582,13 +583,13 @@ trim_shards(Client, Stream, Ids, Options) ->
 -spec create_subscription(client(), text(), text()) -> ok | {error, error()}.
 create_subscription(Client, Subscription, Stream) -> create_subscription(Client, Subscription, Stream, #{}).
 
-%% @doc Creates a subscription to a stream and returns it.
+%% @doc Creates a subscription to a stream.
 %%
 %% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (latest), `redeliver_on_disconnect'
 %% (false), `max_deliveries' (0), `dead_letter_stream'.
 %%
-%% Errors: `already_exists'; `failed_precondition' when the stream does not exist; `invalid_argument'; `not_found'
-%% when the dead-letter stream does not exist; `unimplemented' when the server does not have what the options ask for;
+%% Errors: `already_exists'; `failed_precondition' if the stream does not exist; `invalid_argument'; `not_found' if
+%% the dead-letter stream does not exist; `unimplemented' if the server does not support one of the options;
 %% `outcome_unknown'.
 -spec create_subscription(client(), text(), text(), options()) -> ok | {error, error()}.
 create_subscription(Client, Subscription, Stream, Options) ->
@@ -607,11 +608,11 @@ create_subscription(Client, Subscription, Stream, Options) ->
 -spec delete_subscription(client(), text()) -> ok | {error, error()}.
 delete_subscription(Client, Subscription) -> delete_subscription(Client, Subscription, #{}).
 
-%% @doc Deletes a subscription. With `force' it may have consumers.
+%% @doc Deletes a subscription. With `force', it is deleted even if consumers are attached.
 %%
 %% Options: `force' (false).
 %%
-%% Errors: `not_found'; `failed_precondition' when consumers are attached and `force' is not set; `outcome_unknown'.
+%% Errors: `not_found'; `failed_precondition' if consumers are attached and `force' is not set; `outcome_unknown'.
 -spec delete_subscription(client(), text(), options()) -> ok | {error, error()}.
 delete_subscription(Client, Subscription, Options) ->
     manage(Client, delete_subscription, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
@@ -620,7 +621,7 @@ delete_subscription(Client, Subscription, Options) ->
 -spec get_subscription(client(), text()) -> {ok, subscription_details()} | {error, error()}.
 get_subscription(Client, Subscription) -> get_subscription(Client, Subscription, #{}).
 
-%% @doc Describes a subscription and its position.
+%% @doc Returns the settings and the position of a subscription.
 %%
 %% Errors: `not_found'.
 -spec get_subscription(client(), text(), options()) -> {ok, subscription_details()} | {error, error()}.
@@ -631,7 +632,8 @@ get_subscription(Client, Subscription, Options) ->
 -spec subscription_offsets(client(), text()) -> {ok, #{non_neg_integer() => non_neg_integer()}} | {error, error()}.
 subscription_offsets(Client, Subscription) -> subscription_offsets(Client, Subscription, #{}).
 
-%% @doc The position of a subscription: for each shard, the last batch up to which all records are acknowledged.
+%% @doc Returns the position of a subscription: for each shard, the last batch up to which all records are
+%% acknowledged.
 %%
 %% Errors: `not_found'.
 -spec subscription_offsets(client(), text(), options()) ->
@@ -651,7 +653,7 @@ subscription_offsets(Client, Subscription, Options) ->
 -spec subscription_exists(client(), text()) -> {ok, boolean()} | {error, error()}.
 subscription_exists(Client, Subscription) -> subscription_exists(Client, Subscription, #{}).
 
-%% @doc Whether a subscription exists.
+%% @doc Returns whether a subscription exists.
 -spec subscription_exists(client(), text(), options()) -> {ok, boolean()} | {error, error()}.
 subscription_exists(Client, Subscription, Options) ->
     manage(Client, subscription_exists, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
@@ -660,7 +662,7 @@ subscription_exists(Client, Subscription, Options) ->
 -spec list_subscriptions(client()) -> {ok, [binary()]} | {error, error()}.
 list_subscriptions(Client) -> list_subscriptions(Client, #{}).
 
-%% @doc All subscriptions, or those whose id begins with `prefix'. Gives the `id' of each.
+%% @doc Lists all subscriptions, or those whose id begins with `prefix'. Returns the `id' of each.
 %%
 %% Options: `prefix'.
 -spec list_subscriptions(client(), options() | text() | nothing()) -> {ok, [binary()]} | {error, error()}.
@@ -671,7 +673,7 @@ list_subscriptions(Client, Options) ->
 -spec list_consumers(client(), text()) -> {ok, [consumer_info()]} | {error, error()}.
 list_consumers(Client, Subscription) -> list_consumers(Client, Subscription, #{}).
 
-%% @doc The consumers that are attached to a subscription now.
+%% @doc Lists the consumers that are currently attached to a subscription.
 %%
 %% Errors: `not_found'.
 -spec list_consumers(client(), text(), options()) -> {ok, [consumer_info()]} | {error, error()}.
@@ -684,13 +686,13 @@ list_consumers(Client, Subscription, Options) ->
 -spec create_shard_reader(client(), text(), non_neg_integer()) -> {ok, binary()} | {error, error()}.
 create_shard_reader(Client, Stream, ShardId) -> create_shard_reader(Client, Stream, ShardId, #{}).
 
-%% @doc Creates a polled reader on the server and returns its id. Every program that knows the id can read with it.
-%% `delete_shard_reader' deletes it.
+%% @doc Creates a polled reader on the server and returns its id. Any client that knows the id can read from it.
+%% Delete it with `delete_shard_reader'.
 %%
 %% Options: `from' (earliest), `until', `max_batches' (0), `timeout_ms' (0), `prefetch_bytes' (16777216),
 %% `prefetch_batches' (100), `probe_interval_ms' (15000), `reader_id'.
 %%
-%% Errors: `already_exists' for an id that is taken; `not_found' for an unknown shard; `invalid_argument';
+%% Errors: `already_exists' if the id is in use; `not_found' if the shard does not exist; `invalid_argument';
 %% `outcome_unknown'.
 -spec create_shard_reader(client(), text(), non_neg_integer(), options()) -> {ok, binary()} | {error, error()}.
 create_shard_reader(Client, Stream, ShardId, Options) ->
@@ -709,7 +711,7 @@ create_shard_reader(Client, Stream, ShardId, Options) ->
 -spec list_shard_readers(client()) -> {ok, [binary()]} | {error, error()}.
 list_shard_readers(Client) -> list_shard_readers(Client, #{}).
 
-%% @doc Ids of all polled readers. The reader of a program that was killed stays until it is deleted.
+%% @doc Lists the ids of all polled readers. If a program is killed, its reader remains until it is deleted.
 -spec list_shard_readers(client(), options()) -> {ok, [binary()]} | {error, error()}.
 list_shard_readers(Client, Options) ->
     manage(Client, list_shard_readers, [], named, Options).
@@ -718,7 +720,8 @@ list_shard_readers(Client, Options) ->
 -spec delete_shard_reader(client(), text()) -> ok | {error, error()}.
 delete_shard_reader(Client, ReaderId) -> delete_shard_reader(Client, ReaderId, #{}).
 
-%% @doc Deletes a polled reader. If a client still uses it, the client creates it again and continues where it was.
+%% @doc Deletes a polled reader. A client that is still using the reader recreates it and continues from its last
+%% position.
 %%
 %% Errors: `not_found'; `invalid_argument'.
 -spec delete_shard_reader(client(), text(), options()) -> ok | {error, error()}.
@@ -731,13 +734,13 @@ delete_shard_reader(Client, ReaderId, Options) ->
 -spec create_query(client(), text(), text()) -> {ok, query_info()} | {error, error()}.
 create_query(Client, Name, Sql) -> create_query(Client, Name, Sql, #{}).
 
-%% @doc Starts a query that runs until it is terminated: `CREATE STREAM … AS SELECT …', `INSERT INTO … SELECT …' or
-%% `CREATE VIEW … AS SELECT …'. It processes records that are appended from now on. `namespace' is a prefix for the
-%% names in the statement.
+%% @doc Starts a continuous query: `CREATE STREAM … AS SELECT …', `INSERT INTO … SELECT …' or `CREATE VIEW … AS SELECT
+%% …'. The query processes the records that are appended from now on, until it is terminated. `namespace' is a prefix
+%% for the names in the statement.
 %%
 %% Options: `namespace'.
 %%
-%% Errors: `already_exists'; `invalid_argument' for a name or statement that the server refuses; `unimplemented';
+%% Errors: `already_exists'; `invalid_argument' if the server rejects the name or the statement; `unimplemented';
 %% `outcome_unknown'.
 -spec create_query(client(), text(), text(), options()) -> {ok, query_info()} | {error, error()}.
 create_query(Client, Name, Sql, Options) ->
@@ -756,7 +759,7 @@ create_query(Client, Name, Sql, Options) ->
 -spec list_queries(client()) -> {ok, [query_info()]} | {error, error()}.
 list_queries(Client) -> list_queries(Client, #{}).
 
-%% @doc All queries.
+%% @doc Lists all queries.
 %%
 %% Errors: `unimplemented'.
 -spec list_queries(client(), options()) -> {ok, [query_info()]} | {error, error()}.
@@ -767,7 +770,7 @@ list_queries(Client, Options) ->
 -spec get_query(client(), text()) -> {ok, query_info()} | {error, error()}.
 get_query(Client, Query) -> get_query(Client, Query, #{}).
 
-%% @doc Describes a query.
+%% @doc Returns the definition and the state of a query.
 %%
 %% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec get_query(client(), text(), options()) -> {ok, query_info()} | {error, error()}.
@@ -778,7 +781,7 @@ get_query(Client, Query, Options) ->
 -spec terminate_query(client(), text()) -> ok | {error, error()}.
 terminate_query(Client, Query) -> terminate_query(Client, Query, #{}).
 
-%% @doc Ends a query; it can be deleted then.
+%% @doc Terminates a query. It can then be deleted.
 %%
 %% Errors: `not_found'; `failed_precondition'; `unimplemented'; `outcome_unknown'.
 -spec terminate_query(client(), text(), options()) -> ok | {error, error()}.
@@ -800,7 +803,7 @@ pause_query(Client, Query, Options) ->
 -spec resume_query(client(), text()) -> ok | {error, error()}.
 resume_query(Client, Query) -> resume_query(Client, Query, #{}).
 
-%% @doc Resumes a query that was paused or failed.
+%% @doc Resumes a paused or failed query.
 %%
 %% Errors: `not_found'; `failed_precondition'; `unimplemented'; `outcome_unknown'.
 -spec resume_query(client(), text(), options()) -> ok | {error, error()}.
@@ -822,11 +825,11 @@ delete_query(Client, Query, Options) ->
 -spec execute_query(client(), text()) -> {ok, [row()]} | {error, error()}.
 execute_query(Client, Sql) -> execute_query(Client, Sql, #{}).
 
-%% @doc Runs a statement once and returns its rows; `query' gives the rows of a `SELECT' as they come. Servers without
-%% schemas write SQL numbers and times as objects of one member, such as `{"$numberLong": "22"}'.
+%% @doc Runs a statement once and returns its rows. To stream the rows of a `SELECT', use `query'. Servers without
+%% schema support encode SQL numbers and times as single-field objects, such as `{"$numberLong": "22"}'.
 %%
-%% Errors: `invalid_argument' for a statement that the server refuses; `internal' when it fails while it runs;
-%% `unimplemented'; `outcome_unknown'.
+%% Errors: `invalid_argument' if the server rejects the statement; `internal' if execution fails; `unimplemented';
+%% `outcome_unknown'.
 -spec execute_query(client(), text(), options()) -> {ok, [row()]} | {error, error()}.
 execute_query(Client, Sql, Options) ->
     manage(Client, execute_query, [{sql, hstreamdb_term:text(Sql)}], named, Options).
@@ -835,9 +838,10 @@ execute_query(Client, Sql, Options) ->
 -spec parse_sql(client(), text()) -> {ok, binary() | undefined} | {error, error()}.
 parse_sql(Client, Sql) -> parse_sql(Client, Sql, #{}).
 
-%% @doc The name of the view that a statement selects from; nothing for a statement that this version does not know.
+%% @doc Returns the name of the view that a statement selects from. Returns no value if this client version does not
+%% know the kind of statement.
 %%
-%% Errors: `invalid_argument' for a statement that is no select from a view; `unimplemented'.
+%% Errors: `invalid_argument' if the statement is not a `SELECT' from a view; `unimplemented'.
 -spec parse_sql(client(), text(), options()) -> {ok, binary() | undefined} | {error, error()}.
 parse_sql(Client, Sql, Options) ->
     manage(Client, parse_sql, [{sql, hstreamdb_term:text(Sql)}], named, Options).
@@ -848,7 +852,7 @@ parse_sql(Client, Sql, Options) ->
 -spec list_views(client()) -> {ok, [view_info()]} | {error, error()}.
 list_views(Client) -> list_views(Client, #{}).
 
-%% @doc All views.
+%% @doc Lists all views.
 %%
 %% Errors: `unimplemented'.
 -spec list_views(client(), options()) -> {ok, [view_info()]} | {error, error()}.
@@ -859,7 +863,7 @@ list_views(Client, Options) ->
 -spec get_view(client(), text()) -> {ok, view_info()} | {error, error()}.
 get_view(Client, View) -> get_view(Client, View, #{}).
 
-%% @doc Describes a view.
+%% @doc Returns the definition and the state of a view.
 %%
 %% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec get_view(client(), text(), options()) -> {ok, view_info()} | {error, error()}.
@@ -870,12 +874,12 @@ get_view(Client, View, Options) ->
 -spec delete_view(client(), text()) -> ok | {error, error()}.
 delete_view(Client, View) -> delete_view(Client, View, #{}).
 
-%% @doc Deletes a view and its query, which must have been terminated before. With `ignore_missing' the call succeeds
-%% if the view does not exist.
+%% @doc Deletes a view and its query. Terminate the query first. With `ignore_missing', the call succeeds if the view
+%% does not exist.
 %%
 %% Options: `ignore_missing' (false).
 %%
-%% Errors: `not_found'; `failed_precondition' when its query has not been terminated; `unimplemented';
+%% Errors: `not_found'; `failed_precondition' if the view's query has not been terminated; `unimplemented';
 %% `outcome_unknown'.
 -spec delete_view(client(), text(), options()) -> ok | {error, error()}.
 delete_view(Client, View, Options) ->
@@ -885,13 +889,13 @@ delete_view(Client, View, Options) ->
 -spec execute_view_query(client(), text()) -> {ok, [row()]} | {error, error()}.
 execute_view_query(Client, Sql) -> execute_view_query(Client, Sql, #{}).
 
-%% @doc Selects from a view: one row for each of its groups that the statement leaves. `namespace' is a prefix for the
-%% names in the statement.
+%% @doc Runs a `SELECT' on a view and returns one row for each matching group. `namespace' is a prefix for the names
+%% in the statement.
 %%
 %% Options: `namespace'.
 %%
-%% Errors: `invalid_argument' for a statement that is no select from a view; `not_found' when there is no such view or
-%% its query does not run; `internal' when it fails while it runs; `unimplemented'.
+%% Errors: `invalid_argument' if the statement is not a `SELECT' from a view; `not_found' if the view does not exist
+%% or its query is not running; `internal' if execution fails; `unimplemented'.
 -spec execute_view_query(client(), text(), options()) -> {ok, [row()]} | {error, error()}.
 execute_view_query(Client, Sql, Options) ->
     manage(Client, execute_view_query, [{sql, hstreamdb_term:text(Sql)}], named, Options).
@@ -902,10 +906,10 @@ execute_view_query(Client, Sql, Options) ->
 -spec register_schema(client(), map()) -> ok | {error, error()}.
 register_schema(Client, Schema) -> register_schema(Client, Schema, #{}).
 
-%% @doc Stores the columns of a stream. Published servers keep the first ones and report no error: unregister them
-%% before a change.
+%% @doc Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister it before
+%% you change it.
 %%
-%% Errors: `unimplemented' where the server was built without schemas.
+%% Errors: `unimplemented' if the server was built without schema support.
 -spec register_schema(client(), map(), options()) -> ok | {error, error()}.
 register_schema(Client, Schema, Options) ->
     manage(Client, register_schema, [{schema, Schema}], named, Options).
@@ -914,9 +918,9 @@ register_schema(Client, Schema, Options) ->
 -spec get_schema(client(), text()) -> {ok, schema()} | {error, error()}.
 get_schema(Client, Owner) -> get_schema(Client, Owner, #{}).
 
-%% @doc The columns of a stream.
+%% @doc Returns the schema of a stream.
 %%
-%% Errors: `not_found'; `unimplemented' where the server was built without schemas.
+%% Errors: `not_found'; `unimplemented' if the server was built without schema support.
 -spec get_schema(client(), text(), options()) -> {ok, schema()} | {error, error()}.
 get_schema(Client, Owner, Options) ->
     manage(Client, get_schema, [{owner, hstreamdb_term:text(Owner)}], named, Options).
@@ -925,9 +929,9 @@ get_schema(Client, Owner, Options) ->
 -spec unregister_schema(client(), text()) -> ok | {error, error()}.
 unregister_schema(Client, Owner) -> unregister_schema(Client, Owner, #{}).
 
-%% @doc Deletes the columns of a stream. The call succeeds if there are none.
+%% @doc Deletes the schema of a stream. The call succeeds if the stream has no schema.
 %%
-%% Errors: `unimplemented' where the server was built without schemas.
+%% Errors: `unimplemented' if the server was built without schema support.
 -spec unregister_schema(client(), text(), options()) -> ok | {error, error()}.
 unregister_schema(Client, Owner, Options) ->
     manage(Client, unregister_schema, [{owner, hstreamdb_term:text(Owner)}], named, Options).
@@ -938,13 +942,13 @@ unregister_schema(Client, Owner, Options) ->
 -spec create_connector(client(), text(), text(), text(), text() | map()) -> {ok, connector_info()} | {error, error()}.
 create_connector(Client, Name, Kind, Target, Config) -> create_connector(Client, Name, Kind, Target, Config, #{}).
 
-%% @doc Creates and starts a connector and returns it. `target' is the other system, such as `mysql'; `config' is the
-%% configuration of the connector's program, see `connector_spec'. The call waits until the program has checked it.
-%% The server limits that time; the client waits up to an hour unless a timeout is set.
+%% @doc Creates and starts a connector and returns it. `target' is the external system, such as `mysql'. `config' is
+%% the configuration of the connector program; see `connector_spec'. The call waits until the program has validated
+%% the configuration. The server limits that time, and the client waits up to an hour unless a timeout is set.
 %%
-%% Errors: `already_exists'; `invalid_argument' for the name or the kind; `failed_precondition' when the program
-%% refuses the configuration, with what it says in `extra'; `unimplemented' for a system that the server has no
-%% program for; `outcome_unknown'.
+%% Errors: `already_exists'; `invalid_argument' if the name or the kind is invalid; `failed_precondition' if the
+%% program rejects the configuration; `extra' has the reason; `unimplemented' if the server has no program for the
+%% target; `outcome_unknown'.
 -spec create_connector(client(), text(), text(), text(), text() | map(), options()) ->
     {ok, connector_info()} | {error, error()}.
 create_connector(Client, Name, Kind, Target, Config, Options) ->
@@ -965,7 +969,7 @@ create_connector(Client, Name, Kind, Target, Config, Options) ->
 -spec list_connectors(client()) -> {ok, [connector_info()]} | {error, error()}.
 list_connectors(Client) -> list_connectors(Client, #{}).
 
-%% @doc All connectors that were not deleted.
+%% @doc Lists all connectors, except deleted ones.
 %%
 %% Errors: `unimplemented'.
 -spec list_connectors(client(), options()) -> {ok, [connector_info()]} | {error, error()}.
@@ -976,7 +980,7 @@ list_connectors(Client, Options) ->
 -spec get_connector(client(), text()) -> {ok, connector_info()} | {error, error()}.
 get_connector(Client, Name) -> get_connector(Client, Name, #{}).
 
-%% @doc Describes a connector.
+%% @doc Returns the configuration and the state of a connector.
 %%
 %% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec get_connector(client(), text(), options()) -> {ok, connector_info()} | {error, error()}.
@@ -987,10 +991,10 @@ get_connector(Client, Name, Options) ->
 -spec connector_spec(client(), text(), text()) -> {ok, binary()} | {error, error()}.
 connector_spec(Client, Kind, Target) -> connector_spec(Client, Kind, Target, #{}).
 
-%% @doc The configuration that the program for a system accepts, as the text of a JSON schema. Waits as
-%% `create_connector' does.
+%% @doc Returns the JSON schema of the configuration for a target system, as text. The same time limits apply as for
+%% `create_connector'.
 %%
-%% Errors: `unimplemented' for a system that the server has no program for.
+%% Errors: `unimplemented' if the server has no program for the target.
 -spec connector_spec(client(), text(), text(), options()) -> {ok, binary()} | {error, error()}.
 connector_spec(Client, Kind, Target, Options) ->
     manage(
@@ -1008,7 +1012,7 @@ connector_spec(Client, Kind, Target, Options) ->
 -spec connector_logs(client(), text(), non_neg_integer(), non_neg_integer()) -> {ok, binary()} | {error, error()}.
 connector_logs(Client, Name, Begin, Count) -> connector_logs(Client, Name, Begin, Count, #{}).
 
-%% @doc `count' lines of a connector's log from line `begin' on, as text. The first line is 1.
+%% @doc Returns `count' lines of a connector's log as text, starting at line `begin'. Lines are numbered from 1.
 %%
 %% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec connector_logs(client(), text(), non_neg_integer(), non_neg_integer(), options()) ->
@@ -1030,10 +1034,10 @@ connector_logs(Client, Name, Begin, Count, Options) ->
 -spec alter_connector_config(client(), text(), text() | map()) -> ok | {error, error()}.
 alter_connector_config(Client, Name, Config) -> alter_connector_config(Client, Name, Config, #{}).
 
-%% @doc Changes the configuration of a connector: members of `config' replace those of the same name, and the
-%% connector starts again. Waits as `create_connector' does.
+%% @doc Changes the configuration of a connector and restarts it. The fields of `config' replace the existing fields
+%% of the same name. The same time limits apply as for `create_connector'.
 %%
-%% Errors: `not_found'; `failed_precondition' when the program refuses the configuration; `unimplemented';
+%% Errors: `not_found'; `failed_precondition' if the program rejects the configuration; `unimplemented';
 %% `outcome_unknown'.
 -spec alter_connector_config(client(), text(), text() | map(), options()) -> ok | {error, error()}.
 alter_connector_config(Client, Name, Config, Options) ->
@@ -1052,7 +1056,7 @@ alter_connector_config(Client, Name, Config, Options) ->
 -spec pause_connector(client(), text()) -> ok | {error, error()}.
 pause_connector(Client, Name) -> pause_connector(Client, Name, #{}).
 
-%% @doc Stops a connector. `resume_connector' continues where it stopped.
+%% @doc Pauses a connector. `resume_connector' continues from the position where it stopped.
 %%
 %% Errors: `not_found'; `unimplemented'; `outcome_unknown'.
 -spec pause_connector(client(), text(), options()) -> ok | {error, error()}.
@@ -1063,7 +1067,7 @@ pause_connector(Client, Name, Options) ->
 -spec resume_connector(client(), text()) -> ok | {error, error()}.
 resume_connector(Client, Name) -> resume_connector(Client, Name, #{}).
 
-%% @doc Starts a connector again where it stopped.
+%% @doc Resumes a connector from the position where it stopped.
 %%
 %% Errors: `not_found'; `unimplemented'; `outcome_unknown'.
 -spec resume_connector(client(), text(), options()) -> ok | {error, error()}.
@@ -1074,7 +1078,7 @@ resume_connector(Client, Name, Options) ->
 -spec delete_connector(client(), text()) -> ok | {error, error()}.
 delete_connector(Client, Name) -> delete_connector(Client, Name, #{}).
 
-%% @doc Stops and deletes a connector. What it wrote stays.
+%% @doc Stops and deletes a connector. The data that it has written is kept.
 %%
 %% Errors: `not_found'; `unimplemented'; `outcome_unknown'.
 -spec delete_connector(client(), text(), options()) -> ok | {error, error()}.
@@ -1087,7 +1091,7 @@ delete_connector(Client, Name, Options) ->
 -spec echo(client(), text()) -> {ok, binary()} | {error, error()}.
 echo(Client, Message) -> echo(Client, Message, #{}).
 
-%% @doc Sends a text to a node, which sends it back.
+%% @doc Sends a message to a node and returns the node's echo.
 -spec echo(client(), text(), options()) -> {ok, binary()} | {error, error()}.
 echo(Client, Message, Options) ->
     manage(Client, echo, [{message, hstreamdb_term:text(Message)}], named, Options).
@@ -1096,7 +1100,7 @@ echo(Client, Message, Options) ->
 -spec describe_cluster(client()) -> {ok, cluster_description()} | {error, error()}.
 describe_cluster(Client) -> describe_cluster(Client, #{}).
 
-%% @doc Asks a node for the nodes of the cluster.
+%% @doc Returns the nodes, the protocol version and the uptime of the cluster, as one node reports them.
 -spec describe_cluster(client(), options()) -> {ok, cluster_description()} | {error, error()}.
 describe_cluster(Client, Options) ->
     manage(Client, describe_cluster, [], named, Options).
@@ -1105,7 +1109,7 @@ describe_cluster(Client, Options) ->
 -spec refresh_nodes(client()) -> {ok, [node_info()]} | {error, error()}.
 refresh_nodes(Client) -> refresh_nodes(Client, #{}).
 
-%% @doc Refreshes the client's list of nodes now and returns it.
+%% @doc Refreshes the client's node list immediately and returns it.
 -spec refresh_nodes(client(), options()) -> {ok, [node_info()]} | {error, error()}.
 refresh_nodes(Client, Options) ->
     manage(Client, refresh_nodes, [], named, Options).
@@ -1114,8 +1118,8 @@ refresh_nodes(Client, Options) ->
 -spec reconnect(client()) -> ok | {error, error()}.
 reconnect(Client) -> reconnect(Client, #{}).
 
-%% @doc Drops the connections that calls and appends share, resolves names again and finds the nodes anew. Rarely
-%% needed, because the client replaces broken connections itself.
+%% @doc Drops the connections that calls and appends share, resolves host names again and rediscovers the nodes. This
+%% is rarely needed, because the client replaces broken connections automatically.
 -spec reconnect(client(), options()) -> ok | {error, error()}.
 reconnect(Client, Options) ->
     manage(Client, reconnect, [], named, Options).
@@ -1124,7 +1128,7 @@ reconnect(Client, Options) ->
 -spec lookup_shard(client(), non_neg_integer()) -> {ok, node_info()} | {error, error()}.
 lookup_shard(Client, ShardId) -> lookup_shard(Client, ShardId, #{}).
 
-%% @doc The node that serves a shard.
+%% @doc Returns the node that owns a shard.
 %%
 %% Errors: `not_found'.
 -spec lookup_shard(client(), non_neg_integer(), options()) -> {ok, node_info()} | {error, error()}.
@@ -1135,7 +1139,7 @@ lookup_shard(Client, ShardId, Options) ->
 -spec lookup_subscription(client(), text()) -> {ok, node_info()} | {error, error()}.
 lookup_subscription(Client, Subscription) -> lookup_subscription(Client, Subscription, #{}).
 
-%% @doc The node that serves a subscription.
+%% @doc Returns the node that owns a subscription.
 %%
 %% Errors: `not_found'.
 -spec lookup_subscription(client(), text(), options()) -> {ok, node_info()} | {error, error()}.
@@ -1146,7 +1150,7 @@ lookup_subscription(Client, Subscription, Options) ->
 -spec lookup_shard_reader(client(), text()) -> {ok, node_info()} | {error, error()}.
 lookup_shard_reader(Client, ReaderId) -> lookup_shard_reader(Client, ReaderId, #{}).
 
-%% @doc The node that keeps a polled reader.
+%% @doc Returns the node that owns a polled reader.
 %%
 %% Errors: `not_found'.
 -spec lookup_shard_reader(client(), text(), options()) -> {ok, node_info()} | {error, error()}.
@@ -1157,7 +1161,7 @@ lookup_shard_reader(Client, ReaderId, Options) ->
 -spec lookup_key(client(), text()) -> {ok, node_info()} | {error, error()}.
 lookup_key(Client, Key) -> lookup_key(Client, Key, #{}).
 
-%% @doc The node that a key belongs to.
+%% @doc Returns the node that a key is assigned to.
 -spec lookup_key(client(), text(), options()) -> {ok, node_info()} | {error, error()}.
 lookup_key(Client, Key, Options) ->
     manage(Client, lookup_key, [{key, hstreamdb_term:text(Key)}], named, Options).
@@ -1166,7 +1170,7 @@ lookup_key(Client, Key, Options) ->
 -spec lookup_resource(client(), text(), text()) -> {ok, node_info()} | {error, error()}.
 lookup_resource(Client, Kind, Id) -> lookup_resource(Client, Kind, Id, #{}).
 
-%% @doc The node that serves a resource.
+%% @doc Returns the node that owns a resource.
 %%
 %% Errors: `not_found'; `invalid_argument'.
 -spec lookup_resource(client(), text(), text(), options()) -> {ok, node_info()} | {error, error()}.
@@ -1186,12 +1190,12 @@ lookup_resource(Client, Kind, Id, Options) ->
 -spec admin_command(client(), text()) -> {ok, binary()} | {error, error()}.
 admin_command(Client, Command) -> admin_command(Client, Command, #{}).
 
-%% @doc Runs a command of the operator's command line, such as `server stats stream_counter appends', at `node' or at
-%% any one; the answer is JSON text. The client does not repeat it if its outcome is unknown.
+%% @doc Runs an admin command, such as `server stats stream_counter appends', and returns the response as JSON text.
+%% The command runs on `node', or on any node by default. The client does not retry it if the outcome is unknown.
 %%
 %% Options: `node'.
 %%
-%% Errors: `internal' with the usage for a command that does not exist; `outcome_unknown'.
+%% Errors: `internal' with the usage text if the command is unknown; `outcome_unknown'.
 -spec admin_command(client(), text(), options()) -> {ok, binary()} | {error, error()}.
 admin_command(Client, Command, Options) ->
     manage(Client, admin_command, [{command, hstreamdb_term:text(Command)}], named, Options).
@@ -1202,10 +1206,11 @@ admin_command(Client, Command, Options) ->
 -spec get_stats(client(), text(), [text()]) -> {ok, node_stats()} | {error, error()}.
 get_stats(Client, Node, Stats) -> get_stats(Client, Node, Stats, #{}).
 
-%% @doc Statistics of one node. `stats' names entries of the table of statistics. Each node counts only its own calls,
-%% see `get_stats_all_nodes'. Errors of single statistics are in the answer.
+%% @doc Returns statistics of one node. `stats' holds names from the table of statistics. Each node counts only the
+%% calls that it serves; for cluster totals, use `get_stats_all_nodes'. Errors for individual statistics are part of
+%% the result.
 %%
-%% Errors: `invalid_argument' for an unknown statistic.
+%% Errors: `invalid_argument' if a statistic is unknown.
 -spec get_stats(client(), text(), [text()], options()) -> {ok, node_stats()} | {error, error()}.
 get_stats(Client, Node, Stats, Options) ->
     manage(
@@ -1223,9 +1228,10 @@ get_stats(Client, Node, Stats, Options) ->
 -spec get_stats_all_nodes(client(), [text()]) -> {ok, cluster_stats()} | {error, error()}.
 get_stats_all_nodes(Client, Stats) -> get_stats_all_nodes(Client, Stats, #{}).
 
-%% @doc Sums of the statistics of all nodes. The answer names nodes that did not answer, whose numbers are missing.
+%% @doc Returns statistics summed over all nodes. The result lists the nodes that did not respond; the totals exclude
+%% them.
 %%
-%% Errors: `invalid_argument' for an unknown statistic.
+%% Errors: `invalid_argument' if a statistic is unknown.
 -spec get_stats_all_nodes(client(), [text()], options()) -> {ok, cluster_stats()} | {error, error()}.
 get_stats_all_nodes(Client, Stats, Options) ->
     manage(Client, get_stats_all_nodes, [{stats, hstreamdb_term:texts(Stats)}], named, Options).
@@ -1235,10 +1241,10 @@ get_stats_all_nodes(Client, Stats, Options) ->
     {ok, [float()] | undefined} | {error, error()}.
 stream_time_series(Client, Node, Rate, Stream, Intervals) -> stream_time_series(Client, Node, Rate, Stream, Intervals, #{}).
 
-%% @doc A rate of a stream at one node, per second, as an average over each of `intervals' (seconds, up to 600) that
-%% end now; nothing when the node has not counted anything about the stream.
+%% @doc Returns a per-second rate of a stream on one node, averaged over each of `intervals'. An interval is given in
+%% seconds, up to 600, and ends now. Returns no value if the node has no statistics for the stream.
 %%
-%% Errors: `invalid_argument' for an unknown rate or an interval that is too long.
+%% Errors: `invalid_argument' if the rate is unknown or an interval is too long.
 -spec stream_time_series(client(), text(), text(), text(), [number()], options()) ->
     {ok, [float()] | undefined} | {error, error()}.
 stream_time_series(Client, Node, Rate, Stream, Intervals, Options) ->
@@ -1259,10 +1265,9 @@ stream_time_series(Client, Node, Rate, Stream, Intervals, Options) ->
 -spec stream_time_series_all(client(), text(), text(), [number()]) -> {ok, #{binary() => [float()]}} | {error, error()}.
 stream_time_series_all(Client, Node, Rate, Intervals) -> stream_time_series_all(Client, Node, Rate, Intervals, #{}).
 
-%% @doc A rate at one node, as `stream_time_series' gives it, of every stream that the node has counted something
-%% about.
+%% @doc Like `stream_time_series', for every stream that the node has statistics for.
 %%
-%% Errors: `invalid_argument' for an unknown rate or an interval that is too long.
+%% Errors: `invalid_argument' if the rate is unknown or an interval is too long.
 -spec stream_time_series_all(client(), text(), text(), [number()], options()) ->
     {ok, #{binary() => [float()]}} | {error, error()}.
 stream_time_series_all(Client, Node, Rate, Intervals, Options) ->
@@ -1282,9 +1287,9 @@ stream_time_series_all(Client, Node, Rate, Intervals, Options) ->
 -spec stream_time_series_all_nodes(client(), text(), [number()]) -> {ok, cluster_rates()} | {error, error()}.
 stream_time_series_all_nodes(Client, Rate, Intervals) -> stream_time_series_all_nodes(Client, Rate, Intervals, #{}).
 
-%% @doc A rate of every stream over all nodes, added up; `rate' and `intervals' as for `stream_time_series'.
+%% @doc Returns a rate of every stream, summed over all nodes. See `stream_time_series' for `rate' and `intervals'.
 %%
-%% Errors: `invalid_argument' for an unknown rate or an interval that is too long.
+%% Errors: `invalid_argument' if the rate is unknown or an interval is too long.
 -spec stream_time_series_all_nodes(client(), text(), [number()], options()) -> {ok, cluster_rates()} | {error, error()}.
 stream_time_series_all_nodes(Client, Rate, Intervals, Options) ->
     manage(

@@ -9,66 +9,66 @@ from .errors import HStreamError
 class ConsumerInfo(NamedTuple):
     """A consumer attached to a subscription."""
 
-    #: Name, unique in its subscription.
+    #: Name, unique within the subscription.
     name: str
-    #: Where it connects from.
+    #: The address that the consumer connects from.
     uri: str
-    #: Its software.
+    #: The consumer's user agent.
     user_agent: str
 
 
 class Query(NamedTuple):
-    """A query."""
+    """The definition and the state of a query."""
 
     #: Name, unique in the cluster.
     id: str
-    #: What it is doing. One of `"creating"`, `"running"`, `"aborted"`, `"paused"`, `"resuming"`, `"terminated"`,
+    #: The current state. One of `"creating"`, `"running"`, `"aborted"`, `"paused"`, `"resuming"`, `"terminated"`,
     #: `"unknown"`.
     state: str
-    #: Creation in milliseconds since 1970, when the server says it.
+    #: Creation time in milliseconds since the Unix epoch, if the server reports it.
     created_ms: Optional[int]
-    #: Its statement.
+    #: The SQL statement.
     sql: str
-    #: The streams it reads.
+    #: The streams that the query reads.
     sources: List[str]
-    #: The stream or view it fills.
+    #: The stream or view that the query writes to.
     result: str
-    #: What it makes. One of `"stream"`, `"view"`, `"unknown"`.
+    #: Whether the query writes to a stream or a view. One of `"stream"`, `"view"`, `"unknown"`.
     kind: str
-    #: Number of the node it runs on.
+    #: Id of the node that runs the query.
     node_id: int
 
 
 class View(NamedTuple):
-    """A view."""
+    """The definition and the state of a view."""
 
     #: Name, unique in the cluster.
     id: str
-    #: What the query that fills it is doing. One of `"creating"`, `"running"`, `"aborted"`, `"paused"`, `"resuming"`,
-    #: `"terminated"`, `"unknown"`.
+    #: State of the query that maintains the view. One of `"creating"`, `"running"`, `"aborted"`, `"paused"`,
+    #: `"resuming"`, `"terminated"`, `"unknown"`.
     state: str
-    #: Creation in milliseconds since 1970, when the server says it.
+    #: Creation time in milliseconds since the Unix epoch, if the server reports it.
     created_ms: Optional[int]
-    #: Its statement.
+    #: The SQL statement.
     sql: str
-    #: Names of its columns.
+    #: The column names.
     columns: List[str]
-    #: The query that fills it, to be terminated before the view is deleted.
+    #: The query that maintains the view. Terminate it before you delete the view.
     query: str
 
 
 class Column(NamedTuple):
     """A column of a schema."""
 
-    #: Place among the columns, from 0.
+    #: Position of the column, starting at 0.
     index: int  # type: ignore[assignment]  # pyright: ignore[reportIncompatibleMethodOverride]
     #: Name.
     name: str
-    #: Name of its SQL type, such as `INTEGER`.
+    #: Name of the SQL type, such as `INTEGER`.
     data_type: str
-    #: Whether it may hold no value.
+    #: Whether the column may be null.
     nullable: bool
-    #: Whether `SELECT *` leaves it out.
+    #: Whether `SELECT *` omits the column.
     hidden: bool
 
 
@@ -77,34 +77,34 @@ class Schema(NamedTuple):
 
     #: Name of the stream.
     owner: str
-    #: Its columns.
+    #: The columns.
     columns: List[Column]
 
 
 class Connector(NamedTuple):
-    """A connector."""
+    """The configuration and the state of a connector."""
 
     #: Name, unique in the cluster.
     name: str
-    #: Which way it moves records: `SOURCE` or `SINK`.
+    #: The direction: `SOURCE` or `SINK`.
     kind: str
-    #: The other system, such as `mysql`.
+    #: The external system, such as `mysql`.
     target: str
-    #: Creation in milliseconds since 1970, when the server says it.
+    #: Creation time in milliseconds since the Unix epoch, if the server reports it.
     created_ms: Optional[int]
     #: `NEW`, `RUNNING`, `STOPPED`, `FAILED`, `COMPLETED` or `DELETED`.
     state: str
-    #: Its configuration, JSON text. May hold secrets.
+    #: The configuration as JSON text. It may contain secrets.
     config: str
-    #: How far it has come, as its program reports it.
+    #: The connector's progress, as its program reports it.
     offsets: List[Dict[str, Any]]
-    #: Number of its run.
+    #: Id of the connector's task.
     task_id: str
-    #: The node it runs on, as the server names it.
+    #: The node that runs the connector, as the server reports it.
     node: str
-    #: State of its container.
+    #: State of the connector's container.
     docker_status: str
-    #: Image of its container.
+    #: Image of the connector's container.
     image: str
 
     def __repr__(self) -> str:
@@ -115,86 +115,86 @@ class Connector(NamedTuple):
 class Node(NamedTuple):
     """A node of the cluster."""
 
-    #: Number of the node in its cluster.
+    #: Node id, unique in the cluster.
     id: int
-    #: Where this client connects to it, after `host_mapping`: `host:port`.
+    #: The `host:port` that this client connects to, after `host_mapping` is applied.
     address: str
-    #: Its state as the cluster sees it. One of `"starting"`, `"running"`, `"unavailable"`, `"dead"`.
+    #: State of the node, as reported by the cluster. One of `"starting"`, `"running"`, `"unavailable"`, `"dead"`.
     state: str
-    #: Version of its software, empty when it does not say.
+    #: Server version, or empty if the node does not report it.
     version: str
-    #: Commit its software was built from, empty when it does not say.
+    #: Commit that the server was built from, or empty if the node does not report it.
     commit: str
 
 
 class Cluster(NamedTuple):
-    """What a node says about its cluster."""
+    """A cluster, as one of its nodes reports it."""
 
-    #: Version of the protocol the cluster speaks.
+    #: The cluster's protocol version.
     protocol_version: str
-    #: All nodes, those that are not running included.
+    #: All nodes, including those that are not running.
     nodes: List[Node]
     #: Seconds since the cluster started.
     uptime_secs: int
 
 
 class StatRefusal(NamedTuple):
-    """A statistic that a node did not give."""
+    """A statistic that a node did not report."""
 
     #: The node, as `host:port`.
     node: str
     #: The statistic.
     stat: str
-    #: Why, in the node's words.
+    #: The node's error message.
     message: str
 
 
 class NodeStats(NamedTuple):
-    """What one node has counted."""
+    """The statistics of one node."""
 
     #: The node, as `host:port`.
     node: str
-    #: What it gave: by statistic, then by the name of what was counted.
+    #: The values, by statistic and then by resource name.
     values: Dict[str, Dict[str, int]]
-    #: What it did not give.
+    #: The requested statistics that the node did not report.
     refusals: List[StatRefusal]
 
 
 class NodeFailure(NamedTuple):
-    """A node that did not answer."""
+    """A node that did not respond."""
 
     #: The node, as `host:port`.
     node: str
-    #: Why.
+    #: The error.
     error: HStreamError
 
 
 class ClusterStats(NamedTuple):
-    """What all nodes have counted together."""
+    """Statistics summed over all nodes."""
 
-    #: The numbers of the nodes that answered, added up: by statistic, then by the name of what was counted.
+    #: The sums over the nodes that responded, by statistic and then by resource name.
     totals: Dict[str, Dict[str, int]]
-    #: The nodes that answered.
+    #: The nodes that responded.
     nodes: List[str]
-    #: What nodes that answered did not give: it is missing in `totals`.
+    #: Statistics that a responding node did not report. They are missing from `totals`.
     refusals: List[StatRefusal]
-    #: Nodes that did not answer: what they have counted is missing in `totals`.
+    #: The nodes that did not respond. Their values are missing from `totals`.
     failures: List[NodeFailure]
 
     @property
     def is_complete(self) -> bool:
-        """Whether every node gave everything."""
+        """Whether every node returned all requested statistics."""
         return not self.failures and not self.refusals
 
 
 class ClusterRates(NamedTuple):
-    """A rate of every stream over all nodes."""
+    """A rate of every stream, summed over all nodes."""
 
-    #: Per stream one number for each interval, per second: those of the nodes that answered, added up.
+    #: For each stream, one per-second rate per interval, summed over the nodes that responded.
     rates: Dict[str, List[float]]
-    #: The nodes that answered.
+    #: The nodes that responded.
     nodes: List[str]
-    #: Nodes that did not answer: what happens there is missing in `rates`.
+    #: The nodes that did not respond. Their traffic is missing from `rates`.
     failures: List[NodeFailure]
 
 

@@ -10,14 +10,13 @@ impl ClientBase {
     ///
     /// Result: `Stream`.
     ///
-    /// Raises `AlreadyExistsError`; `InvalidArgumentError` for a name or number that the server refuses;
-    /// `OutcomeUnknownError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or an option;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     ///
     /// Options:
-    /// - `replication_factor`: Number of copies of each record. Default: the server decides; published
+    /// - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
     ///   servers keep one.
-    /// - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: without
-    ///   limit.
+    /// - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: no limit.
     /// - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
     #[pyo3(signature = (name, *, timeout = None, **options))]
     fn create_stream<'py>(
@@ -30,12 +29,13 @@ impl ClientBase {
         self.call(py, "create_stream", timeout, named_values![name, options])
     }
 
-    /// Deletes a stream with its records. With `force` it may have subscriptions: each delivers the records
-    /// that are left and then ends, which frees its name. With `ignore_missing` the call succeeds if the
-    /// stream does not exist.
+    /// Deletes a stream and its records. With `force`, the stream is deleted even if it has subscriptions:
+    /// each one delivers its remaining records and then ends, which frees its name. With `ignore_missing`,
+    /// the call succeeds if the stream does not exist.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError` when it has subscriptions and `force` is not set;
-    /// `OutcomeUnknownError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the stream has subscriptions and `force` is not
+    /// set; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
     #[pyo3(signature = (name, *, force = false, ignore_missing = false, timeout = None))]
     fn delete_stream<'py>(
         &self,
@@ -48,11 +48,11 @@ impl ClientBase {
         self.call(py, "delete_stream", timeout, named_values![name, force, ignore_missing])
     }
 
-    /// Describes a stream.
+    /// Returns the settings of a stream.
     ///
     /// Result: `Stream`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn get_stream<'py>(
         &self,
@@ -63,11 +63,11 @@ impl ClientBase {
         self.call(py, "get_stream", timeout, named_values![name])
     }
 
-    /// Whether a stream exists.
+    /// Returns whether a stream exists.
     ///
     /// Result: `bool`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn stream_exists<'py>(
         &self,
@@ -78,11 +78,11 @@ impl ClientBase {
         self.call(py, "stream_exists", timeout, named_values![name])
     }
 
-    /// All streams, or those whose name begins with `prefix`.
+    /// Lists all streams, or those whose name begins with `prefix`.
     ///
     /// Result: `List[Stream]`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, prefix = None, timeout = None))]
     fn list_streams<'py>(
         &self,
@@ -93,11 +93,11 @@ impl ClientBase {
         self.call(py, "list_streams", timeout, named_values![prefix])
     }
 
-    /// The shards of a stream, by ascending key range.
+    /// Lists the shards of a stream in ascending order of key range.
     ///
     /// Result: `List[Shard]`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stream, *, timeout = None))]
     fn list_shards<'py>(
         &self,
@@ -108,12 +108,12 @@ impl ClientBase {
         self.call(py, "list_shards", timeout, named_values![stream])
     }
 
-    /// The shard that records of a key go to.
+    /// Returns the shard that stores the records with the given key.
     ///
     /// Result: `Shard`.
     ///
-    /// Raises `NotFoundError`; `RoutingError` when no shard takes the key; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `RoutingError` if no shard covers the key; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stream, key, *, timeout = None))]
     fn shard_for_key<'py>(
         &self,
@@ -125,11 +125,11 @@ impl ClientBase {
         self.call(py, "shard_for_key", timeout, named_values![stream, key])
     }
 
-    /// The id of the newest record of a shard; its batch is 0 when nothing was appended yet.
+    /// Returns the id of the newest record in a shard. Its batch id is 0 if nothing has been appended yet.
     ///
     /// Result: `RecordId`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stream, shard_id, *, timeout = None))]
     fn tail_record_id<'py>(
         &self,
@@ -141,14 +141,14 @@ impl ClientBase {
         self.call(py, "tail_record_id", timeout, named_values![stream, shard_id])
     }
 
-    /// Deletes the records of all shards that were appended before a time, or with `latest` all records.
-    /// What is appended during the call stays.
+    /// Deletes the records that were appended before a given time, in all shards. `latest` deletes all
+    /// records. Records that are appended during the call are kept.
     ///
     /// `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
     /// 1970.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError` for a record id, which `trim_shard` takes; as every
-    /// call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead; or, like
+    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stream, before, *, timeout = None))]
     fn trim_stream<'py>(
         &self,
@@ -160,14 +160,14 @@ impl ClientBase {
         self.call(py, "trim_stream", timeout, named_values![stream, before])
     }
 
-    /// Deletes old records of one shard, as `trim_stream`, or those before a record. Records that are
-    /// stored in one batch with that record stay, too.
+    /// Deletes the records of one shard before a given time, like `trim_stream`, or before a given record.
+    /// The whole batch that contains that record is kept.
     ///
     /// `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
     /// 1970.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError` for a record of another shard or beyond the newest
-    /// one; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the
+    /// newest record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stream, shard_id, before, *, timeout = None))]
     fn trim_shard<'py>(
         &self,
@@ -180,13 +180,13 @@ impl ClientBase {
         self.call(py, "trim_shard", timeout, named_values![stream, shard_id, before])
     }
 
-    /// For each shard, deletes the records before the earliest of the given ones, as `trim_shard`. Returns
-    /// the earliest ids.
+    /// Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that
+    /// earliest id for each shard.
     ///
     /// Result: `Dict[int, RecordId]` by shard.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError` for a record of another stream or beyond the newest
-    /// one; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest
+    /// record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stream, ids, *, timeout = None))]
     fn trim_shards<'py>(
         &self,
@@ -202,23 +202,23 @@ impl ClientBase {
     ///
     /// Result: `Subscription`.
     ///
-    /// Raises `AlreadyExistsError`; `FailedPreconditionError` when the stream does not exist;
-    /// `InvalidArgumentError`; `NotFoundError` when the dead-letter stream does not exist;
-    /// `UnimplementedError` when the server does not have what the options ask for; `OutcomeUnknownError`;
-    /// as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream does not exist;
+    /// `InvalidArgumentError`; `NotFoundError` if the dead-letter stream does not exist;
+    /// `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     ///
     /// Options:
     /// - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
-    ///   delivers it again.
-    /// - `max_unacked_records=10000`: Largest number of delivered, unacknowledged records, over all
-    ///   consumers. The server splits batches that are larger. 0: nothing is delivered.
-    /// - `offset="latest"`: Where a new subscription starts. earliest: with the oldest record of the
-    ///   stream; latest: with the next record that is appended. One of `"earliest"`, `"latest"`.
-    /// - `redeliver_on_disconnect=False`: When a consumer leaves or its connection is lost, its
-    ///   unacknowledged records go to other consumers at once instead of after the ack timeout. The server
-    ///   must support it.
-    /// - `max_deliveries=0`: After this many deliveries without an acknowledgement the server moves a
-    ///   record to dead_letter_stream, which must be set. 0: no limit. The server must support it.
+    ///   redelivers it.
+    /// - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
+    ///   consumers. The server splits larger batches. 0: nothing is delivered.
+    /// - `offset="latest"`: Start position of a new subscription. earliest: the oldest record of the
+    ///   stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
+    /// - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
+    ///   unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
+    ///   server support.
+    /// - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
+    ///   record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
     /// - `dead_letter_stream`: Stream for records that have reached max_deliveries. It must exist.
     #[pyo3(signature = (subscription, stream, *, timeout = None, **options))]
     fn create_subscription<'py>(
@@ -232,10 +232,10 @@ impl ClientBase {
         self.call(py, "create_subscription", timeout, named_values![subscription, stream, options])
     }
 
-    /// Deletes a subscription. With `force` it may have consumers.
+    /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError` when consumers are attached and `force` is not
-    /// set; `OutcomeUnknownError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, force = false, timeout = None))]
     fn delete_subscription<'py>(
         &self,
@@ -247,12 +247,12 @@ impl ClientBase {
         self.call(py, "delete_subscription", timeout, named_values![subscription, force])
     }
 
-    /// Describes a subscription and its position.
+    /// Returns the settings and the position of a subscription.
     ///
-    /// Result: `Tuple[Subscription, Dict[int, int]]` with the subscription and, by shard, the last batch
-    /// that is acknowledged with everything before it.
+    /// Result: `Tuple[Subscription, Dict[int, int]]` with the subscription and, for each shard, the batch
+    /// up to which all records are acknowledged.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn get_subscription<'py>(
         &self,
@@ -263,12 +263,12 @@ impl ClientBase {
         self.call(py, "get_subscription", timeout, named_values![subscription])
     }
 
-    /// The position of a subscription: for each shard, the last batch up to which all records are
+    /// Returns the position of a subscription: for each shard, the last batch up to which all records are
     /// acknowledged.
     ///
     /// Result: `Dict[int, int]`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn subscription_offsets<'py>(
         &self,
@@ -279,11 +279,11 @@ impl ClientBase {
         self.call(py, "subscription_offsets", timeout, named_values![subscription])
     }
 
-    /// Whether a subscription exists.
+    /// Returns whether a subscription exists.
     ///
     /// Result: `bool`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn subscription_exists<'py>(
         &self,
@@ -294,11 +294,11 @@ impl ClientBase {
         self.call(py, "subscription_exists", timeout, named_values![subscription])
     }
 
-    /// All subscriptions, or those whose id begins with `prefix`.
+    /// Lists all subscriptions, or those whose id begins with `prefix`.
     ///
     /// Result: `List[Subscription]`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, prefix = None, timeout = None))]
     fn list_subscriptions<'py>(
         &self,
@@ -309,11 +309,11 @@ impl ClientBase {
         self.call(py, "list_subscriptions", timeout, named_values![prefix])
     }
 
-    /// The consumers that are attached to a subscription now.
+    /// Lists the consumers that are currently attached to a subscription.
     ///
     /// Result: `List[ConsumerInfo]`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn list_consumers<'py>(
         &self,
@@ -324,24 +324,24 @@ impl ClientBase {
         self.call(py, "list_consumers", timeout, named_values![subscription])
     }
 
-    /// Creates a polled reader on the server and returns its id. Every program that knows the id can read
-    /// with it. `delete_shard_reader` deletes it.
+    /// Creates a polled reader on the server and returns its id. Any client that knows the id can read from
+    /// it. Delete it with `delete_shard_reader`.
     ///
     /// Result: `str`.
     ///
-    /// Raises `AlreadyExistsError` for an id that is taken; `NotFoundError` for an unknown shard;
-    /// `InvalidArgumentError`; `OutcomeUnknownError`; as every call `UnavailableError`, `TimeoutError`,
-    /// `ClosedError`.
+    /// Raises `AlreadyExistsError` if the id is in use; `NotFoundError` if the shard does not exist;
+    /// `InvalidArgumentError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     ///
     /// Options:
-    /// - `from_="earliest"`: Where to start: earliest, latest, a record id, a time, or the position of an
-    ///   earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time without Z or an
-    ///   offset), or milliseconds since 1970.
-    /// - `timeout_ms=0`: Longest wait for the next batch, after which the read fails as timed out. 0: no
-    ///   limit. For a polled reader: how long the server waits for new records before it answers; 0: not at
-    ///   all.
-    /// - `reader_id`: Id of a polled reader on the server. Default: reader- and 16 random hexadecimal
-    ///   digits.
+    /// - `from_="earliest"`: Start position: earliest, latest, a record id, a time, or the position of an
+    ///   earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time if it has no Z or UTC
+    ///   offset), or milliseconds since the Unix epoch.
+    /// - `timeout_ms=0`: Maximum wait for the next batch, after which the read fails with a timeout error.
+    ///   0: no limit. For a polled reader, this is how long the server waits for new records before it
+    ///   responds, and 0 means no wait.
+    /// - `reader_id`: Id of a polled reader on the server. Default: reader- followed by 16 random
+    ///   hexadecimal digits.
     #[pyo3(signature = (stream, shard_id, *, timeout = None, **options))]
     fn create_shard_reader<'py>(
         &self,
@@ -354,21 +354,21 @@ impl ClientBase {
         self.call(py, "create_shard_reader", timeout, named_values![stream, shard_id, options])
     }
 
-    /// Ids of all polled readers. The reader of a program that was killed stays until it is deleted.
+    /// Lists the ids of all polled readers. If a program is killed, its reader remains until it is deleted.
     ///
     /// Result: `List[str]`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn list_shard_readers<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_shard_readers", timeout, named_values![])
     }
 
-    /// Deletes a polled reader. If a client still uses it, the client creates it again and continues where
-    /// it was.
+    /// Deletes a polled reader. A client that is still using the reader recreates it and continues from its
+    /// last position.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; as every call `UnavailableError`, `TimeoutError`,
-    /// `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (reader_id, *, timeout = None))]
     fn delete_shard_reader<'py>(
         &self,
@@ -379,15 +379,15 @@ impl ClientBase {
         self.call(py, "delete_shard_reader", timeout, named_values![reader_id])
     }
 
-    /// Starts a query that runs until it is terminated: `CREATE STREAM … AS SELECT …`, `INSERT INTO …
-    /// SELECT …` or `CREATE VIEW … AS SELECT …`. It processes records that are appended from now on.
+    /// Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
+    /// AS SELECT …`. The query processes the records that are appended from now on, until it is terminated.
     /// `namespace` is a prefix for the names in the statement.
     ///
     /// Result: `Query`.
     ///
-    /// Raises `AlreadyExistsError`; `InvalidArgumentError` for a name or statement that the server refuses;
-    /// `UnimplementedError`; `OutcomeUnknownError`; as every call `UnavailableError`, `TimeoutError`,
-    /// `ClosedError`.
+    /// Raises `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or the statement;
+    /// `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+    /// or `ClosedError`.
     #[pyo3(signature = (name, sql, *, namespace = None, timeout = None))]
     fn create_query<'py>(
         &self,
@@ -400,22 +400,23 @@ impl ClientBase {
         self.call(py, "create_query", timeout, named_values![name, sql, namespace])
     }
 
-    /// All queries.
+    /// Lists all queries.
     ///
     /// Result: `List[Query]`.
     ///
-    /// Raises `UnimplementedError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn list_queries<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_queries", timeout, named_values![])
     }
 
-    /// Describes a query.
+    /// Returns the definition and the state of a query.
     ///
     /// Result: `Query`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (query, *, timeout = None))]
     fn get_query<'py>(
         &self,
@@ -426,10 +427,10 @@ impl ClientBase {
         self.call(py, "get_query", timeout, named_values![query])
     }
 
-    /// Ends a query; it can be deleted then.
+    /// Terminates a query. It can then be deleted.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; as
-    /// every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (query, *, timeout = None))]
     fn terminate_query<'py>(
         &self,
@@ -442,8 +443,8 @@ impl ClientBase {
 
     /// Pauses a query.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; as
-    /// every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (query, *, timeout = None))]
     fn pause_query<'py>(
         &self,
@@ -454,10 +455,10 @@ impl ClientBase {
         self.call(py, "pause_query", timeout, named_values![query])
     }
 
-    /// Resumes a query that was paused or failed.
+    /// Resumes a paused or failed query.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; as
-    /// every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (query, *, timeout = None))]
     fn resume_query<'py>(
         &self,
@@ -470,8 +471,8 @@ impl ClientBase {
 
     /// Deletes a query that has ended.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; as
-    /// every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (query, *, timeout = None))]
     fn delete_query<'py>(
         &self,
@@ -482,15 +483,15 @@ impl ClientBase {
         self.call(py, "delete_query", timeout, named_values![query])
     }
 
-    /// Runs a statement once and returns its rows; `query` gives the rows of a `SELECT` as they come.
-    /// Servers without schemas write SQL numbers and times as objects of one member, such as
+    /// Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
+    /// without schema support encode SQL numbers and times as single-field objects, such as
     /// `{"$numberLong": "22"}`.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
-    /// Raises `InvalidArgumentError` for a statement that the server refuses; `InternalError` when it fails
-    /// while it runs; `UnimplementedError`; `OutcomeUnknownError`; as every call `UnavailableError`,
-    /// `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution
+    /// fails; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (sql, *, timeout = None))]
     fn execute_query<'py>(
         &self,
@@ -501,13 +502,13 @@ impl ClientBase {
         self.call(py, "execute_query", timeout, named_values![sql])
     }
 
-    /// The name of the view that a statement selects from; nothing for a statement that this version does
-    /// not know.
+    /// Returns the name of the view that a statement selects from. Returns no value if this client version
+    /// does not know the kind of statement.
     ///
     /// Result: `Optional[str]`.
     ///
-    /// Raises `InvalidArgumentError` for a statement that is no select from a view; `UnimplementedError`;
-    /// as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `UnimplementedError`;
+    /// or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (sql, *, timeout = None))]
     fn parse_sql<'py>(
         &self,
@@ -518,22 +519,23 @@ impl ClientBase {
         self.call(py, "parse_sql", timeout, named_values![sql])
     }
 
-    /// All views.
+    /// Lists all views.
     ///
     /// Result: `List[View]`.
     ///
-    /// Raises `UnimplementedError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn list_views<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_views", timeout, named_values![])
     }
 
-    /// Describes a view.
+    /// Returns the definition and the state of a view.
     ///
     /// Result: `View`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (view, *, timeout = None))]
     fn get_view<'py>(
         &self,
@@ -544,12 +546,12 @@ impl ClientBase {
         self.call(py, "get_view", timeout, named_values![view])
     }
 
-    /// Deletes a view and its query, which must have been terminated before. With `ignore_missing` the call
-    /// succeeds if the view does not exist.
+    /// Deletes a view and its query. Terminate the query first. With `ignore_missing`, the call succeeds if
+    /// the view does not exist.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError` when its query has not been terminated;
-    /// `UnimplementedError`; `OutcomeUnknownError`; as every call `UnavailableError`, `TimeoutError`,
-    /// `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the view's query has not been terminated;
+    /// `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+    /// or `ClosedError`.
     #[pyo3(signature = (view, *, ignore_missing = false, timeout = None))]
     fn delete_view<'py>(
         &self,
@@ -561,14 +563,14 @@ impl ClientBase {
         self.call(py, "delete_view", timeout, named_values![view, ignore_missing])
     }
 
-    /// Selects from a view: one row for each of its groups that the statement leaves. `namespace` is a
-    /// prefix for the names in the statement.
+    /// Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for
+    /// the names in the statement.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
-    /// Raises `InvalidArgumentError` for a statement that is no select from a view; `NotFoundError` when
-    /// there is no such view or its query does not run; `InternalError` when it fails while it runs;
-    /// `UnimplementedError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the
+    /// view does not exist or its query is not running; `InternalError` if execution fails;
+    /// `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (sql, *, namespace = None, timeout = None))]
     fn execute_view_query<'py>(
         &self,
@@ -580,13 +582,13 @@ impl ClientBase {
         self.call(py, "execute_view_query", timeout, named_values![sql, namespace])
     }
 
-    /// Stores the columns of a stream. Published servers keep the first ones and report no error:
-    /// unregister them before a change.
+    /// Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister
+    /// it before you change it.
     ///
     /// `schema`: a `Schema`.
     ///
-    /// Raises `UnimplementedError` where the server was built without schemas; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnimplementedError` if the server was built without schema support; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (schema, *, timeout = None))]
     fn register_schema<'py>(
         &self,
@@ -597,12 +599,12 @@ impl ClientBase {
         self.call(py, "register_schema", timeout, named_values![schema])
     }
 
-    /// The columns of a stream.
+    /// Returns the schema of a stream.
     ///
     /// Result: `Schema`.
     ///
-    /// Raises `NotFoundError`; `UnimplementedError` where the server was built without schemas; as every
-    /// call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `UnimplementedError` if the server was built without schema support; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (owner, *, timeout = None))]
     fn get_schema<'py>(
         &self,
@@ -613,10 +615,10 @@ impl ClientBase {
         self.call(py, "get_schema", timeout, named_values![owner])
     }
 
-    /// Deletes the columns of a stream. The call succeeds if there are none.
+    /// Deletes the schema of a stream. The call succeeds if the stream has no schema.
     ///
-    /// Raises `UnimplementedError` where the server was built without schemas; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnimplementedError` if the server was built without schema support; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (owner, *, timeout = None))]
     fn unregister_schema<'py>(
         &self,
@@ -627,19 +629,19 @@ impl ClientBase {
         self.call(py, "unregister_schema", timeout, named_values![owner])
     }
 
-    /// Creates and starts a connector and returns it. `target` is the other system, such as `mysql`;
-    /// `config` is the configuration of the connector's program, see `connector_spec`. The call waits until
-    /// the program has checked it. The server limits that time; the client waits up to an hour unless a
-    /// timeout is set.
+    /// Creates and starts a connector and returns it. `target` is the external system, such as `mysql`.
+    /// `config` is the configuration of the connector program; see `connector_spec`. The call waits until
+    /// the program has validated the configuration. The server limits that time, and the client waits up to
+    /// an hour unless a timeout is set.
     ///
     /// `kind`: `"source"`, `"sink"`; `config`: JSON text or a `dict`.
     ///
     /// Result: `Connector`.
     ///
-    /// Raises `AlreadyExistsError`; `InvalidArgumentError` for the name or the kind;
-    /// `FailedPreconditionError` when the program refuses the configuration, with what it says in `extra`;
-    /// `UnimplementedError` for a system that the server has no program for; `OutcomeUnknownError`; as
-    /// every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `AlreadyExistsError`; `InvalidArgumentError` if the name or the kind is invalid;
+    /// `FailedPreconditionError` if the program rejects the configuration; `extra` has the reason;
+    /// `UnimplementedError` if the server has no program for the target; `OutcomeUnknownError`; or, like
+    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, kind, target, config, *, timeout = None))]
     fn create_connector<'py>(
         &self,
@@ -653,22 +655,23 @@ impl ClientBase {
         self.call(py, "create_connector", timeout, named_values![name, kind, target, config])
     }
 
-    /// All connectors that were not deleted.
+    /// Lists all connectors, except deleted ones.
     ///
     /// Result: `List[Connector]`.
     ///
-    /// Raises `UnimplementedError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn list_connectors<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_connectors", timeout, named_values![])
     }
 
-    /// Describes a connector.
+    /// Returns the configuration and the state of a connector.
     ///
     /// Result: `Connector`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn get_connector<'py>(
         &self,
@@ -679,15 +682,15 @@ impl ClientBase {
         self.call(py, "get_connector", timeout, named_values![name])
     }
 
-    /// The configuration that the program for a system accepts, as the text of a JSON schema. Waits as
-    /// `create_connector` does.
+    /// Returns the JSON schema of the configuration for a target system, as text. The same time limits
+    /// apply as for `create_connector`.
     ///
     /// `kind`: `"source"`, `"sink"`.
     ///
     /// Result: `str`.
     ///
-    /// Raises `UnimplementedError` for a system that the server has no program for; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnimplementedError` if the server has no program for the target; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (kind, target, *, timeout = None))]
     fn connector_spec<'py>(
         &self,
@@ -699,12 +702,13 @@ impl ClientBase {
         self.call(py, "connector_spec", timeout, named_values![kind, target])
     }
 
-    /// `count` lines of a connector's log from line `begin` on, as text. The first line is 1.
+    /// Returns `count` lines of a connector's log as text, starting at line `begin`. Lines are numbered
+    /// from 1.
     ///
     /// Result: `str`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, begin = 1, count = 100, *, timeout = None))]
     fn connector_logs<'py>(
         &self,
@@ -717,14 +721,14 @@ impl ClientBase {
         self.call(py, "connector_logs", timeout, named_values![name, begin, count])
     }
 
-    /// Changes the configuration of a connector: members of `config` replace those of the same name, and
-    /// the connector starts again. Waits as `create_connector` does.
+    /// Changes the configuration of a connector and restarts it. The fields of `config` replace the
+    /// existing fields of the same name. The same time limits apply as for `create_connector`.
     ///
     /// `config`: JSON text or a `dict`.
     ///
-    /// Raises `NotFoundError`; `FailedPreconditionError` when the program refuses the configuration;
-    /// `UnimplementedError`; `OutcomeUnknownError`; as every call `UnavailableError`, `TimeoutError`,
-    /// `ClosedError`.
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the program rejects the configuration;
+    /// `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+    /// or `ClosedError`.
     #[pyo3(signature = (name, config, *, timeout = None))]
     fn alter_connector_config<'py>(
         &self,
@@ -736,10 +740,10 @@ impl ClientBase {
         self.call(py, "alter_connector_config", timeout, named_values![name, config])
     }
 
-    /// Stops a connector. `resume_connector` continues where it stopped.
+    /// Pauses a connector. `resume_connector` continues from the position where it stopped.
     ///
-    /// Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn pause_connector<'py>(
         &self,
@@ -750,10 +754,10 @@ impl ClientBase {
         self.call(py, "pause_connector", timeout, named_values![name])
     }
 
-    /// Starts a connector again where it stopped.
+    /// Resumes a connector from the position where it stopped.
     ///
-    /// Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn resume_connector<'py>(
         &self,
@@ -764,10 +768,10 @@ impl ClientBase {
         self.call(py, "resume_connector", timeout, named_values![name])
     }
 
-    /// Stops and deletes a connector. What it wrote stays.
+    /// Stops and deletes a connector. The data that it has written is kept.
     ///
-    /// Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn delete_connector<'py>(
         &self,
@@ -778,11 +782,11 @@ impl ClientBase {
         self.call(py, "delete_connector", timeout, named_values![name])
     }
 
-    /// Sends a text to a node, which sends it back.
+    /// Sends a message to a node and returns the node's echo.
     ///
     /// Result: `str`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (message, *, timeout = None))]
     fn echo<'py>(
         &self,
@@ -793,40 +797,40 @@ impl ClientBase {
         self.call(py, "echo", timeout, named_values![message])
     }
 
-    /// Asks a node for the nodes of the cluster.
+    /// Returns the nodes, the protocol version and the uptime of the cluster, as one node reports them.
     ///
     /// Result: `Cluster`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn describe_cluster<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "describe_cluster", timeout, named_values![])
     }
 
-    /// Refreshes the client's list of nodes now and returns it.
+    /// Refreshes the client's node list immediately and returns it.
     ///
     /// Result: `List[Node]`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn refresh_nodes<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "refresh_nodes", timeout, named_values![])
     }
 
-    /// Drops the connections that calls and appends share, resolves names again and finds the nodes anew.
-    /// Rarely needed, because the client replaces broken connections itself.
+    /// Drops the connections that calls and appends share, resolves host names again and rediscovers the
+    /// nodes. This is rarely needed, because the client replaces broken connections automatically.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn reconnect<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "reconnect", timeout, named_values![])
     }
 
-    /// The node that serves a shard.
+    /// Returns the node that owns a shard.
     ///
     /// Result: `Node`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (shard_id, *, timeout = None))]
     fn lookup_shard<'py>(
         &self,
@@ -837,11 +841,11 @@ impl ClientBase {
         self.call(py, "lookup_shard", timeout, named_values![shard_id])
     }
 
-    /// The node that serves a subscription.
+    /// Returns the node that owns a subscription.
     ///
     /// Result: `Node`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn lookup_subscription<'py>(
         &self,
@@ -852,11 +856,11 @@ impl ClientBase {
         self.call(py, "lookup_subscription", timeout, named_values![subscription])
     }
 
-    /// The node that keeps a polled reader.
+    /// Returns the node that owns a polled reader.
     ///
     /// Result: `Node`.
     ///
-    /// Raises `NotFoundError`; as every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (reader_id, *, timeout = None))]
     fn lookup_shard_reader<'py>(
         &self,
@@ -867,11 +871,11 @@ impl ClientBase {
         self.call(py, "lookup_shard_reader", timeout, named_values![reader_id])
     }
 
-    /// The node that a key belongs to.
+    /// Returns the node that a key is assigned to.
     ///
     /// Result: `Node`.
     ///
-    /// Raises `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (key, *, timeout = None))]
     fn lookup_key<'py>(
         &self,
@@ -882,15 +886,15 @@ impl ClientBase {
         self.call(py, "lookup_key", timeout, named_values![key])
     }
 
-    /// The node that serves a resource.
+    /// Returns the node that owns a resource.
     ///
     /// `kind`: `"stream"`, `"subscription"`, `"shard"`, `"shard_reader"`, `"connector"`, `"query"`,
     /// `"view"`.
     ///
     /// Result: `Node`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; as every call `UnavailableError`, `TimeoutError`,
-    /// `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (kind, id, *, timeout = None))]
     fn lookup_resource<'py>(
         &self,
@@ -902,16 +906,16 @@ impl ClientBase {
         self.call(py, "lookup_resource", timeout, named_values![kind, id])
     }
 
-    /// Runs a command of the operator's command line, such as `server stats stream_counter appends`, at
-    /// `node` or at any one; the answer is JSON text. The client does not repeat it if its outcome is
-    /// unknown.
+    /// Runs an admin command, such as `server stats stream_counter appends`, and returns the response as
+    /// JSON text. The command runs on `node`, or on any node by default. The client does not retry it if
+    /// the outcome is unknown.
     ///
     /// `node`: `"host:port"` or a `Node`.
     ///
     /// Result: `str`.
     ///
-    /// Raises `InternalError` with the usage for a command that does not exist; `OutcomeUnknownError`; as
-    /// every call `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `InternalError` with the usage text if the command is unknown; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (command, *, node = None, timeout = None))]
     fn admin_command<'py>(
         &self,
@@ -923,15 +927,16 @@ impl ClientBase {
         self.call(py, "admin_command", timeout, named_values![command, node])
     }
 
-    /// Statistics of one node. `stats` names entries of `stat_table()`. Each node counts only its own
-    /// calls, see `get_stats_all_nodes`. Errors of single statistics are in the answer.
+    /// Returns statistics of one node. `stats` holds names from `stat_table()`. Each node counts only the
+    /// calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
+    /// statistics are part of the result.
     ///
     /// `node`: `"host:port"` or a `Node`.
     ///
     /// Result: `NodeStats`.
     ///
-    /// Raises `InvalidArgumentError` for an unknown statistic; as every call `UnavailableError`,
-    /// `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if a statistic is unknown; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (node, stats, *, timeout = None))]
     fn get_stats<'py>(
         &self,
@@ -943,13 +948,13 @@ impl ClientBase {
         self.call(py, "get_stats", timeout, named_values![node, stats])
     }
 
-    /// Sums of the statistics of all nodes. The answer names nodes that did not answer, whose numbers are
-    /// missing.
+    /// Returns statistics summed over all nodes. The result lists the nodes that did not respond; the
+    /// totals exclude them.
     ///
     /// Result: `ClusterStats`.
     ///
-    /// Raises `InvalidArgumentError` for an unknown statistic; as every call `UnavailableError`,
-    /// `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if a statistic is unknown; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stats, *, timeout = None))]
     fn get_stats_all_nodes<'py>(
         &self,
@@ -960,16 +965,17 @@ impl ClientBase {
         self.call(py, "get_stats_all_nodes", timeout, named_values![stats])
     }
 
-    /// A rate of a stream at one node, per second, as an average over each of `intervals` (seconds, up to
-    /// 600) that end now; nothing when the node has not counted anything about the stream.
+    /// Returns a per-second rate of a stream on one node, averaged over each of `intervals`. An interval is
+    /// given in seconds, up to 600, and ends now. Returns no value if the node has no statistics for the
+    /// stream.
     ///
     /// `node`: `"host:port"` or a `Node`; `rate`: `"append_in_bytes"`, `"append_in_records"`,
     /// `"append_in_requests"`, `"append_failed_requests"`.
     ///
     /// Result: `Optional[List[float]]`.
     ///
-    /// Raises `InvalidArgumentError` for an unknown rate or an interval that is too long; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (node, rate, stream, intervals, *, timeout = None))]
     fn stream_time_series<'py>(
         &self,
@@ -983,16 +989,15 @@ impl ClientBase {
         self.call(py, "stream_time_series", timeout, named_values![node, rate, stream, intervals])
     }
 
-    /// A rate at one node, as `stream_time_series` gives it, of every stream that the node has counted
-    /// something about.
+    /// Like `stream_time_series`, for every stream that the node has statistics for.
     ///
     /// `node`: `"host:port"` or a `Node`; `rate`: `"append_in_bytes"`, `"append_in_records"`,
     /// `"append_in_requests"`, `"append_failed_requests"`.
     ///
     /// Result: `Dict[str, List[float]]`.
     ///
-    /// Raises `InvalidArgumentError` for an unknown rate or an interval that is too long; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (node, rate, intervals, *, timeout = None))]
     fn stream_time_series_all<'py>(
         &self,
@@ -1005,15 +1010,16 @@ impl ClientBase {
         self.call(py, "stream_time_series_all", timeout, named_values![node, rate, intervals])
     }
 
-    /// A rate of every stream over all nodes, added up; `rate` and `intervals` as for `stream_time_series`.
+    /// Returns a rate of every stream, summed over all nodes. See `stream_time_series` for `rate` and
+    /// `intervals`.
     ///
     /// `rate`: `"append_in_bytes"`, `"append_in_records"`, `"append_in_requests"`,
     /// `"append_failed_requests"`.
     ///
     /// Result: `ClusterRates`.
     ///
-    /// Raises `InvalidArgumentError` for an unknown rate or an interval that is too long; as every call
-    /// `UnavailableError`, `TimeoutError`, `ClosedError`.
+    /// Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (rate, intervals, *, timeout = None))]
     fn stream_time_series_all_nodes<'py>(
         &self,
