@@ -175,7 +175,7 @@ async fn run_all(client: &Client) -> Vec<(&'static str, Error)> {
 fn p07_no_call_is_missing_here() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut there: BTreeSet<String> = BTreeSet::new();
-    let mut files = vec![sources.join("client.rs"), sources.join("admin")];
+    let mut files = vec![sources.join("client/mod.rs"), sources.join("admin")];
     while let Some(file) = files.pop() {
         if file.is_dir() {
             files.extend(std::fs::read_dir(file).unwrap().map(|entry| entry.unwrap().path()));
