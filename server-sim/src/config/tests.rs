@@ -679,8 +679,8 @@ fn wrong_programs_are_refused_with_the_key_and_what_to_write() {
         ("{command: /bin/sh, stall: 0}", format!("{at}.stall must be a duration as")),
         ("{command: /bin/sh, max-running: 0}", format!("{at}.max-running must be a number from 1 on")),
         ("{command: /bin/sh, protocol: singer}", format!("{at}.protocol: the only protocol is airbyte")),
-        ("{command: /bin/sh, environment: hunter2}", format!("{at}.environment must be variables")),
-        ("{command: /bin/sh, environment: {A: [hunter2]}}", format!("{at}.environment must be variables")),
+        ("{command: /bin/sh, environment: hunter2}", format!("{at}.environment must be a map")),
+        ("{command: /bin/sh, environment: {A: [hunter2]}}", format!("{at}.environment must be a map")),
     ] {
         let error =
             settle(&[], &format!("hserver:\n  hstream-io:\n    sources:\n      a: {entry}\n")).unwrap_err();
