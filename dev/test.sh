@@ -14,7 +14,7 @@ if [ "$(uname -s)" != Linux ]; then
 fi
 
 # Each part is a function part_NAME below. It can run alone, and takes at most 20 minutes on two cores.
-all_parts=(client server jetstream connectors gossip python node erlang conformance http kubernetes platforms api upgrade quickstarts installs release)
+all_parts=(client server sql jetstream connectors gossip python node erlang conformance http kubernetes platforms api upgrade quickstarts installs release)
 parts=("$@")
 [ "${1:-}" != all ] || parts=("${all_parts[@]}")
 for part in "${parts[@]}"; do
@@ -139,6 +139,7 @@ sampled() {
 }
 
 client_packages='package(/^hstreamdb/) | package(hstream-cli)'
+sql_tests='package(hstream-query) | package(hstream-sql) | binary(sql)'
 
 part_client() {
     build
@@ -148,7 +149,12 @@ part_client() {
 
 part_server() {
     build
-    suite server dev/rust-tests.sh server -E "not ($client_packages | package(hstream-jetstream))"
+    suite server dev/rust-tests.sh server -E "not ($client_packages | $sql_tests | package(hstream-jetstream))"
+}
+
+part_sql() {
+    build
+    suite sql dev/rust-tests.sh sql -E "$sql_tests"
 }
 
 part_jetstream() {
