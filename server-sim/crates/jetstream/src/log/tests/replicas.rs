@@ -117,6 +117,9 @@ async fn copies_are_back_after_a_dead_server_was_replaced() {
         lane.place().await.is_ok_and(|place| place.copies == 3 && place.missing.is_empty()).then_some(())
     })
     .await;
+    // NATS reports the replica as current before it has fetched the messages. It fetches them from the leader and retries every five
+    // seconds, so repeated step-down requests can keep it from ever finding one.
+    nats.ready().await.unwrap();
     eventually("the new copy leads", SOON, || async { lane.lead("peer-2").await.then_some(()) }).await;
     let last = json!({ "last_by_subj": lane.subject(1) });
     let stored = lane.jetstream.api(&format!("STREAM.MSG.GET.{}", lane.stream), &last).await.unwrap();
