@@ -3,7 +3,7 @@
 import { readFile } from 'node:fs/promises'
 import { performance } from 'node:perf_hooks'
 import { crc32 } from 'node:zlib'
-import { connect } from '../../bindings-node/dist/index.js'
+import { connect } from '../../../bindings-node/dist/index.js'
 
 const CHUNK = 1000
 const IDLE_MS = 30_000

@@ -1,7 +1,7 @@
 // The Node adapter: exposes the package's public API as JSON lines.
 
 import { createInterface } from 'node:readline'
-import { ClosedError, CodecError, connect, HStreamError, RecordId } from '../../bindings-node/dist/index.js'
+import { ClosedError, CodecError, connect, HStreamError, RecordId } from '../../../bindings-node/dist/index.js'
 
 const timeoutMs = 20_000
 let address, client, producer, reader, rows
