@@ -36,7 +36,7 @@ try {
   const store = ['-a', '127.0.0.1', '-p', '-1', '-js', '-sd', path.join(folder, 'nats')]
   const theirs = await start(nats, store, /client connections on 127\.0\.0\.1:(\d+)/, /Server is ready/)
   const url = `hstream://127.0.0.1:${ours}`
-  const home = path.join(here, '..', '..', 'bindings-node', 'dist', 'index.js')
+  const home = path.join(here, '..', '..', '..', 'bindings-node', 'dist', 'index.js')
   const ways = {
     'the core, in Rust': [yardstick, url, count, size],
     'this package': [process.execPath, path.join(here, 'ours.mjs'), home, url, count, size],
