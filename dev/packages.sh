@@ -32,22 +32,21 @@ need cargo "Rust 1.91 or later with rustup"
 need cc "a C compiler, on Debian and Ubuntu with: apt-get install build-essential; on macOS with: xcode-select --install"
 need python3 "Python 3"
 version=$(python3 dev/release/version.py show)
-packages=(-p hstream-server -p hstream-cli)
 case ${1:-} in
 python)
     python3 -c 'import ensurepip, venv' 2>/dev/null ||
         fail "python3 cannot make virtual environments; install its module venv, on Debian and Ubuntu with: apt-get install python3-venv"
-    packages+=(-p hstreamdb-python)
+    binding=hstreamdb-python
     ;;
 node)
     need npm "Node.js 20.17 or later"
-    packages+=(-p hstreamdb-node)
+    binding=hstreamdb-node
     ;;
 erlang)
     need escript "Erlang/OTP 25 or later"
     # The package is written with rebar3's code.
     dev/rebar3.sh
-    packages+=(-p hstreamdb-nif)
+    binding=hstreamdb-nif
     ;;
 *)
     echo "usage: dev/packages.sh python|node|erlang" >&2
@@ -56,8 +55,10 @@ erlang)
 esac
 # The commit that `hstream-server --version` shows.
 export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
+# Two calls keep the features of shared dependencies apart, so the server is compiled once for all languages.
+cargo build --locked --release -p hstream-server -p hstream-cli --bin hstream-server --bin hstream
 # The Python module works with every version of Python, so the build needs no interpreter.
-PYO3_NO_PYTHON=1 cargo build --locked --release "${packages[@]}" --lib --bin hstream-server --bin hstream
+PYO3_NO_PYTHON=1 cargo build --locked --release -p "$binding"
 mkdir -p "$dist"
 
 case $1 in

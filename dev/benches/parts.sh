@@ -3,7 +3,7 @@
 # path.
 
 build_server() {
-    cargo build -q --release --locked --bin hstream-server
+    cargo build -q --release --locked -p hstream-server --bin hstream-server
 }
 
 # program_of_core NAME: builds a benchmark of the Rust client.
