@@ -328,7 +328,7 @@ def test_the_image_has_what_pods_run_and_the_user_they_run_as() -> None:
         assert f"target/release/{pod['containers'][0]['command'][0]} " in image
         assert f"USER {pod['securityContext']['runAsUser']}:{pod['securityContext']['runAsGroup']}" in image
     for package in re.findall(r"-p (\S+)", image):
-        manifests = (CHART.parents[2]).glob("*/Cargo.toml")
+        manifests = [*CHART.parents[2].glob("*/Cargo.toml"), *CHART.parents[2].glob("server-sim/crates/*/Cargo.toml")]
         assert any(f'name = "{package}"' in each.read_text(encoding="utf-8") for each in manifests), package
 
 
