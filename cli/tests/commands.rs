@@ -158,7 +158,7 @@ fn a_wrong_command_line_has_exit_code_2_and_says_what_is_wrong() {
 fn a_cluster_of_three_is_asked_through_any_of_its_nodes() {
     let (server, _dir) = server(&["--nodes", "3"]);
     let url = server.url();
-    // Gossip brings the last change of a node a moment after that node is ready.
+    // Gossip delivers a node's last state change shortly after the node is ready.
     let until = Instant::now() + Duration::from_secs(30);
     while !hstream(&["node", "check-running", "-n", "3", "--service-url", &url]).status.success() {
         assert!(Instant::now() < until, "three nodes run");

@@ -40,7 +40,7 @@ fn json_makes_the_same_records_however_it_is_laid_out() {
             );
         }
     }
-    // One value on a line: its text is the record, as it is.
+    // A line with a single value is stored verbatim.
     let lines = "{\"id\": 1.0}\n[1, 2]\n\"x\"\n";
     assert_eq!(appended("o.json", lines, &[]), (Some(0), lines.to_owned(), String::new()));
     assert_eq!(appended("o.json", "[ ]\n", &[]), (Some(0), String::new(), String::new()));
@@ -69,7 +69,7 @@ fn a_line_of_json_that_was_cut_off_costs_one_record_and_a_list_its_rest() {
 
 #[test]
 fn mistakes_of_json_are_told_with_what_is_right() {
-    // Lines out of a list, with its commas.
+    // Lines copied from a JSON array, with trailing commas.
     let (code, records, stderr) = appended("o.ndjson", "{\"a\":1},\n{\"a\":2}, \n{\"a\":3}\n", &[]);
     assert_eq!((code, records.as_str(), stderr.as_str()), (Some(0), "{\"a\":1}\n{\"a\":2}\n{\"a\":3}\n", ""));
     let (code, records, stderr) = appended("o.ndjson", "{\"a\":NaN}\n{\"a\":2}\n", &[]);
@@ -141,7 +141,7 @@ fn rows_without_a_value_make_no_record() {
         let (code, records, stderr) = appended("o.csv", text, &[]);
         assert_eq!((code, records.as_str(), stderr.as_str()), (Some(0), expected, ""), "{text:?}");
     }
-    // Lines are counted with those that make no record.
+    // Line numbers include lines that produce no record.
     let (_, _, stderr) = appended("o.csv", "\n,\nid,name\n,\n1,a,b\n2,b\n", &[]);
     assert!(stderr.contains("line 5: not stored: it has 3 columns, but line 3 names 2"), "{stderr}");
 }
@@ -151,7 +151,7 @@ fn a_blank_behind_each_comma_is_not_a_part_of_the_cells() {
     let text = "id, name, \"full name\"\n1, Ann, \"Bob, jr\"\n2,b ,  c\n";
     let expected = "{\"full name\":\"Bob, jr\",\"id\":\"1\",\"name\":\"Ann\"}\n{\"full name\":\"c\",\"id\":\"2\",\"name\":\"b \"}\n";
     assert_eq!(appended("o.csv", text, &[]), (Some(0), expected.to_owned(), String::new()));
-    // Here it may be one.
+    // The header has no space after its comma, so the space is part of the cell.
     assert_eq!(appended("o.csv", "id,name\n1, Ann\n", &[]).1, "{\"id\":\"1\",\"name\":\" Ann\"}\n");
 }
 

@@ -25,7 +25,7 @@ fn lines_come_out_as_they_went_in_whatever_the_editor() {
     cluster.printed(&["append", "s", "--encoding", "windows-1252", "old"]);
     assert_eq!(cluster.printed(&["read", "s"]), "Grün\n two \nlast\n".repeat(5) + "Grün\n");
     assert_eq!(cluster.printed(&["tail", "s", "-n", "2"]), "last\nGrün\n");
-    // Bytes that are no text stay as they are.
+    // Invalid UTF-8 is stored unchanged.
     let (code, ..) = cluster.with_input(&["append", "s"], b"a\xff\x00b\n");
     assert_eq!(code, Some(0));
     let output = cluster.command(&["tail", "s", "-n", "1"]).output().unwrap();
@@ -162,7 +162,7 @@ fn following_shows_what_is_new_and_ends_at_an_interrupt_and_when_a_pipe_closes()
         let mut child = cluster.spawn(words);
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         assert_eq!(lines.next().unwrap().unwrap(), "old");
-        // A line that is typed is stored at once.
+        // Each line is stored as soon as it is entered.
         let mut typing = cluster.spawn(&["append", "s", "--separator", "@"]);
         typing.stdin.as_mut().unwrap().write_all(b"other@x\nk@new\n").unwrap();
         assert_eq!(lines.next().unwrap().unwrap(), "new");

@@ -85,7 +85,7 @@ fn rows_of_an_open_pipe_are_stored_and_later_cells_must_fit() {
     let cluster = Cluster::start(&[("s", 1)]);
     let mut child = cluster.spawn(&PIPED);
     let mut stdin = child.stdin.take().unwrap();
-    // The part of the second row must not make its column text.
+    // The incomplete second row must not make its column's type text.
     stdin.write_all(b"zip;late;amount\n10115;;7\n10117;1;12,").unwrap();
     let deadline = Instant::now() + Duration::from_secs(30);
     while column(&cluster, "zip").is_empty() {

@@ -186,7 +186,7 @@ mod tests {
                 shard(100 + u64::from(index), start, end)
             })
             .collect();
-        // By name, as servers list them.
+        // Sort by name, as servers do.
         shards.sort_by_key(|shard| format!("{}-{}", shard.start_hash_range_key, shard.end_hash_range_key));
         ShardMap::from_wire("s", &shards).unwrap()
     }

@@ -10,9 +10,10 @@ use std::collections::HashMap;
 const SHARDS: u32 = 200;
 const KEYS: usize = 1000;
 
-/// Appends records of many keys in several rounds, and checks that all are stored once, in order, under the ids that were told.
+/// Appends records with many keys in several rounds. Checks that each is stored exactly once, in order, under its reported
+/// id.
 async fn append_and_check(member: &Member, script: &Script, shards: u32) -> Client {
-    // Otherwise calls would go around the gateway that counts them.
+    // Otherwise calls would bypass the gateway that counts them.
     script.running(&[member]);
     script.owner(member);
     let client = soon(Client::connect(&format!("hstream://{}", member.address()))).await.unwrap();
@@ -60,7 +61,7 @@ async fn a_node_that_does_not_take_them_together_gets_them_one_by_one() {
     let script = Script::default();
     script.known_calls_only();
     let member = Member::start(1, &script).await;
-    // With a call for each batch of many shards, a busy machine lets some run out of time.
+    // With one call per batch, many shards would cause timeouts on a busy machine.
     let client = append_and_check(&member, &script, 20).await;
     assert_eq!(member.calls("Append"), client.metrics().get("append_batches").unwrap());
     assert_eq!(client.metrics().get("append_retries"), Some(0));

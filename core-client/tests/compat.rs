@@ -65,7 +65,7 @@ async fn the_migrated_program_runs_twice() {
     soon(migrated::run(&url)).await.unwrap();
 }
 
-/// What the migration note shows as written for the published crate becomes the example by the one replacement it names.
+/// Applying the migration note's one replacement to its upstream program must yield the example.
 #[test]
 fn the_program_of_the_note_becomes_the_example_by_one_replacement() {
     let note = include_str!("../../docs/migrating-from-the-published-rust-client.md");
@@ -99,7 +99,7 @@ async fn streams_and_subscriptions_come_back_as_they_were_created() {
     client.delete_stream("s".into(), true, true).await.unwrap();
 }
 
-/// R1 and R2: one task per batch and no retry.
+/// R1 and R2: the upstream crate spawns one task per batch and never retries.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_of_a_key_keep_their_order_when_answers_are_lost() {
     let node = TestNode::start().await;
@@ -156,7 +156,7 @@ async fn records_of_a_key_keep_their_order_when_answers_are_lost() {
     assert!(client.inner().list_shard_readers().await.unwrap().is_empty());
 }
 
-/// The published producer waits for the last appender, wherever it is.
+/// The upstream producer waits until the last appender is dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn start_waits_for_all_appenders_and_no_result_is_lost_without_it() {
     let node = TestNode::start().await;
@@ -236,7 +236,7 @@ async fn hrecords_are_written_and_read() {
     responder.ack().unwrap();
 }
 
-/// R4: a fetch that goes on after its stream was dropped, and can then no longer be acknowledged.
+/// R4: an upstream fetch continues after its stream is dropped, and its records can no longer be acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 async fn dropping_the_stream_ends_the_consumer_once_its_responders_are_gone() {
     let mut node = TestNode::start().await;
@@ -268,7 +268,7 @@ async fn dropping_the_stream_ends_the_consumer_once_its_responders_are_gone() {
     eventually("the acknowledgement", WAIT_TIMEOUT, acknowledged).await;
 }
 
-/// R4: a reason that is only logged.
+/// R4: the upstream crate only logs the reason.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_fetch_has_a_reason() {
     let mut node = TestNode::start().await;
@@ -304,7 +304,7 @@ async fn a_fetch_outlives_its_node() {
     responder.ack().unwrap();
 }
 
-/// R8: without TLS to nodes that were not known at the start, and here with the files and the scheme as published.
+/// R8: the upstream crate uses no TLS for nodes discovered later. This test uses the upstream files and URL scheme.
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_settings_turn_hstream_urls_into_tls_and_hold_for_producers() {
     let certificates = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/certificates");
@@ -369,7 +369,7 @@ async fn tls_settings_hold_for_the_whole_client() {
     let refused =
         client.create_shard_reader("r".into(), "s".into(), 1, offset, 0, settings.clone()).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidArgument, "{refused}");
-    // The client itself reads them when it connects.
+    // The client reads the files when it connects.
     let error = Client::new("hstream://127.0.0.1:1", settings).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
     let error = utils::try_new_client_tls_config_from_paths("/none", "/none", "/none").unwrap_err();

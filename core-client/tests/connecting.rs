@@ -13,7 +13,7 @@ use std::{
 };
 use tokio::net::{TcpListener, TcpSocket};
 
-/// An address where nobody listens, as long as the socket that holds it is kept.
+/// Reserves an address without a listener for as long as the returned socket lives.
 fn deaf_address() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -118,7 +118,7 @@ async fn a_read_moves_on_when_its_connection_falls_silent_and_a_write_says_what_
     client.create_stream("before", StreamOptions::new()).await.unwrap();
     relay.set(Network::Silent);
 
-    // Creating must not be repeated: its outcome is open.
+    // The create call must not be retried, because its outcome is unknown.
     let error = soon(client.create_stream("lost", StreamOptions::new())).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::OutcomeUnknown);
     assert!(error.may_have_been_applied() && !error.is_retryable(), "{error:?}");
@@ -191,6 +191,6 @@ async fn dropping_the_last_client_ends_its_background_work() {
     })
     .await;
     drop(client);
-    // The events end only when nothing holds the client's insides any more.
+    // The event stream ends only when the last reference to the client's shared state is dropped.
     soon(async { while events.next().await.is_some() {} }).await;
 }

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 const LIMIT: Duration = Duration::from_millis(600);
 
-/// The error of a call within the limit, as a binding gets it.
+/// Returns the error of a call with a time limit, as a binding receives it.
 async fn failure<T: Send + 'static>(
     runtime: &Runtime,
     call: impl Future<Output = Result<T>> + Send + 'static,
@@ -25,7 +25,7 @@ async fn failure<T: Send + 'static>(
     error
 }
 
-/// On the runtime, as everything that a binding does.
+/// Runs a future on the runtime, as a binding does.
 async fn on<T: Send + 'static>(
     runtime: &Runtime,
     call: impl Future<Output = Result<T>> + Send + 'static,
@@ -55,7 +55,7 @@ async fn a_call_that_runs_out_of_time_names_its_subject_and_the_reason() {
     .await;
     node.stop().await;
 
-    // To one of them nothing was appended yet.
+    // One of the streams has had no appends yet.
     for stream in ["s", "other"] {
         let client = client.clone();
         let append = async move {
@@ -85,7 +85,7 @@ async fn a_call_that_runs_out_of_time_names_its_subject_and_the_reason() {
     check(&failure(&runtime, flush).await, "s");
 
     node.start_again().await;
-    // What was refused is not stored later, and the consumer goes on.
+    // The rejected records are not stored later, and the consumer continues.
     on(&runtime, async move { producer.flush().await }).await;
     let batch = on(&runtime, async move { consumer.next().await.take() }).await;
     let payloads: Vec<_> = batch[0].decoded().unwrap().iter().map(|record| record.payload.clone()).collect();

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// What a subscriber wrote.
+/// Captured log output.
 #[derive(Clone, Default)]
 struct Written(Arc<Mutex<Vec<u8>>>);
 
@@ -24,7 +24,7 @@ impl Write for Written {
 }
 
 impl Written {
-    /// The client's lines from the level that programs usually log.
+    /// Returns the client's lines at the usual log levels.
     fn lines(&self) -> Vec<String> {
         let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
         text.lines().filter(|line| line.contains(" hstreamdb::")).map(str::to_owned).collect()

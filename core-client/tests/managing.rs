@@ -70,7 +70,7 @@ async fn the_shard_of_a_key_is_the_one_its_records_go_to() {
     client.create_stream("s", StreamOptions::new().shard_count(3)).await.unwrap();
     let shards = client.list_shards("s").await.unwrap();
     let producer = client.producer("s").batch_max_age(std::time::Duration::ZERO).build().await.unwrap();
-    // Places out of the published clients' golden vectors for three shards.
+    // Expected shard indexes from the upstream clients' golden vectors for three shards.
     for (key, place) in [("", 2), ("a", 0), ("key1", 2), ("hello", 1), ("demo-key", 1), ("中文", 1)] {
         let shard = soon(client.shard_for_key("s", key)).await.unwrap();
         assert_eq!(shard, shards[place], "{key}");
@@ -135,7 +135,7 @@ async fn a_redelivery_policy_reaches_the_server() {
     let batch = soon(consumer.next_batch()).await.unwrap().unwrap();
     consumer.ack(&ids[1..]).unwrap();
     assert_eq!(batch.ids(), ids);
-    // Never acknowledged: after its only delivery the first record goes to the other stream.
+    // The first record is never acknowledged, so it moves to the dead-letter stream after one delivery.
     let reader = client.shard_reader("tote-briefe-ü", dead).open().await.unwrap();
     let buried = soon(reader.next_batch()).await.unwrap().unwrap();
     let records = buried.records().unwrap();

@@ -22,14 +22,14 @@ use std::{
     time::Duration,
 };
 
-/// The same names on each server, and one record that says where it is.
+/// Creates the same resources on each server, with one record that identifies the server.
 async fn fill(node: &mut TestNode, payload: &str) {
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
     node.append("s", shard, &[("k", payload.into())]).await;
 }
 
-/// A client of `given` whose cluster announces an address that leads to `leads_to`.
+/// Connects a client to `given`, whose advertised address is mapped to `leads_to`.
 async fn misled(given: SocketAddr, leads_to: SocketAddr) -> Client {
     let mapping = vec![(given.to_string(), leads_to.to_string())];
     let client = Client::builder().url(format!("hstream://{given}")).set("host_mapping", mapping).unwrap();

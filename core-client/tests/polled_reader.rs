@@ -80,7 +80,7 @@ async fn a_read_that_is_dropped_loses_nothing() {
     for round in 0..5 {
         let waiting = tokio::time::timeout(Duration::from_millis(30), reader.read(10));
         let (read, appended) = tokio::join!(waiting, async {
-            // Around the moment at which the read is given up.
+            // Append at about the time that the read is cancelled.
             tokio::time::sleep(Duration::from_millis(26 + 2 * round)).await;
             node.append_batches("s", shard, 1, 3).await
         });
@@ -128,7 +128,7 @@ async fn every_kind_of_gap_ends_a_read_within_bounds() {
         let body = ErrorBody::new(code, "Gap", "of some kind").to_json();
         proxy.answer("ReadShard", status, &body);
     };
-    // Told again and again: the application gets its turn.
+    // If the server keeps reporting a gap, the read still returns to the application.
     answer(15, ErrorCode::ShardReaderDataLossGap);
     assert_eq!(ids(&reader, 5).await, []);
     answer(7, ErrorCode::ShardReaderAccessGap);
@@ -141,7 +141,7 @@ async fn every_kind_of_gap_ends_a_read_within_bounds() {
     assert_eq!(soon(reader.read(5)).await.unwrap_err().kind(), ErrorKind::NotFound);
     let kinds: std::collections::BTreeSet<_> = reader.gaps().iter().map(|gap| gap.kind.name()).collect();
     assert_eq!(kinds.into_iter().collect::<Vec<_>>(), ["forbidden", "lost", "unknown"]);
-    // The next call has another name: nothing is answered by the proxy itself any more.
+    // Script a method that is never called, so that the proxy forwards everything again.
     proxy.answer("Nothing", 0, "");
     assert_eq!(ids(&reader, 5).await, expected);
 }

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-/// Nothing in these tests takes longer than this unless it hangs.
+/// A timeout that only a hang exceeds.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn soon<F: Future>(future: F) -> F::Output {
@@ -75,7 +75,7 @@ async fn append_numbered(producer: &Producer, first: usize, count: usize) -> Vec
     ids
 }
 
-/// Everything is stored once, under the id that was told, and each shard in the order of the appends.
+/// Checks that each record is stored exactly once, under its reported id, and in append order within its shard.
 fn check(stored: &BTreeMap<u64, Vec<(RecordId, String)>>, ids: &[RecordId]) {
     let mut seen = 0;
     for records in stored.values() {
@@ -162,7 +162,7 @@ async fn nothing_is_lost_or_doubled_when_connections_break_before_the_answer() {
     let producer = producer.build().await.unwrap();
     let mut ids = Vec::new();
     proxy.lose_answers(true);
-    // Until at least a few answers were lost for batches that were stored.
+    // Continue until the responses to several stored batches have been lost.
     for _ in 0..100 {
         ids.extend(append_numbered(&producer, ids.len(), 60).await);
         if client.metrics().get("append_repeats").unwrap() >= 5 {
@@ -209,7 +209,7 @@ async fn every_receipt_resolves_when_the_server_is_gone() {
     }
     assert!(failed > 0, "what came after the end cannot be stored");
     assert_eq!(producer.pending().records, 0);
-    // What was acknowledged is there after a restart, and nothing that failed for certain is.
+    // After a restart, acknowledged records are present and definitely failed ones are absent.
     let node = start(&directory).await;
     let client = connect(&node).await;
     let stored: Vec<RecordId> =
@@ -363,7 +363,8 @@ async fn a_stream_made_again_fails_what_was_meant_for_the_old_one_and_takes_what
     node.shutdown(Duration::from_secs(2)).await;
 }
 
-/// Of a stream that the server refused nothing was processed; every other end leaves that open, whatever gRPC makes of it.
+/// Only a refused HTTP/2 stream is certain to be unprocessed. Any other reset leaves the outcome unknown, whatever its gRPC
+/// status.
 #[tokio::test]
 async fn servers_that_cannot_tell_a_repeat_get_one_only_of_calls_they_refused() {
     for (reason, again) in [
@@ -384,7 +385,7 @@ async fn servers_that_cannot_tell_a_repeat_get_one_only_of_calls_they_refused() 
                 };
                 Reply::Message(ListShardsResponse { shards: vec![shard] }.encode_to_vec())
             }
-            // First one that names no node: what was not even sent is not unknown either.
+            // The first lookup returns no node. An append that was never sent does not have an unknown outcome.
             "LookupShard" => {
                 let is_new = known.lock().unwrap().insert(method.to_owned());
                 let address = own.get().filter(|_| !is_new);

@@ -59,10 +59,10 @@ async fn records_inside_batches_are_ends_like_any_others() {
                 assert_eq!(reader.gap_count(), 0);
             }
         }
-        // What is left of a batch counts as one.
+        // The remainder of a batch counts as one batch.
         let two = client.shard_reader("s", shard).from(Offset::Record(ids[9])).max_batches(2);
         assert_eq!(read_to_end(&two.open().await.unwrap()).await, ids[9..15]);
-        // The next reader goes on inside the batch.
+        // The next reader resumes inside the batch.
         let until = client.shard_reader("s", shard).until(Offset::Record(ids[11])).open().await.unwrap();
         read_to_end(&until).await;
         let rest = client.shard_reader("s", shard).from(until.position()).until(Offset::Latest);
@@ -73,7 +73,7 @@ async fn records_inside_batches_are_ends_like_any_others() {
             assert_eq!((error.kind(), error.code()), (ErrorKind::InvalidArgument, Some(901)));
         }
     }
-    // The newest record is the last one of its batch, and ends a read with all there is.
+    // The tail record is the last of its batch, so a read up to it returns everything.
     for client in [&client, &published] {
         let newest = client.tail_record_id("s", shard).await.unwrap();
         assert_eq!(newest, ids[39]);
@@ -83,13 +83,13 @@ async fn records_inside_batches_are_ends_like_any_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_of_more_shards_than_a_connection_takes_has_several() {
     const RECORDS: usize = 2200;
-    // Of a server that has no call for several shards.
+    // Simulate a server without the multi-shard call.
     let script = Script::default();
     script.published();
     let member = Member::start(1, &script).await;
     script.running(&[&member]);
     script.owner(&member);
-    // The old server would take an append for each of the shards, more than a busy machine answers in time.
+    // Write to the node directly. The old server needs one append per shard, which can time out on a busy machine.
     let writer = soon(Client::connect(&format!("hstream://{}", member.node_address()))).await.unwrap();
     soon(writer.create_stream("s", StreamOptions::new().shard_count(1100))).await.unwrap();
     let mut records = RecordBatch::default();
@@ -132,7 +132,7 @@ async fn a_stream_reader_gives_all_shards_each_in_order() {
     }
     let client = node.client().await;
     let reader = client.stream_reader("s").until(Offset::Latest).open().await.unwrap();
-    // After "latest" was fixed.
+    // Append after the reader has resolved "latest".
     node.append_batches("s", shards[0], 3, 1).await;
     let mut seen: BTreeMap<u64, Vec<RecordId>> = BTreeMap::new();
     for id in read_to_end(&reader).await {
@@ -141,7 +141,7 @@ async fn a_stream_reader_gives_all_shards_each_in_order() {
     assert_eq!(seen, expected);
 
     let limited = client.stream_reader("s").max_batches(9).open().await.unwrap();
-    // Batches are what is counted; how many records they hold depends on how the shards interleave.
+    // The limit counts batches. The number of records depends on how the shards interleave.
     let batches: BTreeSet<_> =
         read_to_end(&limited).await.into_iter().map(|id| (id.shard_id, id.batch_id)).collect();
     assert_eq!(batches.len(), 9);
@@ -224,7 +224,7 @@ async fn the_only_shard_of_a_stream_needs_no_name() {
     assert!(refused.to_string().contains("stream_reader"), "{refused}");
     assert_eq!(client.single_shard_reader("nowhere").open().await.unwrap_err().kind(), ErrorKind::NotFound);
 
-    // A stream of the same name is another stream.
+    // A recreated stream with the same name is a different stream.
     let follower = client.single_shard_reader("s").open().await.unwrap();
     for _ in 0..12 {
         soon(follower.next_batch()).await.unwrap().unwrap();
@@ -245,7 +245,7 @@ async fn a_time_ends_a_read_with_all_that_was_appended_by_then() {
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
     let mut times: Vec<(i64, RecordId)> = Vec::new();
-    // All at once, so that several share a millisecond.
+    // Append concurrently, so that several batches share a millisecond.
     let appends = (0..40).map(|_| {
         let records = vec![api::HStreamRecord {
             header: Some(api::HStreamRecordHeader { flag: 1, key: "k".into(), ..Default::default() }),
@@ -275,7 +275,7 @@ async fn a_time_ends_a_read_with_all_that_was_appended_by_then() {
         assert_eq!(read_to_end(&plain).await, expected);
         let key = client.key_reader("s", "k").until(end).open().await.unwrap();
         assert_eq!(read_to_end(&key).await, expected);
-        // Resumed inside the millisecond that ends it, too.
+        // The result is the same if the reader reconnects within the final millisecond.
         let cut =
             cut_off.shard_reader("s", shard).until(end).prefetch_batches(1).unwrap().open().await.unwrap();
         let mut seen = Vec::new();
@@ -285,7 +285,7 @@ async fn a_time_ends_a_read_with_all_that_was_appended_by_then() {
         }
         assert_eq!(seen, expected);
     }
-    // One that goes on inside the millisecond that ends it.
+    // Start a reader from a position within the final millisecond.
     for (number, (time, id)) in times.iter().enumerate() {
         let position: StreamPosition = format!("{shard}:>{}-0", id.batch_id).parse().unwrap();
         let rest = client.shard_reader("s", shard).from(position).until(Offset::Timestamp(*time));
@@ -375,7 +375,7 @@ async fn what_the_server_has_lost_is_passed_over_counted_and_told() {
     assert_eq!((polled.gap_count(), polled.gaps()[0].kind), (1, GapKind::Lost));
     assert_eq!(counter(&client, "reader_gaps"), 4);
 
-    // A published server passes over it in silence.
+    // An upstream server skips the gap silently.
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
     let published = Client::connect(&proxy.url()).await.unwrap();
     let reader = published.shard_reader("s", shard).until(Offset::Latest).open().await.unwrap();
@@ -402,11 +402,11 @@ async fn a_reader_that_is_not_read_takes_what_it_may_and_holds_up_nobody() {
         (counter(&client, "reader_batches") >= 2).then_some(())
     })
     .await;
-    // All of it passes by the reader that stands still.
+    // A second reader reads everything while the first is idle.
     let other = options(client.stream_reader("s")).until(Offset::Latest).open().await.unwrap();
     assert_eq!(read_to_end(&other).await.len(), expected);
     let ahead = counter(&client, "reader_batches") - expected as u64;
-    // A message of at most 4 MiB for each of two shards, and half a megabyte of room in each before it.
+    // Each of the two shards buffers half a megabyte plus one message of at most 4 MiB.
     assert!(ahead <= 2 * 9, "{ahead} batches were read ahead");
     assert_eq!(counter(&client, "reader_reconnects"), 0, "a silence of our own making is none");
     assert_eq!(read_to_end(&idle).await.len(), expected);

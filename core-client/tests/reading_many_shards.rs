@@ -18,7 +18,7 @@ async fn append(client: &Client, round: usize) {
     soon(soon(producer.append_many(batch)).await.unwrap()).await.into_result().unwrap();
 }
 
-/// Reads them, and nothing else.
+/// Checks that the reader returns exactly the records of this round.
 async fn check(reader: &Reader, round: usize) {
     let mut missing: HashSet<String> = (0..RECORDS).map(|key| format!("{round} {key}")).collect();
     while !missing.is_empty() {
@@ -31,7 +31,7 @@ async fn check(reader: &Reader, round: usize) {
 
 async fn start(script: &Script) -> (Member, Client) {
     let member = Member::start(1, script).await;
-    // Otherwise calls would go around the gateway that counts them.
+    // Otherwise calls would bypass the gateway that counts them.
     script.running(&[&member]);
     script.owner(&member);
     let client = soon(Client::connect(&format!("hstream://{}", member.address()))).await.unwrap();

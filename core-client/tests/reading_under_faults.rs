@@ -22,7 +22,7 @@ enum ReadBound {
     Default,
     Record(prop::sample::Index),
     Time(prop::sample::Index),
-    /// Behind the record, as the position of an earlier reader.
+    /// After the record, as the position of an earlier reader.
     Behind(prop::sample::Index),
 }
 
@@ -35,7 +35,7 @@ enum Kind {
     Polled(u32),
 }
 
-/// What happens after so many batches were read.
+/// A fault injected after a given number of batches.
 #[derive(Debug, Clone, Copy)]
 enum Disruption {
     Cut,
@@ -89,7 +89,7 @@ fn cases() -> impl Strategy<Value = Case> {
         prop::collection::btree_map(0..12u8, trouble, 0..4),
     )
         .prop_map(|(shards, batches, kind, (from, until), prefetch, troubles)| {
-            // Keys are not placed here: with one shard, all of them are in it.
+            // This test does not route by key, so these readers get a single shard.
             let shards = if matches!(kind, Kind::OnlyShard | Kind::Key) { 1 } else { shards };
             Case { shards, batches, kind, from, until, prefetch, troubles }
         })
@@ -112,7 +112,7 @@ fn of_batch(batch: &ReceivedBatch) -> Vec<Stored> {
         .collect()
 }
 
-/// Which records are within a bound.
+/// A predicate for the records within a bound.
 type Choice = Box<dyn Fn(&Stored) -> bool>;
 
 enum Open {
@@ -142,7 +142,7 @@ impl World {
                 .collect();
             self.node.append(stream, shards[shard % shards.len()], &records).await;
         }
-        // What is stored, by the bare wire.
+        // Read the stored records with the raw gRPC client.
         let mut stored = Vec::new();
         for &shard_id in &shards {
             let until = Some(api::ShardOffset {
@@ -248,7 +248,7 @@ impl World {
             expected.entry(record.id.shard_id).or_default().push((*record).clone());
         }
         if matches!(until, Offset::Record(_)) && expected.is_empty() {
-            // A start behind the end is refused, which other tests look at.
+            // A start after the end is rejected. Other tests cover that.
             return Ok(());
         }
         let wanted: usize = expected.values().map(Vec::len).sum();
@@ -278,7 +278,7 @@ impl World {
                 break;
             }
             for batch in &batches {
-                // A batch of one key has no time of its own.
+                // Batches from a key reader have no timestamp.
                 for mut record in of_batch(batch) {
                     let known = read.iter().find(|known| known.id == record.id);
                     record.time = known.map_or(record.time, |known| known.time);

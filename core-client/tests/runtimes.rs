@@ -31,7 +31,7 @@ fn node() -> (Runtime, TestNode) {
     (runtime, node)
 }
 
-/// As tests do that share a client and have a runtime each: the first to end takes its tasks along.
+/// Simulates tests that share a client but have separate runtimes. The first runtime to shut down drops its tasks.
 #[test]
 fn a_shared_client_outlives_the_runtime_that_it_was_made_in() {
     let (_serving, node) = node();
@@ -75,7 +75,6 @@ fn a_shared_client_outlives_the_runtime_that_it_was_made_in() {
     }
 }
 
-/// All calls, on a thread that has no runtime.
 #[test]
 fn every_call_works_outside_of_a_runtime() {
     let (_serving, node) = node();

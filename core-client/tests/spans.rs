@@ -12,7 +12,7 @@ use std::{
 };
 use tracing::subscriber::DefaultGuard;
 
-/// What a subscriber wrote, one line per span that closed.
+/// Captured output, with one line per closed span.
 #[derive(Clone, Default)]
 struct Written(Arc<Mutex<Vec<u8>>>);
 
@@ -28,7 +28,7 @@ impl Write for Written {
 }
 
 impl Written {
-    /// Listens on this thread until the guard is dropped.
+    /// Captures spans on this thread until the guard is dropped.
     fn listen() -> (Written, DefaultGuard) {
         let written = Written::default();
         let output = written.clone();
@@ -46,7 +46,7 @@ impl Written {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 
-    /// Waits until as many spans of this name and these fields are closed; more are an error.
+    /// Waits until `count` spans with this name and these fields have closed. Fails if there are more.
     async fn closed(&self, span: &str, count: usize) {
         let span = format!("{span}: hstreamdb");
         eventually("the spans are closed", WAIT_TIMEOUT, || async {
@@ -88,7 +88,7 @@ async fn each_batch_is_one_span_and_no_record_is() {
     soon(soon(producer.append_many(batch)).await.unwrap()).await.into_result().unwrap();
     for (sequence, records, bytes, tries) in [(0, 4, 56, 2), (1, 2, 28, 1)] {
         let sizes = format!("stream=s shard={shard} sequence={sequence} records={records} bytes={bytes}");
-        // The node of every try is told.
+        // The span records the node of each attempt.
         let nodes = format!(" node=127.0.0.1:{}", proxy.port()).repeat(tries);
         written.closed(&format!("hstreamdb.append{{{sizes}{nodes} tries={tries}}}"), 1).await;
     }

@@ -16,7 +16,7 @@ async fn stored(client: &Client, shards: &[u64]) -> Vec<(RecordId, i64)> {
     stored
 }
 
-/// Clients of this server, and of one without its extensions.
+/// Returns clients for this server with and without its protocol extensions.
 async fn clients(node: &TestNode) -> (RpcProxy, [Client; 2]) {
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
     let published = Client::connect(&proxy.url()).await.unwrap();
@@ -35,7 +35,7 @@ async fn a_trim_before_a_time_leaves_what_was_appended_then_or_later_however_oft
             old.extend(node.append_batches("s", *shard, 3, 2).await);
         }
         let newest = stored(&client, &shards).await.iter().map(|(_, time)| *time).max().unwrap();
-        // Until the clock has moved on.
+        // Repeat until the clock has advanced.
         let (first, time) = loop {
             node.append_batches("s", shards[0], 1, 2).await;
             let all = stored(&client, &shards[..1]).await;
@@ -59,7 +59,7 @@ async fn a_trim_before_a_time_leaves_what_was_appended_then_or_later_however_oft
         }
         client.trim_stream("s", Offset::Timestamp(1_000_000_000_000)).await.unwrap();
         assert_eq!(stored(&client, &shards).await, expected, "everything is newer");
-        // A time to come is after all there is now.
+        // A future timestamp trims all existing records.
         client.trim_stream("s", Offset::Timestamp(i64::MAX)).await.unwrap();
         assert_eq!(stored(&client, &shards).await, []);
         let later = node.append_batches("s", shards[1], 1, 2).await;
@@ -82,7 +82,7 @@ async fn a_trim_before_a_record_leaves_it() {
         assert_eq!(left().await, ids);
         client.trim_shard("s", shard, Offset::Record(ids[3])).await.unwrap();
         assert_eq!(left().await, ids[3..]);
-        // Its batch stays whole.
+        // The batch that contains the record is kept whole.
         client.trim_shard("s", shard, Offset::Record(ids[8])).await.unwrap();
         assert_eq!(left().await, ids[6..]);
         let points = client.trim_shards("s", &[ids[11], ids[9]]).await.unwrap();

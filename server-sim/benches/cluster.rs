@@ -10,7 +10,7 @@ fn cluster(criterion: &mut Criterion) {
     group.sample_size(20).measurement_time(Duration::from_secs(15));
     let start = |nodes| runtime.block_on(TestCluster::start(nodes)).expect("a cluster starts");
     for nodes in [1, 3, 5] {
-        // From nothing to: every node serves and sees all others do so.
+        // Measures the time until every node serves and sees all other nodes serving.
         group.bench_function(BenchmarkId::new("start", nodes), |bencher| {
             bencher.iter_custom(|times| {
                 let mut total = Duration::ZERO;
@@ -24,7 +24,7 @@ fn cluster(criterion: &mut Criterion) {
             });
         });
     }
-    // Until every thread has ended and the folder is gone.
+    // Measures the time until all threads have ended and the folder is removed.
     group.bench_function(BenchmarkId::new("drop", 3), |bencher| {
         bencher.iter_custom(|times| {
             let mut total = Duration::ZERO;

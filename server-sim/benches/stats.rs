@@ -52,7 +52,7 @@ fn main() {
     );
 }
 
-/// Bytes of the counters of a stream, before and after ten minutes in which every tick counted.
+/// Returns the size in bytes of a stream's counters, before and after ten minutes with activity in every tick.
 fn memory() -> (usize, usize) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime");

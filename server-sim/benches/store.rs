@@ -60,7 +60,7 @@ fn specs(shards: u64) -> Vec<ShardSpec> {
     (1..=shards).map(|shard| ShardSpec { shard, retention_secs: 0, replicas: 1 }).collect()
 }
 
-/// Bytes that do not compress to nothing on the way, different for each batch.
+/// Generates incompressible bytes that differ for each seed.
 fn payload(len: usize, seed: u64) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let words = std::iter::repeat_with(|| {
@@ -87,7 +87,7 @@ fn resident() -> u64 {
     status.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or_default() * 4096
 }
 
-/// How a load looks: `in_flight` callers, each with one batch of `batch` bytes under way.
+/// A workload of `in_flight` callers, each with one outstanding batch of `batch` bytes.
 #[derive(Clone, Copy)]
 struct Load {
     batch: u64,
@@ -101,7 +101,7 @@ impl std::fmt::Display for Load {
     }
 }
 
-/// What the disk takes: as much as is in flight in one write, then `fdatasync`, again and again.
+/// Measures raw disk throughput: each round writes all in-flight bytes at once and calls `fdatasync`.
 fn ceiling(load: Load, bytes: u64) -> f64 {
     let dir = directory();
     let file = File::create(dir.path().join("ceiling")).expect("a file");
@@ -137,7 +137,7 @@ async fn append_all(log: &Arc<dyn LogStore>, load: Load, bytes: u64) -> f64 {
     mib_per_s(bytes / load.batch * load.batch, start.elapsed())
 }
 
-/// One round of a load on a store of its own.
+/// Runs one round of a workload on a new store.
 async fn append_round(load: Load, bytes: u64) -> f64 {
     let dir = directory();
     let store = store_in(dir.path()).await;
@@ -254,7 +254,7 @@ async fn open() {
         let store = store_in(dir.path()).await;
         store.log().create_shards(&specs(load.shards)).await.expect("creates");
         append_all(&store.log(), load, bytes).await;
-        // What is done in the background after a segment is full.
+        // Let the background work on full segments finish.
         tokio::time::sleep(Duration::from_secs(2)).await;
         store.close().await;
         drop(store);
@@ -278,7 +278,7 @@ async fn open() {
     }
 }
 
-/// Drops what the kernel holds of the files in `path`.
+/// Evicts the files in `path` from the page cache.
 fn forget_cached(path: &Path) {
     for entry in std::fs::read_dir(path).expect("lists") {
         let file = File::open(entry.expect("lists").path()).expect("opens");
@@ -299,7 +299,7 @@ async fn idle() {
     }
     println!("  never written: {:5} bytes", resident().saturating_sub(before) / shards);
     let stamp = |id, sequence| hstream_server::store::ProducerStamp { id, epoch: 0, sequence };
-    // Each shard gets a full window of one producer.
+    // Fill one producer's deduplication window on each shard.
     for sequence in 0..65 {
         let rounds = (1..=shards).map(|shard| {
             let producer = Some(stamp(u128::from(shard), sequence));

@@ -34,7 +34,7 @@ struct Consumer {
     responses: Fetch,
 }
 
-/// Nobody else uses the store.
+/// Returns the ownership of a node that has exclusive use of the store.
 fn alone() -> Arc<Ownership> {
     Ownership::alone(Arc::new(Session::exclusive(NodeId(1))))
 }
@@ -127,7 +127,7 @@ impl Server {
 }
 
 impl Consumer {
-    /// Fills `ids`, whose memory is resident before.
+    /// Fills `ids` with received record ids. The memory of `ids` is already resident.
     async fn receive(&mut self, ids: &mut [RecordId]) {
         let mut left = ids.iter_mut();
         while left.len() > 0 {
@@ -139,7 +139,7 @@ impl Consumer {
         }
     }
 
-    /// Returns once the server has taken them in.
+    /// Acknowledges `ids` and waits until the server has processed the acknowledgements.
     async fn ack(&mut self, ids: &[RecordId]) {
         for ids in ids.chunks(10_000) {
             let request = StreamingFetchRequest { ack_ids: ids.to_vec(), ..Default::default() };

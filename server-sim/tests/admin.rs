@@ -13,7 +13,7 @@ async fn send(client: &mut Client, command: &str) -> Result<Value, Status> {
     Ok(serde_json::from_str(&answer.result).expect("the answer is JSON"))
 }
 
-/// Headers and rows of a table.
+/// Sends a command and returns the headers and rows of the resulting table.
 async fn table(client: &mut Client, command: &str) -> (Vec<String>, Vec<Vec<String>>) {
     let answer = send(client, command).await.unwrap_or_else(|status| panic!("{command:?}: {status}"));
     assert_eq!(answer["type"], "table", "{command:?}: {answer}");
@@ -24,7 +24,7 @@ async fn table(client: &mut Client, command: &str) -> (Vec<String>, Vec<Vec<Stri
     )
 }
 
-/// Sends a command that answers a sentence.
+/// Sends a command and returns its plain-text response.
 async fn plain(client: &mut Client, command: &str) -> String {
     let answer = send(client, command).await.unwrap_or_else(|status| panic!("{command:?}: {status}"));
     assert_eq!(answer["type"], "plain", "{command:?}: {answer}");
@@ -37,7 +37,7 @@ async fn error(client: &mut Client, command: &str) -> String {
     answer["content"].as_str().unwrap().to_owned()
 }
 
-/// Status and code with which a command fails.
+/// Sends a command that must fail, and returns its gRPC status and error code.
 async fn failure(client: &mut Client, command: &str) -> (Code, i32) {
     let (code, body) = refusal(send(client, command).await);
     (code, body.unwrap_or_else(|| panic!("{command:?} fails without a JSON body")).0)
@@ -362,7 +362,7 @@ async fn intervals_are_those_asked_for_if_they_are_remembered() {
     let asked = "server stats stream appends -i 500ms -i10s --intervals 1min --intervals=10min";
     let (headers, rows) = table(client, asked).await;
     assert_eq!(headers, ["stream_name", "appends_500ms", "appends_10s", "appends_1min", "appends_10min"]);
-    // Ten thousand bytes within the life of the node, which every deadline of a test is shorter than.
+    // The rate is 10,000 bytes over the node's uptime, which the test deadlines limit.
     assert!(rows[0][3].parse::<u64>().unwrap() > 100, "{rows:?}");
     for beyond in ["1h", "0s", "601s"] {
         let command = format!("server stats stream appends -i {beyond}");
@@ -396,7 +396,7 @@ async fn counters_follow_what_happens_and_a_reset_sets_them_to_zero() {
         let (_, rows) = table(client, &format!("server stats {statistic}")).await;
         assert_eq!(rows[0][1], "3", "{statistic}");
     }
-    // The consumer introduced itself and acknowledged three times.
+    // The consumer sent one initial request and three acknowledgements.
     let (_, rows) = table(client, "server stats subscription_counter request_messages").await;
     assert_eq!(rows[0][1], "4");
     assert_eq!(plain(client, "server reset-stats").await, "OK");

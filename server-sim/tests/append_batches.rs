@@ -48,7 +48,7 @@ async fn each_batch_has_an_outcome_of_its_own() {
     let expected =
         [Code::Ok, Code::Unavailable, Code::Ok, Code::Ok, Code::InvalidArgument, Code::InvalidArgument];
     assert_eq!(codes, (0..).zip(expected).collect::<Vec<_>>());
-    // The second of the same stamp was stored before, whichever came first.
+    // Two batches have the same stamp. The one that the server handles second is a duplicate.
     assert_eq!((all[0].batch_id, all[0].records), (all[3].batch_id, 2));
     assert_ne!(all[0].is_repeat, all[3].is_repeat);
     assert!(all[1].message.contains("shard 12345 is not found"), "{}", all[1].message);

@@ -53,7 +53,7 @@ async fn appends_that_break_the_limits_are_refused() {
     let (code, text) = refusal(client.append(append_request(shard, large)).await);
     let text = text.unwrap();
     assert_eq!((code, text.0, text.2), (Code::InvalidArgument, 207, size.into()));
-    // A claim of four billion records must not be turned into as many ids.
+    // The server must not allocate ids for a claimed count of four billion records.
     let boast = BatchedRecord { batch_size: u32::MAX, ..good.clone() };
     assert_eq!(refusal(client.append(append_request(shard, boast)).await).0, Code::InvalidArgument);
     assert_eq!(refusal(client.append(append_request(12345, good)).await), (Code::Unavailable, None));
@@ -61,7 +61,7 @@ async fn appends_that_break_the_limits_are_refused() {
     node.stop().await;
 }
 
-/// As other encoders may write it, or as nobody should.
+/// An append request with raw fields, for testing unusual and malformed encodings.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Undecoded {
     #[prost(uint64, tag = "2")]
@@ -110,7 +110,7 @@ async fn a_repeated_stamp_is_stored_once_and_answered_with_the_first_ids() {
     assert_eq!(again.into_inner().record_ids, first.into_inner().record_ids);
     assert_eq!(payloads(&read_all(client, shard).await), ["a", "b"]);
 
-    // A restart remembers.
+    // Deduplication survives a restart.
     node.stop().await;
     let mut node = TestNode::start(dir.path()).await;
     let again = node.client.append(stamped(shard, 0, 1, "b")).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_batch_that_overtook_another_waits_for_it() {
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
     node.client.append(stamped(shard, 0, 0, "0")).await.unwrap();
-    // One connection, so they arrive in this order; each has to wait for the ones behind it.
+    // One connection preserves this order, so each append must wait for the lower sequence numbers sent after it.
     let ahead = [3, 2, 1].map(|sequence: u64| {
         let mut client = node.client.clone();
         async move { client.append(stamped(shard, 0, sequence, &sequence.to_string())).await }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::Barrier;
 use tonic::{Code, Status};
 
-/// Connections of their own, so that nothing in a client puts calls in order.
+/// Opens separate connections, so that the client cannot serialise the calls.
 async fn connections(node: &TestNode, count: usize) -> Vec<Client> {
     let port = node.node.address().port();
     join_all((0..count).map(|_| connect(port))).await
@@ -34,7 +34,7 @@ where
     outcomes.into_iter().map(Result::unwrap).collect()
 }
 
-/// Number of winners; everybody else lost with `status`.
+/// Counts the successful calls and asserts that all others failed with a code in `status`.
 fn winners<T>(outcomes: &[Result<T, Status>], status: &[Code]) -> usize {
     for lost in outcomes.iter().filter_map(|outcome| outcome.as_ref().err()) {
         assert!(status.contains(&lost.code()), "{lost}");
@@ -59,7 +59,7 @@ async fn of_many_creators_and_many_deleters_one_wins_and_a_restart_agrees() {
     for round in 0..12 {
         let clients = connections(&node, 6).await;
         let created = at_once(&clients, |number, mut client| async move {
-            // Each asks for another number of shards: the winner's is what must be there.
+            // Each call requests a different shard count. The stream must have the winner's count.
             let count = 1 + number as u32;
             client.create_stream(stream("s", count)).await.map(|created| created.into_inner().shard_count)
         })
@@ -110,7 +110,7 @@ async fn creations_racing_with_deletions_alternate() {
         let after = streams_named_s(&mut node.client).await;
         assert_eq!(before as i32 + change, after as i32, "round {round}: {outcomes:?}");
         if after == 1 {
-            // What won is whole: every shard takes records.
+            // The winning stream is complete: every shard accepts records.
             for shard in shards(&mut node.client, "s").await {
                 append(&mut node.client, shard, "x").await;
             }
@@ -143,7 +143,7 @@ async fn of_many_subscribers_and_unsubscribers_one_wins() {
         let got = node.client.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.unwrap();
         let timeout = got.into_inner().subscription.unwrap().ack_timeout_seconds;
         assert_eq!(Some(timeout), created.into_iter().find_map(Result::ok));
-        // An incarnation knows nothing of what the one before it acknowledged.
+        // A recreated subscription does not inherit its predecessor's acknowledgements.
         let mut consumer = attach(&node.client, "sub", "c").await;
         assert_eq!(consumer.take().await, ["x"], "round {round}");
         consumer.finish().await;
@@ -178,13 +178,13 @@ async fn a_subscription_and_the_deletion_of_its_stream_never_both_get_half() {
         winners(&outcomes, &[Code::FailedPrecondition]);
         let deleted = outcomes[0].is_ok();
         let subscribed: Vec<usize> = (1..clients.len()).filter(|number| outcomes[*number].is_ok()).collect();
-        // Either the stream was there for all of them, or for none.
+        // The stream existed either for all subscribers or for none.
         assert_eq!(deleted, subscribed.is_empty(), "round {round}: {outcomes:?}");
         if deleted {
             continue;
         }
         subscribed_first += 1;
-        // By force it goes while consumers come; every subscription keeps its data and can be deleted.
+        // Force-delete the stream while consumers attach. Every subscription keeps its data and can be deleted.
         let outcomes = at_once(&clients, |number, mut client| {
             let subscribed = subscribed.contains(&number);
             async move {
@@ -192,7 +192,7 @@ async fn a_subscription_and_the_deletion_of_its_stream_never_both_get_half() {
                     client.delete_stream(deletion(true)).await.map(|_| ())
                 } else if subscribed {
                     let mut consumer = attach(&client, &format!("sub{number}"), "c").await;
-                    // Acknowledged, it would end by itself.
+                    // Do not acknowledge the record, or the subscription would end by itself.
                     assert_eq!(payloads(&[consumer.next().await]), ["x"]);
                     consumer.finish().await;
                     unsubscribe(&mut client, &format!("sub{number}"), false).await
@@ -203,7 +203,7 @@ async fn a_subscription_and_the_deletion_of_its_stream_never_both_get_half() {
         })
         .await;
         assert_eq!(winners(&outcomes, &[]), clients.len());
-        // Its last reader took the data with it.
+        // Deleting the last subscription also deletes the data.
         let tail = GetTailRecordIdRequest { shard_id: shard, ..Default::default() };
         let deadline = std::time::Instant::now() + DEADLINE;
         while node.client.get_tail_record_id(tail.clone()).await.is_ok() {
@@ -220,7 +220,7 @@ async fn force_deletion_ends_with_any_number_of_silent_consumers_and_all_of_them
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let ids = create(&mut node.client, "s", 4).await;
-    // More than any window of a connection holds, so that some consumers are stuck in the middle of a message.
+    // Exceed the flow-control windows, so that some consumers stall in the middle of a message.
     for shard in &ids {
         for _ in 0..12 {
             append(&mut node.client, *shard, &"x".repeat(900_000)).await;
@@ -237,7 +237,7 @@ async fn force_deletion_ends_with_any_number_of_silent_consumers_and_all_of_them
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     wait_for_consumers(&mut node.client, "sub", &names).await;
-    // Nobody reads, nobody acknowledges.
+    // The consumers neither read nor acknowledge.
     let outcomes =
         at_once(&clients[..4], |_, mut client| async move { unsubscribe(&mut client, "sub", true).await })
             .await;
@@ -246,7 +246,7 @@ async fn force_deletion_ends_with_any_number_of_silent_consumers_and_all_of_them
         let (code, body) = refusal(consumer.end().await);
         assert_eq!((code, body.unwrap().1.as_str()), (Code::Aborted, "SubscriptionIsDeleting"));
     }
-    // The name is free.
+    // The name can be reused.
     node.client.create_subscription(subscription("sub", "s", 600)).await.unwrap();
     node.client.delete_stream(deletion(true)).await.unwrap();
     unsubscribe(&mut node.client, "sub", false).await.unwrap();
@@ -273,7 +273,7 @@ async fn of_many_creators_of_a_reader_one_wins_and_one_deletes_it() {
         })
         .await;
         assert_eq!(winners(&created, &[Code::AlreadyExists]), 1, "round {round}");
-        // Polls of one reader are served one by one: the record goes to exactly one of them.
+        // The server serialises the polls of a reader, so exactly one poll gets the record.
         let polled = at_once(&clients, |_, mut client| async move {
             let request = ReadShardRequest { reader_id: "r".into(), max_records: 1 };
             client.read_shard(request).await.map(|answer| answer.into_inner().received_records.len())

@@ -45,7 +45,7 @@ mod embedded {
         let shard = create(&mut node.client, "s", 1).await[0];
         append(&mut node.client, shard, "before").await;
         node.stop().await;
-        // As the server itself would have done with such a clock.
+        // Append directly to the store, as a server whose clock is years ahead would.
         let clock = Arc::new(|| now_ms() + YEARS);
         let disk = Arc::new(LocalDisk::open(dir.path()).unwrap());
         let store = EmbeddedStore::open(disk, EmbeddedOptions { clock, ..Default::default() }).await.unwrap();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Names of the threads of a process, and how many there are of each; what its descriptors lead to.
+/// A process's thread counts by name and the targets of its file descriptors.
 #[derive(Debug, PartialEq, Eq)]
 struct ResourceCounts {
     threads: BTreeMap<String, usize>,
@@ -20,7 +20,7 @@ struct ResourceCounts {
 fn census() -> ResourceCounts {
     let mut census = ResourceCounts { threads: BTreeMap::new(), sockets: 0, files: Vec::new() };
     for task in std::fs::read_dir("/proc/self/task").unwrap() {
-        // One that has just ended has no name any more.
+        // A thread that has just exited has no name.
         if let Ok(name) = std::fs::read_to_string(task.unwrap().path().join("comm")) {
             *census.threads.entry(name.trim().to_owned()).or_default() += 1;
         }
@@ -37,7 +37,7 @@ fn census() -> ResourceCounts {
     census
 }
 
-/// What the names of the folders contain.
+/// Returns the substring that identifies this process's cluster folders.
 fn of_this_process() -> String {
     format!("-cluster-{}-", std::process::id())
 }
@@ -48,8 +48,8 @@ fn folders() -> Vec<String> {
     names.filter(|name| name.contains(&of_this_process())).collect()
 }
 
-/// Runs on threads of its own, so that those are gone, too, when it is counted again. Waits until the others have found a killed node
-/// dead, if told to.
+/// Runs a cluster on its own runtime, whose threads exit before the next count. If `find_dead` is set, waits until a killed node is
+/// declared dead.
 fn use_a_cluster(find_dead: bool) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -68,7 +68,7 @@ fn use_a_cluster(find_dead: bool) {
         }
         let begun = Instant::now();
         drop(cluster);
-        // Half of the time after which it would have given up waiting for its nodes.
+        // This is half the timeout for stopping the nodes.
         assert!(begun.elapsed() < Duration::from_secs(15), "dropping it took {:?}", begun.elapsed());
         let _ = client.close(Duration::from_millis(100)).await;
     });
@@ -78,7 +78,7 @@ fn use_a_cluster(find_dead: bool) {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_dropped_cluster_leaves_no_thread_no_socket_and_no_file_however_its_nodes_were() {
-    // What a process opens once and keeps is opened now.
+    // Warm up, so that resources that the process opens once and keeps are in the baseline.
     use_a_cluster(false);
     let (before, folders_before) = (census(), folders());
     use_a_cluster(true);

@@ -28,12 +28,12 @@ use support::{append, batch, connect, payloads, poll, read_all, record, shards};
 use tonic::Request;
 use tonic::transport::Channel;
 
-/// For everything that waits for a node.
+/// Timeout for every wait on a node.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Records appended under each make of the cluster, at least.
+/// Minimum number of records appended under each mix of releases.
 const MIN_RECORDS: usize = 20;
 
-/// The older server, if there is one.
+/// Returns the path of the older server binary, if configured.
 fn old_server() -> Option<PathBuf> {
     let named = std::env::var_os("HSTREAM_OLD_SERVER").map(PathBuf::from);
     if named.is_none() {
@@ -42,7 +42,7 @@ fn old_server() -> Option<PathBuf> {
     named
 }
 
-/// A node that keeps its ports, whichever server it runs.
+/// A node that keeps its ports across releases.
 struct NodeSlot {
     options: ServerOptions,
     _ports: [Port; 2],
@@ -77,7 +77,7 @@ fn seats(nats: &Nats, logs: &Path) -> Vec<NodeSlot> {
     ports.into_iter().enumerate().map(seat).collect()
 }
 
-/// Appends numbers, one after the other, until it is told to stop; how many there were.
+/// Appends consecutive numbers until `stop` is set, and counts them in `appended`.
 async fn append_on(client: Client, appended: Arc<AtomicUsize>, stop: Arc<AtomicBool>) {
     let producer = client.producer("s").build().await.unwrap();
     while !stop.load(Ordering::Relaxed) {
@@ -98,7 +98,7 @@ fn numbers(batch: &ReceivedBatch) -> Vec<usize> {
     records.iter().map(|record| std::str::from_utf8(&record.payload).unwrap().parse().unwrap()).collect()
 }
 
-/// Takes and acknowledges whatever comes.
+/// Receives and acknowledges all records.
 async fn consume_on(consumer: Consumer, seen: Arc<Mutex<BTreeSet<usize>>>) {
     while let Some(batch) = consumer.next_batch().await.unwrap() {
         seen.lock().unwrap().extend(numbers(&batch));
@@ -112,7 +112,7 @@ async fn nodes_are_replaced_one_by_one_by_the_new_release_and_back() {
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
-    // They wait for each other.
+    // Start the nodes concurrently, because they wait for each other.
     std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
     let ports: Vec<u16> = seats.iter().map(|seat| seat.options.port).collect();
     let url = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",");
@@ -185,7 +185,7 @@ async fn nodes_are_replaced_one_by_one_by_the_new_release_and_back() {
     }
 }
 
-/// A consumer that comes to a node which does not serve its subscription is passed on, with or without a token.
+/// A node forwards a consumer to the subscription's owner, with or without a token.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_of_both_releases_pass_consumers_on_to_each_other() {
     let Some(old) = old_server() else { return };
@@ -258,7 +258,7 @@ async fn nodes_of_both_releases_pass_consumers_on_to_each_other() {
     }
 }
 
-/// What operators see of the metadata.
+/// Returns the metadata as the admin commands show it.
 async fn listed(client: &Client) -> Vec<String> {
     let mut answers = Vec::new();
     for question in ["stream list", "stream describe s", "sub list", "sub describe sub", "sub policy sub"] {

@@ -21,11 +21,11 @@ async fn socket(node: &Node) -> TcpStream {
     TcpStream::connect(node.address()).await.unwrap()
 }
 
-/// Everything the server says until it closes the connection, which it must do in time.
+/// Reads until the server closes the connection, which it must do before the deadline.
 async fn until_closed(socket: &mut TcpStream) -> Vec<u8> {
     let mut said = Vec::new();
     let end = tokio::time::timeout(DEADLINE, socket.read_to_end(&mut said)).await;
-    // A reset is as good as an end.
+    // A reset also counts as closed.
     let _ = end.expect("the server closes the connection");
     said
 }
@@ -55,7 +55,7 @@ async fn a_connection_too_many_is_closed_at_once_and_room_comes_back() {
 #[tokio::test]
 async fn what_is_not_http2_is_closed_at_its_first_wrong_byte() {
     let dir = tempfile::tempdir().unwrap();
-    // The deadline is far away: only the bytes can be the reason.
+    // The opening timeout is long, so only the invalid bytes can cause the close.
     let node = start(dir.path(), Limits { opening: Duration::from_secs(3600), ..Limits::default() }).await;
     let garbage = vec![0xa5; 1024 * 1024];
     let requests: [&[u8]; 5] = [
@@ -92,7 +92,7 @@ async fn who_is_slow_to_begin_is_given_up_and_one_byte_at_a_time_is_fine_before_
         slow.write_all(&[*byte]).await.unwrap();
         slow.flush().await.unwrap();
     }
-    // An empty SETTINGS frame completes the beginning; the server answers with its own.
+    // An empty SETTINGS frame completes the preface. The server replies with its own SETTINGS.
     slow.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
     let mut header = [0; 9];
     tokio::time::timeout(DEADLINE, slow.read_exact(&mut header)).await.expect("an answer").unwrap();
@@ -119,7 +119,7 @@ async fn many_calls_given_up_at_once_do_not_cost_the_connection() {
     let headers = [&[0x83, 0x86, 0x04, path.len() as u8], &path[..], &[0x01, 1, b'a']].concat();
     let mut burst = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     burst.extend(frame(4, 0, 0, &[]));
-    // What a client of many shards has under way when it loses patience; all of it arrives together.
+    // Simulate a client with many shards that cancels all its in-flight calls in one burst.
     for call in 0..500 {
         let stream = 2 * call + 1;
         burst.extend(frame(1, 4, stream, &headers));
@@ -144,7 +144,7 @@ async fn many_calls_given_up_at_once_do_not_cost_the_connection() {
     assert_eq!((kind, text.as_str()), (PING, "are you?"));
 }
 
-/// What a call is answered, byte for byte: headers, then trailers.
+/// Returns the raw headers and trailers of a call's response.
 async fn answer(node: &Node, method: &str, timeout: &str, message: &impl Message) -> (HeaderMap, HeaderMap) {
     let (client, connection) = h2::client::handshake(socket(node).await).await.unwrap();
     let connection = tokio::spawn(connection);
@@ -176,12 +176,12 @@ async fn the_text_of_an_error_is_encoded_as_the_specification_has_it() {
     let (headers, _) = answer(&node, "GetStream", "20S", &GetStreamRequest { name: "流".into() }).await;
     let text = r#"{"error":200,"extra":"%E6%B5%81","message":"StreamNotFound"}"#;
     assert_eq!(headers["grpc-message"], text);
-    // Calls that have begun say it in their trailers.
+    // A call that has already started reports its error in the trailers.
     let read = ReadShardStreamRequest { shard_id: 7, reader_id: "100% <mine>".into(), ..Default::default() };
     let (headers, trailers) = answer(&node, "ReadShardStream", "20S", &read).await;
     let said = headers.get("grpc-message").or_else(|| trailers.get("grpc-message")).unwrap();
     assert!(said.to_str().unwrap().starts_with('{'), "{said:?}");
-    // So that it fits into what clients take of headers, whatever was asked for.
+    // The message is truncated to fit the clients' header size limit, however long the request is.
     let long = GetSubscriptionRequest { id: "流".repeat(100_000) };
     let (headers, _) = answer(&node, "GetSubscription", "20S", &long).await;
     assert!((2000..5000).contains(&headers["grpc-message"].len()), "{headers:?}");

@@ -9,7 +9,7 @@ use tonic::Code;
 
 const BATCHES: usize = 20;
 
-/// A node on a log of one shard with one batch damaged; the shard, and the payloads that are left.
+/// Starts a node whose only shard has one corrupt batch. Also returns the shard and the intact payloads.
 async fn damaged(dir: &std::path::Path) -> (TestNode, u64, Vec<String>) {
     let mut node = TestNode::start(dir).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -73,7 +73,7 @@ async fn a_polled_reader_is_told_once_and_goes_on_behind_the_gap() {
                 }
                 received.extend(payloads(&records));
             }
-            // Published clients take this one for an empty read and poll again.
+            // Upstream clients treat this error as an empty read and poll again.
             Err(status) => told.push((received.len(), refusal(Err::<(), _>(status)))),
         }
     }
@@ -103,7 +103,7 @@ async fn streaming_reads_and_reads_by_key_pass_over_the_gap() {
     node.stop().await;
 }
 
-/// The request, asking to be told of gaps.
+/// Wraps a message in a request that enables gap notifications.
 fn asking<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert(READ_GAPS, tonic::metadata::MetadataValue::from_static("1"));

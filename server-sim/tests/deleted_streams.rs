@@ -18,7 +18,7 @@ async fn subscriptions(client: &mut Client) -> Vec<String> {
     listed.subscription.into_iter().map(|listed| listed.subscription_id).collect()
 }
 
-/// The consumer is told that the stream was deleted.
+/// Asserts that the consumer's call ends with a stream-deleted error.
 async fn told(consumer: &mut Consumer) {
     let status: Status = consumer.end().await.unwrap_err();
     assert_eq!(status.code(), Code::NotFound, "{status}");
@@ -145,7 +145,7 @@ async fn a_subscription_of_a_deleted_stream_ends_when_what_is_left_has_expired()
     assert!(stack.store.log().shards().is_empty());
 }
 
-/// Earlier releases never ended them.
+/// Earlier releases never ended such subscriptions.
 #[tokio::test]
 async fn a_subscription_that_was_left_behind_by_its_deleted_stream_ends_after_a_start() {
     let disk = FaultDisk::new();

@@ -18,13 +18,13 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tonic::Code;
 
-/// After this long a peer is slow on purpose, not because the machine is busy.
+/// Stall timeout, long enough that a busy machine does not trigger it.
 const STALL: Duration = Duration::from_secs(3);
 
-/// A bare HTTP/2 client that reads nothing it is not told to read.
+/// A raw HTTP/2 client that reads only on demand.
 struct Raw(SendRequest<Bytes>);
 
-/// A call whose answer lies unread.
+/// A call whose response is left unread.
 struct Unread {
     _answer: ResponseFuture,
     _request: SendStream<Bytes>,
@@ -43,7 +43,7 @@ impl Raw {
         Raw(client)
     }
 
-    /// Begins a call; `end` closes the client's side.
+    /// Starts a call. If `end` is set, half-closes it.
     async fn begin(&mut self, method: &str, bytes: Bytes, end: bool) -> Option<Unread> {
         let mut client = self.0.clone().ready().await.ok()?;
         let request = http::Request::post(format!("http://a/hstream.server.HStreamApi/{method}"))
@@ -74,7 +74,7 @@ fn port(node: &Node) -> u16 {
     node.address().port()
 }
 
-/// A stream of one shard with this many batches of 900 KiB.
+/// Creates a single-shard stream with `batches` batches of 900 KiB.
 async fn filled(client: &mut Client, batches: usize) -> u64 {
     let shard = create(client, "s", 1).await[0];
     for _ in 0..batches {
@@ -168,7 +168,7 @@ async fn half_sent_requests_hold_memory_for_a_while_and_not_for_ever() {
     for _ in 0..20 {
         unread.extend(hostile.begin("Append", begun.clone(), false).await);
     }
-    // Small ones need no memory of that kind, large ones wait their turn.
+    // Small appends bypass this memory budget. Large appends queue for it.
     append(&mut node.client, shard, "small").await;
     let large =
         tokio::time::timeout(DEADLINE, append(&mut node.client, shard, &"x".repeat(900 * 1024))).await;
@@ -201,7 +201,7 @@ async fn requests_that_are_never_ended_hold_memory_for_a_while_and_not_for_ever(
     node.stop().await;
 }
 
-/// The message about a gap needs memory, too.
+/// A gap notification also needs memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_that_are_told_of_gaps_do_not_wait_for_each_other() {
     let dir = tempfile::tempdir().unwrap();
@@ -292,7 +292,7 @@ async fn reads_by_key_have_places_of_their_own() {
         read_record_count: count,
         ..Default::default()
     };
-    // It found something and waits for credit.
+    // This read has found records and waits for credit.
     let (credits, waits) = tokio::sync::mpsc::channel(1);
     credits.send(request(0)).await.unwrap();
     let waits = tokio_stream::wrappers::ReceiverStream::new(waits);
@@ -318,7 +318,7 @@ fn resident(id: u32) -> usize {
     line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() / 1024
 }
 
-/// The most a process holds until it has not grown for a while.
+/// Returns a process's peak resident memory once it has stopped growing.
 async fn settled(id: u32) -> usize {
     let (mut most, mut calm) = (0, 0);
     while calm < 20 {
@@ -330,7 +330,7 @@ async fn settled(id: u32) -> usize {
     most
 }
 
-/// Whether it answers others, once it has worked off what it was sent.
+/// Asserts that the server answers other clients once it has processed its backlog.
 async fn is_alive(client: &Client) {
     eventually("an answer", 3 * DEADLINE, || {
         let mut client = client.clone();
@@ -388,7 +388,7 @@ async fn answers_that_are_no_streams_stay_below_512_mib_when_nobody_reads_them()
     let before = resident(server.id());
     let mut hostile = Raw::connect(server.port()).await;
     let mut unread = Vec::new();
-    // Nearly as many records as a batch may claim, so that their ids take 4 MiB.
+    // Claim close to the maximum record count of a batch, so that the ids take 4 MiB.
     let claims = BatchedRecord { batch_size: 140_000, payload: "x".into(), ..Default::default() };
     for number in 0..CALLS {
         let poll = ReadShardRequest { reader_id: format!("r{number}"), max_records: 100 };
@@ -415,7 +415,7 @@ async fn garbage_and_rapid_resets_cost_no_memory() {
     for round in 0..100 {
         let mut socket = TcpStream::connect(("127.0.0.1", server.port())).await.unwrap();
         if round % 2 == 0 {
-            // Garbage behind a good beginning is for the HTTP/2 library.
+            // Garbage after a valid preface reaches the HTTP/2 library.
             let _ = socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
         }
         let _ = socket.write_all(&garbage).await;

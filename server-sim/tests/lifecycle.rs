@@ -39,7 +39,7 @@ async fn streams_and_records_survive_a_restart() {
     for shard in &before {
         assert_eq!(payloads(&read_all(&mut node.client, *shard).await), [format!("in {shard}")]);
     }
-    // Ids of new shards are new.
+    // New shards do not reuse ids.
     let more = create(&mut node.client, "t", 2).await;
     assert!(more.iter().all(|shard| !before.contains(shard)));
     node.stop().await;
@@ -59,7 +59,7 @@ async fn a_stream_deleted_by_force_lives_on_for_its_subscriptions() {
     assert_eq!((code, text.0, text.2), (Code::FailedPrecondition, 202, serde_json::Value::Null));
     client.delete_stream(DeleteStreamRequest { force: true, ..delete }).await.unwrap();
 
-    // The name is free, the old shard takes nothing, and the data is there as long as the subscription is.
+    // The name can be reused and the old shard rejects appends. Its data remains while the subscription exists.
     let new = create(client, "s", 1).await[0];
     assert_ne!(new, shard);
     let stale = append_request(shard, batch(vec![record("", "stale")]));
@@ -133,7 +133,7 @@ async fn probes_learn_without_a_token_whether_a_node_serves() {
     assert_eq!(refusal(probe.check(of("none")).await).0, Code::NotFound);
     let mut watch = probe.watch(of("")).await.unwrap().into_inner();
     assert_eq!(watch.message().await.unwrap().map(said), Some(ServingStatus::Serving));
-    // A call that watches does not hold up the end, of which it hears.
+    // A health watch is notified of the shutdown and does not delay it.
     let began = Instant::now();
     let heard = tokio::spawn(async move {
         let mut heard = Vec::new();

@@ -105,7 +105,7 @@ async fn listeners_that_cannot_be_opened_are_refused_before_the_data_is_touched(
     assert!(!data_dir.exists());
 }
 
-/// An authority and what it signed.
+/// A certificate authority and the certificates it signed.
 struct Authority {
     dir: tempfile::TempDir,
     pem: String,
@@ -134,7 +134,7 @@ impl Authority {
         self.dir.path().join(name)
     }
 
-    /// Files of a server for `server.test`.
+    /// Writes the TLS files for a server named `server.test`.
     fn files(&self, client_authorities: Option<PathBuf>) -> TlsFiles {
         let (certificate, key) = self.sign("server.test");
         std::fs::write(self.path("server.pem"), certificate).unwrap();
@@ -153,7 +153,7 @@ async fn connect_tls(port: u16, tls: ClientTlsConfig) -> Result<Client, tonic::t
     Ok(HStreamApiClient::new(channel))
 }
 
-/// Whether a connection of this kind can call; a refused certificate may show only at the first call.
+/// Returns whether a call succeeds with this TLS configuration. A rejected certificate may fail only at the first call.
 async fn can_call(port: u16, tls: ClientTlsConfig) -> bool {
     match connect_tls(port, tls).await {
         Ok(mut client) => client.describe_cluster(()).await.is_ok(),
@@ -179,7 +179,7 @@ async fn a_tls_listener_serves_who_trusts_it_and_nobody_in_plain_text() {
     if let Ok(channel) = plain {
         HStreamApiClient::new(channel).describe_cluster(()).await.unwrap_err();
     }
-    // Those who were refused have not disturbed the others.
+    // The rejected connections did not affect the accepted one.
     assert_eq!(payloads(&read_all(&mut client, shard).await), ["hidden"]);
     drop(client);
     node.shutdown(Duration::from_secs(5)).await;
@@ -285,7 +285,7 @@ async fn a_stalled_handshake_holds_up_nobody_and_ends() {
     let authority = Authority::new();
     let mut config = NodeConfig { enable_tls: true, ..config(dir.path(), "") };
     config.tls = Some(authority.files(None));
-    // Time enough for a handshake on a busy machine.
+    // Allow enough time for a handshake on a busy machine.
     config.limits.opening = Duration::from_secs(4);
     let node = Node::start(config).await.unwrap();
     let port = node.address().port();
@@ -329,7 +329,7 @@ async fn surprise_34_tokens_protect_every_listener() {
             let (error, class, _) = body.expect("a JSON body");
             assert_eq!((code, error, &*class), (Code::Unauthenticated, 0, "Unauthenticated"));
         }
-        // Streaming calls are calls, too.
+        // Streaming calls also require authentication.
         let status: Status = client.read_shard_stream(ReadShardStreamRequest::default()).await.unwrap_err();
         assert_eq!(status.code(), Code::Unauthenticated);
         let requests = tokio_stream::iter([StreamingFetchRequest::default()]);

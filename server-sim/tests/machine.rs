@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
-/// The server as a shell starts it that runs this command first.
+/// Builds a shell command that runs `command` and then starts the server.
 fn after(command: &str, flags: &[&str], directory: &Path) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("{command} && exec \"$0\" \"$@\""), BINARY]).args(flags);
@@ -16,7 +16,7 @@ fn after(command: &str, flags: &[&str], directory: &Path) -> Command {
     shell
 }
 
-/// What the server has logged, once it holds this.
+/// Waits until the log file contains `word` and returns its contents.
 async fn logged(log: &Path, word: &str) -> String {
     hstream_testkit::eventually(word, DEADLINE, || {
         let text = std::fs::read_to_string(log).unwrap_or_default();
@@ -29,7 +29,7 @@ fn mode(path: &Path) -> u32 {
     std::fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-/// Everything below a folder.
+/// Lists a folder recursively.
 fn below(folder: &Path) -> Vec<PathBuf> {
     let entries: Vec<PathBuf> =
         std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -70,7 +70,7 @@ fn the_folder_of_a_server_for_tests_is_for_the_user_of_the_test() {
         .collect();
     let log = lines.iter().find_map(|line| line.strip_prefix("log ")).unwrap_or_else(|| panic!("{lines:?}"));
     assert_eq!(mode(Path::new(log).parent().unwrap()), 0o700);
-    // It removes its folder by itself when its stdin closes.
+    // The server removes its folder when its stdin closes.
     drop(server.0.stdin.take());
     server.0.wait().unwrap();
 }
@@ -91,13 +91,13 @@ async fn a_server_without_file_descriptors_says_what_to_raise() {
     let line = text.lines().find(|line| line.contains("cannot accept")).unwrap();
     assert!(line.contains("a limit of 100") && line.contains("LimitNOFILE"), "{line}");
     drop(clients);
-    // Clients get in again.
+    // Clients can connect again.
     create(&mut connect(port).await, "s", 1).await;
     let text = std::fs::read_to_string(&log).unwrap();
     assert!(text.matches("cannot accept").count() < 5, "{text}");
 }
 
-/// The log of this process, which no other test here looks at.
+/// Captures this process's logging output, which no other test here uses.
 #[tokio::test]
 async fn a_log_without_room_says_that_appends_are_refused() {
     let mut lines = tempfile::NamedTempFile::new().unwrap();

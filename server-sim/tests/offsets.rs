@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 const SHARD: ShardId = 7;
 
-/// An offset, its batch counted from the first one.
+/// An offset, with batches numbered from the first one.
 #[derive(Debug, Clone, Copy)]
 enum Position {
     Earliest,
@@ -35,7 +35,7 @@ fn place() -> impl Strategy<Value = Position> {
     ]
 }
 
-/// Batches as (LSN, append time), of which the first `trimmed` are gone.
+/// Batches as (LSN, append time). The first `trimmed` batches have been trimmed.
 struct Model {
     batches: Vec<(Lsn, u64)>,
     trimmed: usize,
@@ -65,7 +65,7 @@ impl Model {
         }
     }
 
-    /// Whether a start and an end select a batch. Whether they may be combined is another question.
+    /// Returns whether a start and an end select a batch. Does not check whether the two conflict.
     fn selects(&self, from: Option<Position>, until: Option<Position>, (lsn, time): (Lsn, u64)) -> bool {
         let after_start = match from {
             None | Some(Position::Earliest) => true,
@@ -75,7 +75,7 @@ impl Model {
         };
         let before_end = match until {
             None | Some(Position::Latest) => true,
-            // The first LSN a store could have, which is below all it has.
+            // This is the lowest possible LSN, which precedes all stored batches.
             Some(Position::Earliest) => false,
             Some(place @ Position::Batch(_)) => lsn <= self.batch_id(place),
             Some(Position::Time(ms)) => time <= ms,
@@ -112,7 +112,7 @@ async fn read(
     }
 }
 
-/// From the second of three batches of one millisecond until that time.
+/// Three batches share one millisecond. The read starts at the second and ends at that time.
 #[tokio::test]
 async fn a_read_until_a_time_may_start_at_any_batch_of_it() {
     let options = EmbeddedOptions { clock: Arc::new(|| 7), ..EmbeddedOptions::default() };
@@ -144,7 +144,7 @@ proptest! {
 
     #[test]
     fn a_read_delivers_exactly_what_its_offsets_mean(
-        // How much later each batch is than the one before; equal times are common.
+        // Time between consecutive batches. Equal timestamps are common.
         steps in proptest::collection::vec(0u64..5, 0..10),
         trim in 0usize..10,
         offsets in proptest::collection::vec((proptest::option::of(place()), place()), 12),
@@ -172,7 +172,7 @@ proptest! {
             }
             let tail = model.batches.last().map_or(0, |(lsn, _)| *lsn);
             for (from, until) in offsets {
-                // A read up to a batch that is still to come waits for it.
+                // A read that ends at a future batch would wait for it.
                 if matches!(until, Position::Batch(_)) && tail > 0 && model.batch_id(until) > tail {
                     continue;
                 }
@@ -184,7 +184,7 @@ proptest! {
                     .collect();
                 match read(&store, &model, from, until).await {
                     Some(lsns) => assert_eq!(lsns, expected, "{from:?} {until:?}"),
-                    // A conflict hides nothing.
+                    // A conflict is allowed only if the range selects no batches.
                     None => assert!(expected.is_empty(), "{from:?} {until:?}: {expected:?}"),
                 }
             }

@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-/// Longer than a busy machine keeps a node from renewing it.
+/// Lease duration, long enough for timely renewal on a busy machine.
 const LEASE: Duration = Duration::from_secs(3);
 
 struct Node {
@@ -89,7 +89,7 @@ impl Node {
         Ok(Consumer { requests: Some(requests), responses })
     }
 
-    /// Attaches a consumer here, wherever the subscription would be placed.
+    /// Attaches a consumer on this node, regardless of placement.
     async fn consumer(&self) -> Consumer<Fetch> {
         self.attach(Claiming::Anyhow).await.unwrap()
     }
@@ -104,7 +104,7 @@ impl Node {
 }
 
 impl Stack {
-    /// A stream "s" of one shard, read by the subscription "sub", which nobody has claimed.
+    /// Creates a single-shard stream "s" with an unclaimed subscription "sub".
     async fn fresh() -> Stack {
         let store =
             EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap();
@@ -217,7 +217,7 @@ async fn what_waits_to_leave_stays_here_after_a_pause_that_was_longer_than_the_l
     // The other two batches are in the outbox.
     let delivered = async || stack.one.subscriptions.lag("sub").await.unwrap()[0].unacked_records;
     until("all were delivered", async || delivered().await == 3).await;
-    // Everything on this thread stands still, and goes on with the next message first.
+    // Block the whole thread until the lease expires. The next message is then polled before any other task runs.
     std::thread::sleep(LEASE + Duration::from_millis(200));
     let next = consumer.responses.next().now_or_never().expect("it says so at once").expect("with an error");
     assert_eq!(next.unwrap_err().code(), Code::Unavailable);
@@ -229,7 +229,7 @@ async fn acknowledgements_that_were_not_written_before_a_move_end_the_call_with_
     stack.append().await;
     let mut consumer = stack.one.consumer().await;
     let id = consumer.next_id().await;
-    // The other one takes over behind its back.
+    // The second node takes over without the first node noticing.
     stack.one.link.set_meta(false);
     stack.two.members.send_replace(members(2, MemberState::Down));
     let mut new = stack.two.consumer().await;
@@ -309,7 +309,7 @@ async fn a_subscription_of_a_deleted_stream_is_ended_by_the_node_that_serves_it(
         assert!(refused.to_string().contains("which was deleted"), "{refused}");
         consumer.ack(vec![id]).await;
         if is_created_again {
-            // The acknowledgement may still be on its way.
+            // The acknowledgement may still be in flight.
             assert_eq!(create().await.unwrap().stream, stream.id);
         }
         let status = consumer.end().await.unwrap_err();
@@ -317,7 +317,7 @@ async fn a_subscription_of_a_deleted_stream_is_ended_by_the_node_that_serves_it(
         until("nothing is left of the stream", async || stack.keys("archive/").await.is_empty()).await;
         let left = if is_created_again { vec!["subscription/sub"] } else { vec![] };
         assert_eq!(stack.keys("subscription/").await, left);
-        // The node forgets last who owned the subscription.
+        // The node removes the subscription's owner entry last.
         until("it has no owner", async || stack.keys("owner/").await.is_empty()).await;
     }
 }
@@ -343,7 +343,7 @@ async fn a_polled_reader_is_polled_at_its_owner_and_goes_on_elsewhere_where_it_w
     let wrong = two.readers.delete("r").await.unwrap_err();
     assert_eq!(wrong.class(), Some(Class::WrongServer), "{wrong}");
     let read = [poll(one).await.unwrap(), poll(one).await.unwrap()];
-    // The second answer is received when it polls again; the first one is known to be.
+    // A poll confirms only the previous response, so the new owner redelivers the second one.
     one.ownership.drain(Duration::from_secs(5)).await;
     assert_eq!(poll(two).await.unwrap(), read[1]);
     let wrong = poll(one).await.unwrap_err();

@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 struct Poison {
     name: &'static str,
     batch: BatchedRecord,
-    /// Records of key `k` that can be had; `None`: some.
+    /// Number of readable records with key `k`. `None` means an unspecified number.
     of_key: Option<usize>,
-    /// Whether what is open can be packed on its own; otherwise the whole batch comes again.
+    /// Whether the unacknowledged records can be repacked. Otherwise the whole batch is redelivered.
     packs: bool,
 }
 
-/// What other implementations wrote.
+/// Loads a golden vector written by another implementation.
 fn golden(name: &str) -> Bytes {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/conformance/vectors/codec.json");
     let vectors: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
@@ -54,7 +54,7 @@ fn poisons() -> Vec<Poison> {
     ]
 }
 
-/// A good batch before, between and behind all of them; the ids of the bad ones.
+/// Appends the bad batches with good ones before, between and after them. Returns the shard and the bad batches by id.
 async fn spoilt(client: &mut Client) -> (u64, BTreeMap<u64, Poison>) {
     let shard = create(client, "s", 1).await[0];
     let mut bad = BTreeMap::new();
@@ -190,8 +190,8 @@ async fn a_subscription_delivers_and_redelivers_poison_and_gets_to_its_end() {
         let each = consumer.next().await;
         let batch_id = each.record_ids[0].batch_id;
         let poison = bad.get(&batch_id);
-        // Of the bad ones only the first record is done: the rest has to be taken out of the batch. All of a batch comes
-        // again if the acknowledgement was on its way for longer than the ack timeout.
+        // Only the first record of a bad batch is acknowledged, so the server must extract the rest. The whole batch is redelivered if
+        // the acknowledgement arrives after the ack timeout.
         let whole = poison.is_some_and(|poison| each.record_ids.len() == poison.batch.batch_size as usize);
         let is_rest =
             received.contains_key(&batch_id) && !(whole && poison.is_some_and(|poison| poison.packs));
@@ -221,7 +221,7 @@ async fn a_subscription_delivers_and_redelivers_poison_and_gets_to_its_end() {
             assert_eq!(record.payload, poison.batch.payload, "{}", poison.name);
         }
     }
-    // The call lives, new records arrive, and everything is committed.
+    // The call stays open, new records arrive, and everything is committed.
     let last = append(client, shard, "new").await;
     loop {
         let each = consumer.next().await;

@@ -19,12 +19,12 @@ use support::*;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_hstream-server");
 
-/// On the store that the tests run on.
+/// Returns options for the configured test store.
 fn options(data_dir: &Path) -> ServerOptions {
     ServerOptions { binary: BINARY.into(), ..ServerOptions::new(data_dir) }
 }
 
-/// On the data directory.
+/// Returns options for the embedded store in the data directory.
 fn embedded_options(data_dir: &Path) -> ServerOptions {
     ServerOptions { store: Store::Embedded, ..options(data_dir) }
 }
@@ -50,7 +50,7 @@ fn run(flags: &[&str], directory: &Path) -> Output {
     child.wait_with_output().unwrap()
 }
 
-/// A process that does not outlive its test, however that ends.
+/// A child process that is killed on drop.
 struct Killed(std::process::Child);
 
 impl Drop for Killed {
@@ -77,7 +77,7 @@ async fn sigterm_ends_the_server_in_time_although_calls_are_open() {
     })
     .await;
     drop(server);
-    // Its data can be used again at once.
+    // The data directory can be reused immediately.
     let server = ServerProcess::start(&options(dir.path())).unwrap();
     assert_eq!(shards(&mut connect(server.port()).await, "s").await, [shard]);
 }
@@ -85,13 +85,13 @@ async fn sigterm_ends_the_server_in_time_although_calls_are_open() {
 #[test]
 fn a_signal_ends_a_server_that_is_still_starting() {
     let dir = tempfile::tempdir().unwrap();
-    // Somebody who takes connections and says nothing.
+    // This listener accepts connections and never responds.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let store = format!("nats://{}/x", silent.local_addr().unwrap());
     let mut command = Command::new(BINARY);
     command.args(["--port", "0", "--store", &store]).current_dir(dir.path());
     let mut server = Killed(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    // It knows of signals before it goes to its store.
+    // The server installs its signal handlers before it connects to the store.
     let (_connection, _) = silent.accept().unwrap();
     assert!(Command::new("kill").arg(server.0.id().to_string()).status().unwrap().success());
     let end = Instant::now() + DEADLINE;
@@ -136,12 +136,12 @@ async fn several_nodes_of_one_process_serve_one_store_and_stop_in_order() {
     })
     .await;
     drop(server);
-    // Its data can be used again at once, also by a node alone.
+    // The data directory can be reused immediately, even by a single node.
     let server = ServerProcess::start(&options(dir.path())).unwrap();
     let read = read_all(&mut connect(server.port()).await, shard).await;
     assert_eq!(payloads(&read), ["x"]);
     server.kill().unwrap();
-    // And by several again, although nobody gave a lease back.
+    // Several nodes can use it again, although no lease was released.
     let server = start();
     server.kill().unwrap();
     let server = start();
@@ -163,7 +163,7 @@ async fn everything_acknowledged_survives_sigkill() {
         for (id, payload) in &acknowledged {
             assert!(before.contains(&(*id, payload.clone())), "{id} is lost after round {round}");
         }
-        // Writers go on until the server is gone.
+        // The writers run until the server exits.
         let gone = Arc::new(AtomicBool::new(false));
         let noted = Arc::new(Mutex::new(Vec::new()));
         let writers: Vec<_> = (0..4)
@@ -222,7 +222,7 @@ async fn a_stamped_producer_that_sends_again_after_sigkill_is_stored_exactly_onc
         }
         let mut server = Some(server);
         let mut killing = None;
-        // The first call repeats the one whose answer the kill took away.
+        // The first call retries the append whose response was lost in the kill.
         while client.append(stamped(shard, 0, sequence, &sequence.to_string())).await.is_ok() {
             sequence += 1;
             if sequence >= round * 50 && killing.is_none() {
@@ -257,18 +257,18 @@ async fn read_ids(client: &mut Client, shards: &[u64]) -> std::collections::Hash
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn surprise_23_a_started_server_says_so_in_the_published_words_and_answers_lookups_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    // Ready means that both markers were read from its log.
+    // The server counts as ready once both markers appear in its log output.
     let server = ServerProcess::start(&options(dir.path())).unwrap();
     let mut client = connect(server.port()).await;
     let found = client.lookup_shard(LookupShardRequest { shard_id: 5 }).await.unwrap().into_inner();
     assert_eq!(found.server_node.unwrap().port, u32::from(server.port()));
-    // What `hstream init` sends.
+    // `hstream init` sends this command.
     let command = AdminCommandRequest { command: "server init".into() };
     let answer = client.send_admin_command(command).await.unwrap().into_inner().result;
     assert!(answer.contains("Server successfully received init signal"), "{answer}");
 }
 
-/// What is said and refused whatever the store.
+/// Command-line output and errors that do not depend on the store.
 mod command_line {
     use super::*;
 
@@ -314,7 +314,7 @@ mod command_line {
         assert!(String::from_utf8_lossy(&output.stderr).contains("cannot listen on"));
     }
 
-    /// A pipe that is not read stands for a disk that does not answer.
+    /// An unread pipe simulates an unresponsive disk.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_log_file_that_stands_still_holds_up_neither_clients_nor_the_end() {
         let dir = tempfile::tempdir().unwrap();
@@ -334,7 +334,7 @@ mod command_line {
 
         let mut client = connect(port.unwrap()).await;
         let shard = create(&mut client, "s", 1).await[0];
-        // Each call logs a few lines, and a pipe takes 64 KiB.
+        // Each call logs a few lines, and a pipe holds 64 KiB.
         for number in 0..300 {
             append(&mut client, shard, &number.to_string()).await;
         }
@@ -377,7 +377,7 @@ mod command_line {
         );
         let path = dir.path().join("config.yaml");
         std::fs::write(&path, yaml).unwrap();
-        // The port of the file is not free for everybody: the flag wins.
+        // The port in the file may be unavailable. The flag overrides it.
         let child = Command::new(BINARY)
             .args(["--port", "0", "--config-path", path.to_str().unwrap()])
             .env("HSTREAM_INTERNAL_STARTUP_EXTRA_DELAY_MS", "50")
@@ -389,7 +389,7 @@ mod command_line {
             async move { text.contains("recovered tasks").then_some(text) }
         })
         .await;
-        // Word for word what harnesses of published servers wait for, in this order.
+        // Test harnesses for upstream servers wait for these exact lines, in this order.
         let mut rest = text.as_str();
         for marker in [
             "Server is started on port ",
@@ -417,7 +417,7 @@ mod command_line {
         assert!(data_dir.exists());
     }
 
-    /// What a process that goes on has logged, once it holds all of these.
+    /// Waits until a running process has logged all of `words` and returns its output.
     async fn logged(log: &Path, words: &[&str]) -> String {
         hstream_testkit::eventually("the log says it", DEADLINE, || {
             let text = std::fs::read_to_string(log).unwrap_or_default();
@@ -433,7 +433,7 @@ mod command_line {
         std::fs::write(&path, "hserver:\n  port: 0\n  internal-port: 0\n").unwrap();
         let mut command = Command::new(BINARY);
         command.arg("--config-path").arg(&path).arg("--file-log-path").arg(&log);
-        // What a kubelet sets beside the services `hstream` and `hstream-internal`.
+        // The kubelet sets these variables for the services `hstream` and `hstream-internal`.
         for (service, port) in [("HSTREAM", 6570), ("HSTREAM_INTERNAL", 6571)] {
             let address = format!("tcp://10.96.12.7:{port}");
             command
@@ -450,7 +450,7 @@ mod command_line {
             let warning = text.lines().find(|line| line.contains(name)).unwrap();
             assert!(warning.starts_with("[WARNING]") && warning.contains("IGNORED"), "{warning}");
         }
-        // Anything else that is no port is still a mistake.
+        // Any other invalid port is still an error.
         let output = Command::new(BINARY).env("HSTREAM_PORT", "many").output().unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains("invalid value 'many'"));
     }
@@ -459,7 +459,7 @@ mod command_line {
     async fn a_node_whose_name_cannot_be_looked_up_yet_waits_and_says_so() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
-        // Too long for a name, so that no server of names is asked.
+        // The label is too long for DNS, so resolution fails without querying a name server.
         let name = "x".repeat(64);
         let mut command = Command::new(BINARY);
         command
@@ -507,7 +507,7 @@ mod command_line {
     }
 }
 
-/// About the embedded store itself.
+/// Tests specific to the embedded store.
 mod embedded {
     use super::*;
 
@@ -523,7 +523,7 @@ mod embedded {
         server.kill().unwrap();
     }
 
-    /// What a snapshot of the volume holds: every file as it is at one moment, while the server appends and consumers acknowledge.
+    /// Simulates a volume snapshot: copies all files at one instant while the server appends and consumers acknowledge.
     fn snapshot(server: &ServerProcess, data_dir: &Path) -> tempfile::TempDir {
         let copy = tempfile::tempdir().unwrap();
         server.pause().unwrap();
@@ -584,7 +584,7 @@ mod embedded {
                 .collect();
             let lost: Vec<_> = acknowledged.iter().filter(|id| !found.contains(id)).collect();
             assert!(lost.is_empty(), "{lost:?} of {} are lost in round {round}", acknowledged.len());
-            // Its subscription goes on, and it takes more.
+            // The restored server resumes the subscription and accepts new appends.
             let last = append(&mut client, shard, "later").await;
             let mut consumer = consumer::Consumer::attach(&client, "sub", "c").await.unwrap();
             while consumer.next_id().await != last {}

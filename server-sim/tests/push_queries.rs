@@ -24,7 +24,7 @@ use tonic::{Code, Request, Status, Streaming};
 const SECRET: Bytes = Bytes::from_static(b"sixteen random b");
 const SELECT: &str = "SELECT * FROM rows;";
 
-/// A node over a store that the test can look into, with the stream `rows`.
+/// A node with the stream `rows`, on a store that the test can inspect.
 struct Fixture {
     store: EmbeddedStore,
     node: Node,
@@ -129,7 +129,7 @@ async fn one_call_starts_reads_and_closes_a_query_and_received_rows_are_not_kept
     poll("the first row is deleted", async || scene.store.log().trim_point(results) == Ok(received + 1))
         .await;
 
-    // A repeated start finds the query, and a row that was not acknowledged comes again.
+    // A repeated start finds the existing query, and the unacknowledged row is redelivered.
     assert_eq!(scene.call("", start()).await.unwrap().rows().await.0, ["b 1"]);
 
     call.requests.send(PushQueryRequest { close: true, ..PushQueryRequest::default() }).unwrap();

@@ -45,7 +45,7 @@ async fn texts(client: &mut Client, stream: &str) -> Vec<String> {
     all
 }
 
-/// Waits until a stream has these results of rows.
+/// Waits until a stream contains the results for these rows, and checks them.
 async fn results(client: &mut Client, stream: &str, rows: &[&str]) {
     let rows: Vec<String> = rows.iter().map(|row| (*row).to_owned()).collect();
     poll("all results are there", async || texts(client, stream).await.len() >= rows.len()).await;
@@ -68,11 +68,11 @@ async fn what_is_appended_after_a_query_was_created_is_in_its_result_once() {
     );
     assert_eq!(query.status, TaskStatusPb::TaskRunning as i32);
     results(&mut node.client, "numbered", &["a first"]).await;
-    // From the beginning, if it is asked for.
+    // A query reads from the beginning on request.
     let sql = "CREATE STREAM whole AS SELECT * FROM rows WITH (START = EARLIEST);";
     make(&mut node.client, "whole", sql).await.unwrap();
     results(&mut node.client, "whole", &["a before", "a first"]).await;
-    // Another process goes on where this one stops.
+    // The query resumes after a restart.
     node.stop().await;
     let mut node = start(folder.path()).await;
     append(&mut node.client, shard, "a second").await;
@@ -109,7 +109,7 @@ async fn a_query_keeps_its_place_through_all_that_its_user_does() {
     resume(client, "q").await.unwrap();
     results(client, "numbered", &["a1", "a2", "a3"]).await;
 
-    // Another statement, and another name for the same query.
+    // Replacing the statement under another query name keeps the original id.
     let other = create(client, "others", 1).await[0];
     let sql = "CREATE OR REPLACE STREAM numbered AS SELECT * FROM rows, others;";
     assert_eq!(make(client, "r", sql).await.unwrap().id, "q");
@@ -149,14 +149,14 @@ async fn what_makes_no_query_is_refused_with_the_codes_that_clients_know() {
         let refused = refusal(make(client, id, sql).await);
         assert_eq!((refused.0, refused.1.map(|body| body.0)), (code, Some(number)), "{id}: {sql}");
     }
-    // None of them has left anything.
+    // The rejected statements left nothing behind.
     let listed = client.list_streams(ListStreamsRequest {}).await.unwrap().into_inner().streams;
     assert_eq!(
         listed.iter().map(|stream| stream.stream_name.as_str()).collect::<Vec<_>>(),
         ["numbered", "rows"]
     );
     assert_eq!(client.list_queries(ListQueriesRequest {}).await.unwrap().into_inner().queries.len(), 1);
-    // Names of a namespace are behind it.
+    // The namespace is a prefix of the names.
     create(client, "team_rows", 1).await;
     let (sql, namespace) = ("CREATE STREAM b AS SELECT * FROM rows;".into(), "team_".into());
     let request = CreateQueryWithNamespaceRequest { sql, query_name: "r".into(), namespace };
@@ -185,10 +185,10 @@ async fn a_source_stays_while_a_query_reads_it_and_a_lost_result_is_told() {
     .await;
     resume(client, "q").await.unwrap();
     append(client, shard, "a2").await;
-    // Its first result went with the old stream.
+    // The first result was deleted with the old stream.
     poll("it goes on", async || texts(client, "numbered").await == ["a2 2"]).await;
 
-    // By force the name goes, and the query reads what is left.
+    // A forced deletion frees the name, and the query reads the remaining records.
     append(client, shard, "a3").await;
     client.delete_stream(drop_it("rows", true)).await.unwrap();
     poll("it reads on", async || texts(client, "numbered").await == ["a2 2", "a3 3"]).await;
@@ -223,7 +223,7 @@ async fn records_that_fail_go_to_the_dead_letter_stream_of_the_query() {
         ("dead-letter-record-id", format!("{shard}-{}-{}", id.batch_id, id.batch_index)),
     ];
     assert_eq!(*attributes, expected.map(|(name, value)| (name.to_owned(), value)).into());
-    // What is put aside must not come back.
+    // Dead letters must not feed back into the query's input.
     let sql = "CREATE STREAM again AS SELECT * FROM rows WITH (DEAD_LETTER_STREAM = rows);";
     assert_eq!(refusal(make(client, "r", sql).await).1.unwrap().0, 402);
     let sql = "INSERT INTO rows SELECT * FROM wrong;";
@@ -254,7 +254,7 @@ async fn no_client_reaches_a_journal() {
     let shard = create(client, "rows", 1).await[0];
     make(client, "q", "CREATE STREAM numbered AS SELECT * FROM rows;").await.unwrap();
     let result = shards(client, "numbered").await[0];
-    // Identities are handed out in a row.
+    // Shard ids are allocated sequentially.
     let hidden: Vec<u64> = (result + 1..result + 80).collect();
     for shard in hidden {
         let trimmed = client.trim_shard(TrimShardRequest { shard_id: shard, ..Default::default() }).await;
@@ -274,7 +274,7 @@ async fn no_client_reaches_a_journal() {
     node.stop().await;
 }
 
-/// The numbers of a view by their letters.
+/// Returns the rows of a view as pairs of letter and number.
 async fn select(client: &mut Client, view: &str) -> Result<Vec<(String, f64)>, Status> {
     let request = ExecuteViewQueryRequest { sql: format!("SELECT * FROM {view};") };
     let rows = client.execute_view_query(request).await?.into_inner().results;
@@ -297,7 +297,7 @@ async fn a_view_has_what_its_reader_has_appended_before() {
         assert_eq!(select(&mut node.client, "numbers").await.unwrap(), [("a".into(), f64::from(last))]);
     }
     node.stop().await;
-    // It is there as soon as the node is.
+    // The view is available as soon as the node starts.
     let mut node = start(folder.path()).await;
     let client = &mut node.client;
     append(client, shard, "b").await;

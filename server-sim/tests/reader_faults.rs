@@ -16,13 +16,13 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(20);
 const SHARD: ShardId = 5;
 
-/// A store and its readers without the wire.
+/// A store and its readers without the gRPC layer.
 struct Stack {
     store: EmbeddedStore,
     readers: PolledReaders,
 }
 
-/// Nobody else uses the store.
+/// Returns the ownership of a node that has exclusive use of the store.
 fn alone() -> Arc<Ownership> {
     Ownership::alone(Arc::new(Session::exclusive(NodeId(1))))
 }
@@ -84,7 +84,7 @@ async fn after_a_power_loss_a_reader_repeats_its_last_answer_and_passes_nothing_
     let disk = FaultDisk::new();
     let (stack, lsns) = fresh(&disk).await;
     assert_eq!(stack.poll(1).await, lsns[..1]);
-    // The first answer was received, because there is a second poll; the answer to that may be lost.
+    // The second poll confirms the first response. The second response may still be lost.
     assert_eq!(stack.poll(2).await, lsns[1..3]);
     tokio::time::timeout(DEADLINE, async {
         while stack.store.meta().list("reader-position/").await.unwrap().is_empty() {
@@ -123,7 +123,7 @@ async fn a_position_belongs_to_one_reader_and_goes_with_it() {
         timeout_ms: 0,
     };
     stack.readers.create(reader).await.unwrap();
-    // As a position written late by a poll of the reader before it.
+    // Simulate a late position write by the previous reader with this name.
     let late = Bytes::from(format!("1 {}", lsns[3]));
     let any = hstream_server::store::Expect::Any;
     stack.store.meta().put("reader-position/r", late.clone(), any).await.unwrap();

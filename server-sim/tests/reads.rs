@@ -34,7 +34,7 @@ async fn a_read_without_end_follows_the_tail() {
     while let Some(message) = next(&mut answer).await {
         received.extend(message.received_records);
     }
-    // Two batches were asked for, over the whole call.
+    // The limit of two batches applies to the whole call.
     assert_eq!(payloads(&received), ["x", "y"]);
     node.stop().await;
 }
@@ -133,7 +133,7 @@ async fn several_shards_are_read_in_one_call_each_from_its_own_place() {
         ..Default::default()
     };
     let at = |id: RecordId| Some(ShardOffset { offset: Some(shard_offset::Offset::RecordOffset(id)) });
-    // The last one is empty.
+    // The last read is empty.
     let reads = vec![
         read(0, special(SpecialOffset::Earliest)),
         read(2, at(second[2])),
@@ -192,7 +192,7 @@ async fn records_of_one_key_come_as_fast_as_asked_for() {
     }
     assert_eq!(received.len(), 3);
     requests.send(ReadStreamByKeyRequest { read_record_count: 100, ..Default::default() }).await.unwrap();
-    // More was asked for than there is: the call ends by itself.
+    // The credit exceeds the remaining records, so the server ends the call.
     while let Some(message) = next(&mut answer).await {
         received.extend(message.received_records);
     }
@@ -216,7 +216,7 @@ async fn polled_readers_advance_wait_and_survive_a_restart() {
     node.client.create_shard_reader(request.clone()).await.unwrap();
     assert_eq!(refusal(node.client.create_shard_reader(request).await).0, Code::AlreadyExists);
     let poll = ReadShardRequest { reader_id: "reader".into(), max_records: 2 };
-    // The poll is there before the data.
+    // The poll arrives before the data.
     let mut client = node.client.clone();
     let first = poll.clone();
     let waiting = tokio::spawn(async move { client.read_shard(first).await });
@@ -268,7 +268,7 @@ async fn a_poll_answers_with_as_many_batches_as_were_asked_for() {
     node.stop().await;
 }
 
-/// Programs that read until a poll is empty would stop there.
+/// An empty poll here would stop programs that read until a poll is empty.
 #[tokio::test]
 async fn a_polled_reader_that_begins_behind_a_batch_gives_the_next_one() {
     let dir = tempfile::tempdir().unwrap();
@@ -324,7 +324,7 @@ async fn times_select_exactly_what_was_appended_then() {
     let shard = create(client, "s", 1).await[0];
     append(client, shard, "first").await;
     let first = append_time(&read_all(client, shard).await[0]);
-    // Until the clock of the appends has moved.
+    // Append until the append time advances.
     let last = loop {
         append(client, shard, "more").await;
         let last = append_time(read_all(client, shard).await.last().unwrap());

@@ -27,13 +27,13 @@ use tonic::{Code, Request, Status};
 
 const OWNER: &str = "Basic owner";
 const GUEST: &str = "Basic guest";
-/// In all names that the guest has no business with.
+/// Appears in every name that the guest must not access.
 const PRIVATE: &str = "private";
-/// Calls whose answers repeat what was asked and tell nothing else.
+/// Calls whose responses only echo the request.
 const REPEAT: [&str; 6] =
     ["Echo", "LookupShard", "LookupSubscription", "LookupShardReader", "CheckSubscriptionExist", "ParseSql"];
 
-/// Messages as bytes.
+/// A codec that passes messages as raw bytes.
 #[derive(Debug, Clone, Copy, Default)]
 struct Raw;
 
@@ -71,7 +71,7 @@ impl Decoder for Raw {
     }
 }
 
-/// Calls with a token.
+/// A client that sends a token.
 struct Caller {
     channel: Channel,
     token: MetadataValue<Ascii>,
@@ -84,7 +84,7 @@ impl Caller {
         Caller { channel, token: MetadataValue::from_static(token) }
     }
 
-    /// All that is answered to one message, as one text.
+    /// Sends one message and returns all responses as one string.
     async fn call(&self, path: &str, message: Bytes) -> Result<String, Status> {
         let mut grpc = Grpc::new(self.channel.clone());
         grpc.ready().await.unwrap();
@@ -102,7 +102,7 @@ impl Caller {
     }
 }
 
-/// A message about the private stream: each field of every name and number has the one that it could mean.
+/// Builds a message about the private stream, choosing a plausible value for each field from its name and type.
 fn about(message: &MessageDescriptor, shard: u64, depth: usize) -> DynamicMessage {
     let mut filled = DynamicMessage::new(message.clone());
     for field in message.fields() {
@@ -133,7 +133,7 @@ fn value(field: &FieldDescriptor, shard: u64, depth: usize) -> Field {
             let head = if creates { "CREATE STREAM copy AS" } else { "" };
             Field::String(format!(r#"{head} SELECT * FROM "private-stream";"#))
         }
-        // A time series.
+        // This field names a time series.
         Kind::String if name == "method" => Field::String("appends".into()),
         Kind::String if name.contains("sub") => Field::String("private-sub".into()),
         Kind::String if name.contains("reader") => Field::String("private-reader".into()),
@@ -151,7 +151,7 @@ fn value(field: &FieldDescriptor, shard: u64, depth: usize) -> Field {
     }
 }
 
-/// A node with a stream, its subscription, its reader and a record, and the id of its shard.
+/// Starts a node with a stream, a subscription, a reader and a record. Also returns the shard id.
 async fn start(dir: &tempfile::TempDir) -> (TestNode, u64) {
     let tokens =
         Tokens::new(["owner", "guest name=guest read:open-* write:open-* manage:open-*"].map(str::to_owned));
@@ -184,7 +184,7 @@ async fn start(dir: &tempfile::TempDir) -> (TestNode, u64) {
     (node, shard)
 }
 
-/// What the owner sees of everything; a guest must not have changed it.
+/// Returns all state visible to the owner, to check that a guest has not changed it.
 async fn state(node: &TestNode) -> String {
     let port = node.node.http_address().unwrap();
     let mut seen = String::new();
@@ -284,7 +284,7 @@ async fn no_command_tells_or_does_anything_with_a_stream_that_the_token_does_not
     node.stop().await;
 }
 
-/// A body for a schema of the document, about the private stream.
+/// Builds a request body about the private stream from an OpenAPI schema.
 fn body(document: &Value, schema: &Value) -> Value {
     if let Some(reference) = schema["$ref"].as_str() {
         return body(document, document.pointer(reference.trim_start_matches('#')).unwrap());
@@ -400,7 +400,7 @@ async fn what_a_token_allows_is_done() {
     node.node.shutdown(Duration::from_secs(5)).await;
 }
 
-/// The tests of SQL cover the other long calls; our client ends a read by key at the present tail.
+/// The SQL tests cover the other long-running calls. Our client ends a read by key at the current tail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_by_key_ends_when_its_token_loses_the_right() {
     let dir = tempfile::tempdir().unwrap();
@@ -424,7 +424,7 @@ async fn a_read_by_key_ends_when_its_token_loses_the_right() {
         until: at_record(RecordId { shard_id, batch_id: u64::MAX / 2, batch_index: 0 }),
         ..Default::default()
     };
-    // One call has named its stream when the right goes, the other one names it afterwards.
+    // One call names its stream before the right is revoked, and the other names it afterwards.
     let mut calls = Vec::new();
     for is_early in [true, false] {
         let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();

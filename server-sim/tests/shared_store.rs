@@ -14,7 +14,7 @@ use std::time::Duration;
 use support::*;
 use tonic::Code;
 
-/// Servers whose messages are large enough for the largest batch there is by default.
+/// A NATS deployment whose payload limit fits the default maximum batch size.
 static NATS: LazyLock<Nats> = LazyLock::new(|| {
     Nats::start(NatsOptions { max_payload: Some(8 << 20), ..NatsOptions::default() }).unwrap()
 });
@@ -25,7 +25,7 @@ fn url() -> String {
 
 fn config(url: &str, id: u32) -> NodeConfig {
     let store = Some(JetStreamOptions::new(url.parse().unwrap()));
-    // Where nothing may be written.
+    // The node must not write to its data directory.
     NodeConfig { port: 0, server_id: id, data_dir: "/nowhere/at/all".into(), store, ..NodeConfig::default() }
 }
 
@@ -51,18 +51,18 @@ async fn a_node_finds_its_streams_and_records_again_wherever_it_starts() {
 async fn a_second_node_that_knows_nobody_is_refused_while_the_first_one_runs() {
     let url = url();
     let mut short = config(&url, 1);
-    // Shorter than usual, because it is waited for, and longer than a busy machine keeps a node from renewing it.
+    // The lease is short because the test waits for it, but long enough for timely renewal on a busy machine.
     short.cluster.lease = Duration::from_secs(2);
     let first = TestNode::start_with(short.clone()).await;
     let other = Node::start(NodeConfig { server_id: 2, ..short.clone() }).await.unwrap_err();
     assert!(matches!(other, StartError::NotAlone { .. }), "{other:?}");
     let text = other.to_string();
     assert!(text.contains("node 1 at 127.0.0.1:") && text.contains("--seed-nodes"), "{text}");
-    // The same number elsewhere.
+    // Start a second node with the same id at another address.
     let same = Node::start(short.clone()).await.unwrap_err().to_string();
     assert!(same.contains("node 1 runs already") && same.contains("--server-id"), "{same}");
     first.stop().await;
-    // At once, because the first one has said goodbye.
+    // The start succeeds immediately, because the first node shut down cleanly.
     TestNode::start_with(NodeConfig { server_id: 2, ..short }).await.stop().await;
 }
 
@@ -101,7 +101,7 @@ async fn appends_are_refused_while_the_servers_are_away_and_go_on_afterwards() {
     node.stop().await;
 }
 
-/// Creates a stream at one node, appends at all and reads at all.
+/// Creates a stream on one node, then appends and reads on every node.
 async fn works_on_all(ports: &[u16]) {
     let mut clients = Vec::new();
     for port in ports {

@@ -19,7 +19,7 @@ async fn one(client: &mut Client, stat: Stat) -> HashMap<String, i64> {
     answer.stats_values.remove(0).stat_values
 }
 
-/// A statistic by its number.
+/// Builds a statistic of one family from its enum value.
 type Family = fn(i32) -> Stat;
 
 fn of_stream(stat: StreamStats) -> Stat {
@@ -58,7 +58,7 @@ async fn every_statistic_there_is_has_a_map() {
             assert_eq!(value.stat_values, expected, "{:?}", value.stat_type);
         }
     }
-    // Numbers behind the last one are answered as errors, next to what can be answered.
+    // Unknown enum values return errors alongside the results for known values.
     let unknown: Vec<Stat> = families.iter().map(|(stat, count, _)| stat(*count)).collect();
     let answer = ask(client, &[&unknown[..], &[of_stream(StreamStats::AppendTotal)]].concat()).await;
     let refused: Vec<Stat> =
@@ -139,7 +139,7 @@ async fn deliveries_acknowledgements_and_redeliveries_are_counted_for_their_subs
     client.append(append_request(shard, records)).await.unwrap();
     let received = consumer.next().await;
     assert_eq!(one(client, of_subscription(SubscriptionStats::ChecklistSize)).await["sub"], 1);
-    // One is acknowledged, the others come again.
+    // One record is acknowledged and the others are redelivered.
     consumer.ack(received.record_ids[..1].to_vec()).await;
     let again = consumer.next().await;
     consumer.ack(again.record_ids.clone()).await;
@@ -165,7 +165,7 @@ async fn deliveries_acknowledgements_and_redeliveries_are_counted_for_their_subs
     }
     assert!(one(client, of_subscription(SubscriptionStats::SendOutBytes)).await["sub"] > 0);
     let deadline = Instant::now() + DEADLINE;
-    // The dispatcher takes note a moment after the acknowledgement.
+    // The dispatcher updates the statistic shortly after the acknowledgement.
     while one(client, of_subscription(SubscriptionStats::ChecklistSize)).await["sub"] > 0 {
         assert!(Instant::now() < deadline);
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -189,7 +189,7 @@ async fn what_is_deleted_is_forgotten_and_what_is_created_again_starts_at_zero()
     client.delete_stream(delete).await.unwrap();
     assert!(one(client, of_stream(StreamStats::AppendTotal)).await.is_empty());
     assert!(one(client, of_subscription(SubscriptionStats::SendOutRecords)).await.is_empty());
-    // Calls that name what is not there count nothing for anybody.
+    // Appends to missing shards are not counted for any stream.
     client.append(append_request(shard, batch(vec![record("", "late")]))).await.unwrap_err();
     client.append(append_request(77, batch(vec![record("", "never")]))).await.unwrap_err();
     assert!(one(client, of_stream(StreamStats::AppendTotal)).await.is_empty());
@@ -213,7 +213,7 @@ async fn an_archived_stream_is_counted_no_more() {
     let delete = DeleteStreamRequest { stream_name: "s".into(), force: true, ..Default::default() };
     client.delete_stream(delete).await.unwrap();
     create(client, "s", 1).await;
-    // Its subscription still reads it; that is not counted for the new stream of the old name.
+    // The subscription still reads the deleted stream. Those reads do not count for the new stream with the same name.
     let mut consumer = attach(client, "sub", "c").await;
     assert_eq!(consumer.take().await, ["x"]);
     assert_eq!(one(client, of_stream(StreamStats::ReadInBatches)).await["s"], 0);
@@ -256,14 +256,14 @@ async fn time_series_answer_one_rate_per_interval() {
     }
     let intervals = vec![60_000, 600_000];
     let rates = series(client, "append_in_records", "s", Some(intervals.clone())).await.unwrap();
-    // Twenty records in the life of the stream, which is at least the second it is taken to last.
+    // The rate is twenty records over the stream's age, which counts as at least one second.
     let least = 20.0 / started.elapsed().as_secs_f64().max(1.0);
     assert!(rates.len() == 2 && rates.iter().all(|rate| (least * 0.9..=20.0).contains(rate)), "{rates:?}");
     let appends = series(client, "appends", "s", Some(intervals.clone())).await.unwrap();
     assert!(appends[0] > rates[0], "bytes are more than records");
     assert_eq!(series(client, "append_failed_requests", "s", Some(vec![4_000])).await, Some(vec![0.0]));
     assert_eq!(series(client, "append_in_requests", "s", Some(vec![])).await, Some(vec![]));
-    // Nothing to tell is told by absence.
+    // The response omits the series if there is no data.
     assert_eq!(series(client, "appends", "s", None).await, None);
     assert_eq!(series(client, "appends", "silent", Some(intervals.clone())).await, None);
     assert_eq!(series(client, "appends", "no stream", Some(intervals.clone())).await, None);

@@ -108,7 +108,7 @@ async fn malformed_requests_are_refused_with_published_statuses_and_codes() {
     let prefix = ListStreamsWithPrefixRequest { prefix: String::new() };
     let (code, text) = refusal(client.list_streams_with_prefix(prefix).await);
     assert_eq!((code, text.unwrap().0), (Code::InvalidArgument, 204));
-    // Published clients tell these by the absence of a JSON body.
+    // Upstream clients recognise these errors by the absence of a JSON body.
     let outcome = client.list_shards(ListShardsRequest { stream_name: "none".into() }).await;
     assert_eq!(refusal(outcome), (Code::Unavailable, None));
     let tail = GetTailRecordIdRequest { stream_name: "none".into(), shard_id: 5 };
@@ -129,7 +129,7 @@ async fn trims_remove_what_they_name() {
     for payload in ["a", "b", "c", "d"] {
         ids.push(append(client, shard, payload).await);
     }
-    // By record ids: the named batch stays.
+    // Trimming by record ids keeps the named batch.
     let request = TrimShardsRequest {
         stream_name: "s".into(),
         record_ids: vec![ids[1].to_string(), ids[2].to_string()],
@@ -137,19 +137,19 @@ async fn trims_remove_what_they_name() {
     let answer = client.trim_shards(request).await.unwrap().into_inner();
     assert_eq!(answer.trim_points[&shard], ids[1].to_string());
     assert_eq!(payloads(&read_all(client, shard).await), ["b", "c", "d"]);
-    // By shard: the named batch goes.
+    // Trimming by shard removes the named batch.
     let request =
         TrimShardRequest { stream_name: String::new(), shard_id: shard, trim_point: at_record(ids[1]) };
     client.trim_shard(request).await.unwrap();
     assert_eq!(payloads(&read_all(client, shard).await), ["c", "d"]);
-    // One malformed id, and nothing is trimmed.
+    // If one id is malformed, nothing is trimmed.
     let record_ids = vec![ids[3].to_string(), "1-2".into()];
     let outcome = client.trim_shards(TrimShardsRequest { stream_name: "s".into(), record_ids }).await;
     assert_eq!(refusal(outcome), (Code::InvalidArgument, body(209, "InvalidRecordId", json!("1-2"))));
     assert_eq!(payloads(&read_all(client, shard).await), ["c", "d"]);
     let outcome = client.trim_stream(TrimStreamRequest { stream_name: "s".into(), trim_point: None }).await;
     assert_eq!(refusal(outcome).1.unwrap().0, 208);
-    // Everything.
+    // Trim everything.
     let latest =
         StreamOffset { offset: Some(stream_offset::Offset::SpecialOffset(SpecialOffset::Latest as i32)) };
     let request = TrimStreamRequest { stream_name: "s".into(), trim_point: Some(latest) };
@@ -177,7 +177,7 @@ async fn trims_before_a_time_leave_the_records_of_that_time() {
         request
     };
     let points = |answer: tonic::Response<TrimShardsResponse>| answer.into_inner().trim_points;
-    // Longer ago than anything: the first records stay where they are.
+    // A time before all records trims nothing.
     for time in ["1000000000000", "-5"] {
         let told = points(client.trim_shards(trim("s", &[], time)).await.unwrap());
         assert_eq!(told.keys().collect::<HashSet<_>>(), shards.iter().collect());
@@ -187,12 +187,12 @@ async fn trims_before_a_time_leave_the_records_of_that_time() {
             assert_eq!(payloads(&stored), ["old"]);
         }
     }
-    // A time to come, of one shard only.
+    // Trim a single shard up to a future time.
     let (future, named) = ("4000000000000", format!("{}-0-0", shards[0]));
     let told = points(client.trim_shards(trim("s", &[&named], future)).await.unwrap());
     assert_eq!(told.len(), 1);
     let new = append(client, shards[0], "new").await;
-    // Over JetStream ids have gaps.
+    // On JetStream, ids have gaps.
     assert!(told[&shards[0]].parse::<RecordId>().unwrap() <= new, "what comes later stays: {told:?} {new}");
     assert_eq!(payloads(&read_all(client, shards[0]).await), ["new"]);
     assert_eq!(payloads(&read_all(client, shards[1]).await), ["old"]);

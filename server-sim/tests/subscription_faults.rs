@@ -22,14 +22,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 use tonic::metadata::MetadataMap;
 
-/// A server without its wire.
+/// A server without the gRPC layer.
 pub struct Stack {
     pub store: EmbeddedStore,
     pub streams: Arc<Streams>,
     pub subscriptions: Arc<Subscriptions>,
 }
 
-/// Nobody else uses the store.
+/// Returns the ownership of a node that has exclusive use of the store.
 fn alone() -> Arc<Ownership> {
     Ownership::alone(Arc::new(Session::exclusive(NodeId(1))))
 }
@@ -43,7 +43,7 @@ impl Stack {
         Stack { store, streams, subscriptions }
     }
 
-    /// A stream "s" of one shard, read by the subscription "sub".
+    /// Creates a single-shard stream "s" with the subscription "sub".
     pub async fn fresh(disk: &FaultDisk) -> (Stack, ShardId) {
         let stack = Stack::open(disk).await;
         let new = NewStream { name: "s".into(), replication_factor: None, backlog_secs: 0, shard_count: 1 };
@@ -174,7 +174,7 @@ async fn acknowledgements_that_open_a_call_count() {
     let lsn = stack.append(shard).await;
     let mut consumer = stack.attach(vec![]).await;
     let id = consumer.next_id().await;
-    // Cut off before it could acknowledge.
+    // The consumer disconnects before it acknowledges.
     drop(consumer);
     stack.attach(vec![id]).await.finish().await;
     assert_eq!(stack.committed().await, lsn);
@@ -193,12 +193,12 @@ async fn acknowledgements_that_arrived_before_a_cancel_count() {
     for _ in 0..16 {
         ids.push(consumer.next_id().await);
     }
-    // All in one go, so that they lie there unread when the call is gone.
+    // Send without yielding, so that the acknowledgements are still unread when the call is dropped.
     for id in ids {
         consumer.requests.as_ref().unwrap().try_send(fetch_request("", "", vec![id])).unwrap();
     }
     drop(consumer);
-    // Its name is free at once.
+    // The consumer name can be reused immediately.
     let next = stack.attach(vec![]).await;
     next.finish().await;
     assert_eq!(stack.committed().await, lsn);
@@ -248,14 +248,14 @@ async fn a_clean_end_makes_the_acknowledgements_of_an_incomplete_batch_durable()
     let (mut seen, mut open) = (0, Vec::new());
     while seen < 130 {
         let ids = consumer.next().await.record_ids;
-        // One of each part stays open.
+        // One record of each part stays unacknowledged.
         seen += ids.len() as u32;
         open.push(ids[0].batch_index);
         consumer.ack(ids[1..].to_vec()).await;
     }
     consumer.finish().await;
 
-    // Another consumer of another process, which knows nothing of what was acknowledged.
+    // After the crash, the new process does not know which records were acknowledged.
     let stack = Stack::open(&disk.crash()).await;
     let mut consumer = stack.attach(vec![]).await;
     let mut again = Vec::new();
@@ -283,19 +283,19 @@ async fn trimmed_records_move_the_checkpoint() {
     let mut consumer = stack.attach(vec![]).await;
     let id = consumer.next_id().await;
     assert_eq!(id.batch_id, kept);
-    // Trimmed before it was delivered; late acknowledgements change nothing.
+    // The batch was trimmed before delivery, so late acknowledgements have no effect.
     consumer.ack(vec![RecordId { batch_id: first, ..id }]).await;
     consumer.finish().await;
     assert_eq!(stack.committed().await, trimmed);
 }
 
-/// Consumers come, acknowledge some of what they get, and go in every way, while records are appended. In the
-/// end everything was delivered and acknowledged, and the checkpoint says so.
+/// Consumers attach, acknowledge some records and disconnect in various ways while appends continue. In the end, the checkpoint must
+/// show that every record was delivered and acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_while_consumers_come_and_go() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
-    // Redelivery has to be quick for what the impatient ones leave behind.
+    // Use a short ack timeout, so that abandoned records are redelivered quickly.
     let impatient = Subscription {
         subscription_id: "impatient".into(),
         stream_name: "s".into(),
@@ -322,7 +322,7 @@ async fn nothing_is_lost_while_consumers_come_and_go() {
             for visit in 0..20 {
                 let mut consumer = stack.attach_to("impatient", &format!("c{consumer}"), vec![]).await;
                 for number in 0..visit {
-                    // Others may have it all.
+                    // Other consumers may hold all the records.
                     let next = tokio::time::timeout(Duration::from_millis(20), consumer.responses.next());
                     let Ok(Some(Ok(message))) = next.await else { break };
                     let id = message.received_records.unwrap().record_ids[0];
@@ -361,7 +361,7 @@ async fn nothing_is_lost_while_consumers_come_and_go() {
     assert_eq!(acked.into_iter().collect::<Vec<_>>(), appended);
 }
 
-/// What `lags` says of "sub", and the consumers there.
+/// Returns the lag and the consumer count that `lags` reports for "sub".
 async fn lag(stack: &Stack) -> (Lag, usize) {
     let lags = stack.subscriptions.lags().await;
     let [of_sub] = &lags[..] else { panic!("one subscription: {lags:?}") };
@@ -374,7 +374,7 @@ async fn the_lag_is_what_is_not_acknowledged_with_and_without_consumers() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     assert_eq!(lag(&stack).await, (Lag::default(), 0));
-    // More than may be in flight: the last one goes out in parts.
+    // The last batch exceeds the in-flight limit, so it is delivered in parts.
     let sizes = [3, 5, 200];
     let mut lsns = Vec::new();
     for records in sizes {

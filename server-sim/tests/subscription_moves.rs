@@ -35,7 +35,7 @@ async fn a_moved_subscription_starts_there_also_after_a_power_loss() {
     let lag = stack.subscriptions.lag("sub").await.unwrap();
     assert_eq!((lag[0].batches, lag[0].committed), (3, lsns[0]));
 
-    // Old acknowledgements mean nothing to the moved subscription.
+    // Old acknowledgements do not affect the moved subscription.
     let other = RecordId { shard_id: shard + 1, batch_id: lsns[1], batch_index: 0 };
     for position in [Position::Earliest, Position::Record(other)] {
         assert!(stack.subscriptions.seek("sub", position, false).await.is_err(), "a consumer is attached");

@@ -12,7 +12,7 @@ use prost::Message as _;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Status};
 
-/// An ack timeout of 0 means the shortest there is.
+/// An ack timeout of 0 selects the minimum.
 fn impatient(id: &str) -> Subscription {
     subscription(id, "s", 0)
 }
@@ -53,7 +53,7 @@ async fn records_delivered_too_often_go_to_the_dead_letter_stream_once() {
     let first = consumer.next().await;
     consumer.ack(vec![first.record_ids[1]]).await;
     let mut again = payloads(&[consumer.next().await]);
-    // Unless its acknowledgement was on its way for longer than the ack timeout.
+    // The acknowledged record is redelivered too if its acknowledgement arrived after the ack timeout.
     again.retain(|payload| payload != "fine");
     assert_eq!(again, ["poison", "poison too"]);
     let mut buried = Vec::new();
@@ -88,7 +88,7 @@ async fn records_delivered_too_often_go_to_the_dead_letter_stream_once() {
     drop(node);
 }
 
-/// Metadata, the dead-letter stream, and what the refusal says.
+/// Request metadata, dead-letter stream, and the expected status code and message.
 type Case<'a> = (&'a [(&'static str, &'a str)], Option<&'a [u8]>, Code, &'a str);
 
 #[tokio::test]
@@ -131,7 +131,7 @@ async fn what_a_lost_consumer_had_reaches_another_at_once_if_asked_for() {
     assert_eq!(payloads(&[lost.next().await]), ["precious"]);
     let mut next = Consumer::attach(&client, "sub", "next").await.unwrap();
     next.silent().await;
-    // Neither a half-close nor an acknowledgement: the connection is gone.
+    // Drop the connection without a half-close or an acknowledgement.
     drop((lost, other));
     assert_eq!(payloads(&[next.next().await]), ["precious"]);
 }
@@ -165,7 +165,7 @@ async fn a_consumer_that_asks_is_told_which_acknowledgements_are_durable() {
     published.silent().await;
 }
 
-/// Rows of the table a command answers.
+/// Sends an admin command and returns the rows of the resulting table.
 async fn table(client: &mut Client, command: &str) -> Vec<Vec<String>> {
     let answer = client.send_admin_command(AdminCommandRequest { command: command.into() }).await.unwrap();
     let answer: serde_json::Value = serde_json::from_str(&answer.into_inner().result).unwrap();
@@ -190,7 +190,7 @@ async fn operators_see_the_lag_and_move_a_subscription() {
     assert_eq!(records, "3");
     assert_eq!((of, newest, unacked), (shard.to_string(), tail.clone(), "0".into()));
     assert!(committed == delivered && committed.parse::<u64>().unwrap() < ids[0].batch_id, "{lag:?}");
-    // LSNs may have gaps: then it says how many batches there are at most.
+    // If the LSNs have gaps, the batch count is an upper bound.
     let dense = start == committed;
     assert!(if dense { behind == "3" } else { behind.parse::<u64>().unwrap() >= 3 }, "{lag:?}");
 

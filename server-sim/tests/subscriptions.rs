@@ -123,13 +123,13 @@ async fn a_clean_end_makes_acknowledgements_durable() {
     let got = node.client.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.unwrap();
     let committed = SubscriptionOffset { shard_id: shard, batch_id: ids[1].batch_id };
     assert_eq!(got.into_inner().offsets, [committed]);
-    // No orderly shutdown.
+    // Drop the node without a graceful shutdown.
     drop(node.client);
     drop(node.node);
 
     let deadline = Instant::now() + DEADLINE;
     let node = loop {
-        // The first node lets go of its directory in the background.
+        // The first node releases its directory in the background.
         let config = hstream_server::node::NodeConfig {
             port: 0,
             data_dir: dir.path().to_owned(),
@@ -263,7 +263,7 @@ async fn consumers_share_shards_and_take_over_from_each_other() {
     }
     let (from_a, from_b) = (a.take().await, b.take().await);
     assert_ne!(from_a, from_b);
-    // Cancelled, not closed.
+    // Cancel the call instead of closing it.
     drop(a);
     wait_for_consumers(&mut node.client, "sub", &["b"]).await;
     for shard in &shards {
@@ -300,7 +300,7 @@ async fn a_joining_consumer_waits_a_moment_for_one_that_acknowledges_nothing() {
     node.stop().await;
 }
 
-/// Takes jobs one at a time and acknowledges each, until all are done; how many it has done.
+/// Receives and acknowledges jobs one at a time until all are done. Returns the number that this consumer handled.
 async fn work(
     mut consumer: Consumer,
     done: &AtomicUsize,
@@ -399,7 +399,7 @@ async fn ids_are_in_short_for_consumers_that_ask_for_it() {
     let [first, mark] = received.record_ids[..] else { panic!("{:?}", received.record_ids) };
     let following = |count| RecordId { shard_id: 0, batch_id: 0, batch_index: count };
     assert_eq!((first.batch_index, mark), (0, following(999)));
-    // All but the records 10 and 999.
+    // Acknowledge all records except 10 and 999.
     let from = |batch_index| RecordId { batch_index, ..first };
     consumer.ack(vec![first, following(9), from(11), following(987)]).await;
     consumer.finish().await;
@@ -494,7 +494,7 @@ async fn a_subscription_outlives_its_streams_name_and_never_adopts_another_strea
     consumer.silent().await;
     consumer.finish().await;
     unsubscribe(client, "sub", false).await.unwrap();
-    // Its last reader gone, the data goes, too.
+    // Deleting the last subscription also deletes the data.
     let gone = client.append(append_request(shard, batch(vec![record("", "x")]))).await;
     assert_eq!(gone.unwrap_err().code(), Code::Unavailable);
     assert_eq!(payloads(&read_all(client, other).await), ["new"]);

@@ -5,12 +5,12 @@ use std::io::{Lines, Write as _};
 use std::path::PathBuf;
 use std::process::ChildStdout;
 
-/// A server for a test, with its folder in a `place` of the test.
+/// A `--for-tests` server whose folder is in a temporary directory that the test chooses.
 struct ForTests {
     process: Killed,
     output: Lines<BufReader<ChildStdout>>,
     folder: PathBuf,
-    /// Number of the server's process, which is a child of the other one.
+    /// Process id of the server, which is a child of `process`.
     server: String,
 }
 
@@ -34,7 +34,7 @@ impl ForTests {
     }
 }
 
-/// What it says before `ok`.
+/// Returns the output lines before `ok`.
 fn answer(output: &mut Lines<BufReader<ChildStdout>>) -> Vec<String> {
     output.map(Result::unwrap).take_while(|line| line != "ok").collect()
 }
@@ -48,18 +48,18 @@ async fn the_next_start_removes_what_killed_servers_have_left_and_nothing_else()
     let left = [killed, paused].map(|of| (of.folder.clone(), of.server.clone()));
     for (folder, server) in &left {
         assert!(folder.join("data").exists());
-        // A process that has ended has no command line, even if its status was not taken yet.
+        // An exited process has an empty command line, even before it is reaped.
         let command_line = format!("/proc/{server}/cmdline");
         let has_ended = async || std::fs::read(&command_line).unwrap_or_default().is_empty().then_some(());
         hstream_testkit::eventually("the server ends", DEADLINE, has_ended).await;
     }
     let start = running.folder.file_name().unwrap().to_str().unwrap().rsplit_once('-').unwrap().0;
-    // Of a server of an earlier release, which may run; a folder of the user behind a link; a folder of another user.
+    // Cleanup must keep the folder of a possibly running older server, a symlinked folder and another user's folder.
     let (earlier, linked, link) = ("hstream-test-Xy3kQ9", "linked", format!("{start}-Xy3kQ9"));
     let mut kept = vec![earlier.to_owned(), linked.to_owned()];
     let foreign = format!("{start}-Xy3kQ8");
     std::fs::create_dir(place.path().join(&foreign)).unwrap();
-    // Only root can give a folder away.
+    // Only root can change a folder's owner.
     match std::os::unix::fs::chown(place.path().join(&foreign), Some(65534), None) {
         Ok(()) => kept.push(foreign),
         Err(_) => std::fs::remove_dir(place.path().join(&foreign)).unwrap(),

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use std::sync::atomic::AtomicU32;
 
-    /// Tokens `t1`, `t2` …, each good for `valid_for`.
+    /// Returns a source of the tokens `t1`, `t2` and so on, each valid for `valid_for`.
     fn counting(valid_for: Option<Duration>) -> (TokenSource, Arc<AtomicU32>) {
         let asked = Arc::new(AtomicU32::new(0));
         let count = asked.clone();
@@ -222,7 +222,7 @@ mod tests {
         let first = source.token().await.unwrap();
         let same = source.token().await.unwrap();
         assert!(source.refused(&first));
-        // The other call that carried it may use the next one, too.
+        // Another call that was rejected with the same token may also retry with the next one.
         assert!(source.refused(&same));
         let second = source.token().await.unwrap();
         assert!(!source.refused(&second), "two in a row are refused: a third would be, too");

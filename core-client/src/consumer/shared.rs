@@ -445,7 +445,7 @@ mod tests {
         }
         tokio::time::advance(Duration::from_secs(2)).await;
         assert_eq!(shared.pull().await.unwrap().unwrap().ids()[0].batch_id, 1);
-        // The second one comes again while it waits; the third one has gone to another consumer.
+        // The second batch is redelivered while it is queued. The third has gone to another consumer.
         assert!(shared.prefetch.renew(0, batch(2).ids()));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(shared.pull().await.unwrap().unwrap().ids()[0].batch_id, 2);

@@ -45,7 +45,7 @@ mod tests {
     #[derive(Debug, Clone, Copy)]
     enum End {
         Reset(h2::Reason),
-        /// A `GOAWAY` with this last stream; then the connection ends.
+        /// Sends `GOAWAY` with this last stream id, then closes the connection.
         GoAway(u32),
         Cut,
     }

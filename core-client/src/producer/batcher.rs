@@ -545,7 +545,7 @@ mod tests {
         assert_eq!(refused[0].0, 1);
         assert_eq!(refused[0].1.kind(), ErrorKind::InvalidArgument);
         assert_eq!(refused[0].1.code(), Some(207));
-        // 16 bytes below the limit is what is left beside the fields around it.
+        // The record fits within the limit together with its enclosing fields.
         let fits = [Record::raw(vec![0; (1 << 20) - 26])];
         assert!(push_all(&mut intake, &fits.iter().collect()).0.is_empty());
     }

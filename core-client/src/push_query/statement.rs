@@ -151,7 +151,7 @@ mod tests {
                 "SELECT a FROM s EMIT CHANGES WITH (START = EARLIEST)",
                 "SELECT a FROM s              WITH (START = EARLIEST);",
             ),
-            // No other place is meant.
+            // The same words elsewhere in the statement are kept.
             ("SELECT 'EMIT CHANGES' FROM s", "SELECT 'EMIT CHANGES' FROM s;"),
             ("SELECT emit, changes FROM s", "SELECT emit, changes FROM s;"),
             ("SELECT a FROM s EMIT FINAL;", "SELECT a FROM s EMIT FINAL;"),

@@ -317,7 +317,7 @@ mod tests {
         let receiver = queue.clone();
         queue.push(line("of the parent"));
         let held = queue.0.state.lock();
-        // Twice: a child may fork, too.
+        // Repeat, because a child may fork too.
         for _ in 0..2 {
             queue.after_fork();
             receiver.push(line("of the child"));

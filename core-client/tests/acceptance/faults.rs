@@ -5,7 +5,7 @@ use hstream_testkit::{Ending, Flow, Link, Way, eventually};
 use hstreamdb::{Client, Consumer, ErrorKind, Offset, Producer, Reader, Record, RecordBatch};
 use std::time::Duration;
 
-/// What happens to the network for good.
+/// A permanent network fault.
 #[derive(Debug, Clone, Copy)]
 enum Disruption {
     BlackHole,
@@ -14,15 +14,15 @@ enum Disruption {
     Crawling,
 }
 
-/// All that a program may have open when it happens.
+/// Every kind of handle that an application may have open during the fault.
 struct Program {
     link: Link,
     client: Client,
     producer: Producer,
-    /// Would go on trying for two minutes.
+    /// Retries for two minutes.
     patient: Producer,
     consumer: Consumer,
-    /// Would go on trying for ever.
+    /// Retries indefinitely.
     lasting: Consumer,
     follower: Reader,
 }
@@ -41,7 +41,7 @@ impl Program {
             .unwrap()
             .set("retry_max_ms", 50)
             .unwrap();
-        // What is little time for a good network may be none at all on a busy machine.
+        // Retry, because the short timeouts may expire on a busy machine.
         let client =
             eventually("a client", WAIT_TIMEOUT, || async { builder.clone().connect().await.ok() }).await;
         let producer = client.producer("s").delivery_timeout(Duration::from_millis(800));
@@ -53,7 +53,7 @@ impl Program {
         let consumer = soon(consumer.start()).await.unwrap();
         let batch = soon(consumer.next_batch()).await.unwrap().unwrap();
         consumer.ack_batch(&batch).unwrap();
-        // Its acknowledgement is still to be sent when the trouble begins.
+        // This consumer's acknowledgement is still buffered when the fault starts.
         let lasting = client.consumer(&format!("lasting{number}")).set("ack_max_age_ms", 600_000).unwrap();
         let lasting = soon(lasting.start()).await.unwrap();
         let batch = soon(lasting.next_batch()).await.unwrap().unwrap();
@@ -79,7 +79,7 @@ impl Program {
         }
     }
 
-    /// Every call there is ends, and says the right thing about what was appended.
+    /// Checks that every call returns and reports the outcome of appends correctly.
     async fn end(self, trouble: Disruption) {
         let Program { link: _link, client, producer, patient, consumer, lasting, follower } = self;
         let appends = async {
@@ -123,7 +123,7 @@ impl Program {
             soon(client.shard_reader("s", 1).until(Offset::Latest).open()).await.unwrap_err();
         };
         let consumes = async {
-            // It gives up after a second, as it was told.
+            // The consumer gives up after one second, as configured.
             while soon(consumer.next_batch()).await.is_ok_and(|batch| batch.is_some()) {}
             let report = soon(consumer.stop(Duration::from_millis(100))).await.unwrap();
             assert!(!report.clean, "{trouble:?}: {report:?}");
@@ -139,7 +139,7 @@ impl Program {
             }
         };
         tokio::join!(appends, closes, calls, consumes, reads);
-        // The reader above is still open; closing does not wait for anybody longer than it was told.
+        // The reader above is still open, but `close` must respect its timeout.
         let closed = tokio::time::Instant::now();
         let _ = soon(client.close(Duration::from_millis(500))).await;
         assert!(closed.elapsed() < Duration::from_secs(10), "{trouble:?}: {:?}", closed.elapsed());

@@ -48,9 +48,9 @@ async fn p20_a_recorder_is_told_batches_bytes_retries_lookups_acks_and_reconnect
     let from = SubscriptionOptions::new().offset(StartFrom::Earliest);
     client.create_subscription("sub", "s", from).await.unwrap();
 
-    // One at a time: of several, the lost replies could be refusals of what came before its predecessor.
+    // Keep one batch in flight. Otherwise the lost responses could be rejections of out-of-order batches.
     let producer = client.producer("s").batch_max_records(10).max_inflight_per_shard(1);
-    // Only full batches leave: without an age limit the first record goes alone if it is fast.
+    // Send only full batches. Without an age limit, the first record may be sent alone.
     let producer = producer.batch_max_age(WAIT_TIMEOUT).build().await.unwrap();
     proxy.set(Fault::LoseReplies(2));
     let mut receipts = Vec::new();
@@ -84,7 +84,7 @@ async fn p20_a_recorder_is_told_batches_bytes_retries_lookups_acks_and_reconnect
     .await;
     soon(client.close(Duration::from_secs(10))).await.unwrap();
 
-    // What a recorder was told is what a snapshot shows.
+    // The recorder's values match the snapshot.
     let snapshot = client.metrics();
     for (name, value) in snapshot.counters {
         assert_eq!(i64::try_from(value).unwrap(), sums.get(name), "{name}");
@@ -124,7 +124,7 @@ async fn p20_servers_see_the_language_and_the_version() {
 fn p16_the_text_of_an_id_holds_all_64_bits_and_orders_like_the_id() {
     let largest = RecordId { shard_id: u64::MAX, batch_id: u64::MAX, batch_index: u32::MAX };
     assert_eq!(largest.to_string(), "18446744073709551615-18446744073709551615-4294967295");
-    // Numbers above 2^53 are where a language with one number type goes wrong.
+    // Languages that have only doubles lose precision above 2^53.
     for id in [largest, RecordId { shard_id: (1 << 53) + 1, batch_id: 10_u64.pow(18), batch_index: 0 }] {
         assert_eq!(id.to_string().parse::<RecordId>().unwrap(), id);
     }

@@ -97,7 +97,7 @@ async fn p21_a_lost_reply_to_a_poll_makes_no_hole() {
     let first = reader.reader_id();
     let mut seen = poll(&reader, 10, 5).await;
     for lost in 1..=2 {
-        // The server's reader has moved on; the second time the one that takes its place is not heard of, either.
+        // The server-side reader has advanced. In the second case the response of its replacement is lost too.
         proxy.set(Fault::LoseReaderReplies(lost));
         seen.extend(poll(&reader, 10, 5).await);
     }
@@ -113,7 +113,7 @@ async fn p21_a_lost_reply_to_a_poll_makes_no_hole() {
     .await;
 }
 
-/// A node that takes a polled reader over begins at the place it was created with.
+/// A node that takes over a polled reader starts at the reader's initial position.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p21_a_polled_reader_that_fell_back_to_where_it_was_created_repeats_nothing() {
     let mut node = TestNode::start().await;
@@ -137,7 +137,7 @@ async fn p21_a_polled_reader_that_fell_back_to_where_it_was_created_repeats_noth
     seen.extend(poll(&reader, missing, 5).await);
     assert_eq!(seen, expected);
 
-    // Another one, which the server knows nothing of any more.
+    // Delete the server-side reader, so that the server no longer knows it.
     client.delete_shard_reader(&reader.reader_id().unwrap()).await.unwrap();
     let later = node.append_batches("s", shard, 3, 2).await;
     assert_eq!(poll(&reader, later.len(), 5).await, later);
@@ -150,7 +150,7 @@ async fn p21_another_process_goes_on_behind_a_position_even_inside_a_batch() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
     let mut expected = Vec::new();
-    // The third shard has nothing yet, which must not make its first records be missed or read twice.
+    // The third shard is still empty. Its first records must be neither skipped nor read twice.
     for &shard in &shards[..2] {
         expected.extend(node.append_batches("s", shard, 6, 4).await);
     }
@@ -189,7 +189,7 @@ async fn p21_another_process_goes_on_behind_a_position_even_inside_a_batch() {
     assert_eq!(poll(&polled, 2, 1).await, batch.ids());
     polled.close().await.unwrap();
 
-    // Kept where something had been read only.
+    // A position covers only the shards that were read, so an empty one reads everything.
     let unknown = StreamPosition::new();
     let all = other.stream_reader("s").from(unknown).until(Offset::Latest).open().await.unwrap();
     assert_eq!(take(&all, expected.len()).await.len(), expected.len());
@@ -198,7 +198,7 @@ async fn p21_another_process_goes_on_behind_a_position_even_inside_a_batch() {
     assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
 }
 
-/// Forwards connections and counts those that are open.
+/// Starts a proxy that counts open connections.
 async fn counting(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -2,15 +2,15 @@
 
 use hstreamdb_proto::api::{BatchedRecord, CompressionType};
 
-/// A client and a batch of its making.
+/// A batch as written by an upstream client.
 pub struct Written {
     pub by: &'static str,
     pub batch: BatchedRecord,
-    /// Key, payload, and whether it is under the flag of HRecords.
+    /// The key, the payload and whether the HRecord flag is set.
     pub records: Vec<(&'static str, &'static [u8], bool)>,
 }
 
-/// One batch or more of every published client.
+/// Returns at least one batch for each upstream client.
 pub fn all() -> Vec<Written> {
     // {"a": 1.5, "b": null} as a Struct.
     const STRUCT: &[u8] =
@@ -43,9 +43,9 @@ pub fn all() -> Vec<Written> {
         written("Go, gzip", Gzip, |content| gzip(content, 0, false), raw()),
         written("Go, zstd", Zstd, |content| zstd(content, true), raw()),
         written("Python, none", None, <[u8]>::to_vec, mixed()),
-        // It writes the time into the header.
+        // Python writes a timestamp into the gzip header.
         written("Python, gzip", Gzip, |content| gzip(content, 1_700_000_000, true), mixed()),
-        // The caller's text under the flag of HRecords, which is no Struct.
+        // Erlang sets the HRecord flag on the caller's text, which is not a Struct.
         written("Erlang, none", None, <[u8]>::to_vec, vec![("k", b"{\"a\":1}", true)]),
         written("Erlang, gzip", Gzip, |content| gzip(content, 0, true), raw()),
         written("Rust, gzip", Gzip, |content| gzip(content, 0, true), mixed()),
@@ -54,8 +54,8 @@ pub fn all() -> Vec<Written> {
     ]
 }
 
-/// A `BatchHStreamRecords`: field 1 is a record, of which field 1 is the header (1 the flag, 3 the key) and 2 the
-/// payload; what is empty or zero is left out.
+/// Encodes a `BatchHStreamRecords`. Field 1 is a record, with the header in field 1 (flag in 1, key in 3) and the payload in
+/// field 2. Default values are omitted.
 fn content(records: &[(&str, &[u8], bool)]) -> Vec<u8> {
     let mut content = Vec::new();
     for (key, payload, is_hrecord) in records {
@@ -81,8 +81,7 @@ fn field(out: &mut Vec<u8>, tag: u8, value: &[u8]) {
     }
 }
 
-/// A gzip member with the content in one stored block; without its end it stops after an empty block, as a flush
-/// writes it.
+/// Encodes a gzip member with one stored block. An incomplete member ends with an empty block, as after a flush.
 fn gzip(content: &[u8], time: u32, complete: bool) -> Vec<u8> {
     let length = u16::try_from(content.len()).unwrap();
     let mut out = vec![0x1f, 0x8b, 8, 0];
@@ -105,7 +104,7 @@ fn gzip(content: &[u8], time: u32, complete: bool) -> Vec<u8> {
 fn zstd(content: &[u8], with_size: bool) -> Vec<u8> {
     let mut out = vec![0x28, 0xb5, 0x2f, 0xfd];
     match with_size {
-        // One segment, and one byte that says how long it is.
+        // The single-segment flag and a one-byte content size.
         true => out.extend([0x20, u8::try_from(content.len()).unwrap()]),
         // A window of 2 MiB instead.
         false => out.extend([0x00, 0x58]),
@@ -116,7 +115,7 @@ fn zstd(content: &[u8], with_size: bool) -> Vec<u8> {
     out
 }
 
-/// The checksum of gzip, bit by bit.
+/// Computes gzip's CRC-32 bit by bit.
 fn crc32(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(u32::MAX, |sum, byte| {
         (0..8).fold(

@@ -76,11 +76,11 @@ async fn calls_go_to_the_owner_and_follow_it_when_it_moves() {
     soon(client.create_connector("c", ConnectorKind::Source, "mysql", CONFIG)).await.unwrap();
     client.pause_connector("c").await.unwrap();
     published.state().put_owner(ResourceType::ResConnector, "c", 1);
-    // Refused by the old owner.
+    // The old owner rejects this call.
     client.resume_connector("c").await.unwrap();
     assert_eq!(published.nodes_of("PauseConnector"), [2]);
     assert_eq!(published.nodes_of("ResumeConnector"), [2, 1]);
-    // Not refused by an old owner, who would say that there is no such connector.
+    // An old owner does not reject this call. It would report that the connector does not exist.
     published.state().put_owner(ResourceType::ResConnector, "c", 0);
     client.get_connector("c").await.unwrap();
     published.state().put_owner(ResourceType::ResConnector, "c", 2);
@@ -111,7 +111,7 @@ async fn a_program_that_takes_its_time_is_waited_for_and_a_plain_call_is_not() {
     assert_eq!(listed.unwrap_err().kind(), ErrorKind::Timeout);
     soon(client.alter_connector_config("c", CONFIG)).await.unwrap();
 
-    // The whole of a call has its own limit.
+    // The total timeout still applies.
     let builder = published.builder().set("total_timeout_ms", 500).unwrap();
     let hurried = builder.connect().await.unwrap();
     let error =

@@ -10,10 +10,10 @@ use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use std::{collections::BTreeSet, time::Duration};
 
-/// These cannot go on behind the record that was read last: streams, also those of one shard, are read shard by shard.
+/// These RPCs cannot resume after the last record read, so the client reads every stream shard by shard.
 const NOT_USED: [&str; 2] = ["ReadStream", "ReadSingleShardStream"];
 
-/// The names of all rpcs, from the description that the wire types are made from.
+/// Returns the names of all RPCs in the protobuf definition.
 fn described() -> BTreeSet<String> {
     let files = FileDescriptorSet::decode(hstreamdb_proto::DESCRIPTORS).unwrap();
     let services = files.file.iter().flat_map(|file| &file.service);
@@ -64,7 +64,7 @@ async fn every_rpc_of_the_service_is_called_by_the_client() {
     client.lookup_subscription("sub").await.unwrap();
     client.delete_subscription("sub", true).await.unwrap();
 
-    // The end of a stream.
+    // Trimming and deletion.
     client.trim_shard("s", shard, Offset::Earliest).await.unwrap();
     client.trim_shards("s", &[id]).await.unwrap();
     client.trim_stream("s", Offset::Earliest).await.unwrap();

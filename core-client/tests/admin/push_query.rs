@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const SQL: &str = "SELECT n FROM s EMIT CHANGES;";
 
-/// Appends a result to the only query there is.
+/// Appends a result to the only query.
 async fn result(published: &Published, client: &Client, json: &str) {
     let stream = published.state().queries.values().next().unwrap().result_name.clone();
     let row = HRecord::from_json(json).unwrap();
@@ -27,7 +27,7 @@ async fn numbers(rows: &mut Rows, count: usize) -> Vec<i64> {
     numbers
 }
 
-/// What a client of the real node finds there.
+/// Counts the streams and subscriptions left on the real node.
 async fn left(client: &Client) -> (usize, usize) {
     let streams = client.list_streams().await.unwrap();
     (streams.len(), client.list_subscriptions().await.unwrap().len())

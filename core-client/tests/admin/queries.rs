@@ -108,7 +108,7 @@ async fn a_change_whose_answer_is_lost_is_not_repeated() {
     }
     assert_eq!(published.nodes_of("CreateQuery").len(), 1);
     assert!(client.list_queries().await.unwrap().is_empty(), "each was carried out");
-    // What changes nothing is asked again.
+    // Read-only calls are retried.
     published.state().lost.insert("ListQueries".into(), 2);
     soon(client.list_queries()).await.unwrap();
 }

@@ -19,7 +19,7 @@ async fn a_schema_is_kept_until_it_is_unregistered() {
         owner: "weather".into(),
         columns: vec![column(0, "t", true, false), column(1, "secret", false, true)],
     };
-    // Repeated after a lost answer: the first one counts, and both say the same.
+    // The call is retried after a lost response. The first attempt takes effect, and both return the same result.
     published.state().lost.insert("RegisterSchema".into(), 1);
     soon(client.register_schema(&schema)).await.unwrap();
     assert_eq!(client.get_schema("weather").await.unwrap(), schema);

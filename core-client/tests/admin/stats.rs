@@ -38,7 +38,7 @@ async fn a_node_tells_what_it_has_counted_and_what_it_cannot() {
         ]
     );
     assert!(stats.refusals.is_empty());
-    // Every statistic there is has an answer.
+    // Every statistic gets either a value or a rejection.
     let all = soon(client.get_stats(&address(&node), Stat::ALL)).await.unwrap();
     assert_eq!(all.values.len() + all.refusals.len(), Stat::ALL.len());
     let error = client.get_stats(&address(&node), &[]).await.unwrap_err();
@@ -56,7 +56,7 @@ async fn rates_of_one_stream_and_of_all_are_per_second() {
     let intervals = [MINUTE, 2 * MINUTE];
     let here = address(&node);
     let rates = soon(client.stream_time_series(&here, rate, "s", &intervals)).await.unwrap().unwrap();
-    // 60 records within the last minute, at most spread over it.
+    // All 60 records were appended within the last minute.
     assert!(rates.len() == 2 && rates[0] > 0.0 && rates[1] > 0.0, "{rates:?}");
     assert_eq!(client.stream_time_series(&here, rate, "quiet", &intervals).await.unwrap(), None);
     let all = client.stream_time_series_all(&here, rate, &intervals).await.unwrap();
@@ -77,7 +77,7 @@ async fn rates_of_one_stream_and_of_all_are_per_second() {
     }
 }
 
-/// Two published nodes do not count here, so each goes on to a real one of its own: a cluster as its client sees it.
+/// The mock upstream nodes keep no statistics, so each forwards to its own real node. The client sees one cluster.
 #[tokio::test]
 async fn numbers_of_all_nodes_are_added_up_and_who_is_missing_is_named() {
     let (one, two) = (TestNode::start().await, TestNode::start().await);
@@ -103,7 +103,7 @@ async fn numbers_of_all_nodes_are_added_up_and_who_is_missing_is_named() {
     let text = stats.failures[0].error.to_string();
     assert!(text.contains("not running; the cluster reports it as dead"), "{text}");
 
-    // A node that does not answer is told as well, and when none does, so is that.
+    // A failing node is listed in the result. If all nodes fail, the call fails.
     published.state().dead.clear();
     published.state().refused.insert("GetStats".into(), vec![1]);
     let stats = soon(client.get_stats_all_nodes(&asked)).await.unwrap();

@@ -51,7 +51,7 @@ async fn a_select_goes_to_the_node_that_has_the_view_and_follows_it() {
         json!([{ "city": "Ulm", "n": 9007199254740993u64 }, { "city": "Bonn", "n": 2 }])
     );
 
-    // The old node says that there is no such view, and must not be asked.
+    // The old owner would report that the view does not exist, so the client must not call it.
     published.state().put_owner(ResourceType::ResQuery, "q", 1);
     soon(client.execute_view_query("SELECT * FROM totals")).await.unwrap();
     assert_eq!(published.nodes_of("ExecuteViewQuery"), [2, 1]);

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 const READY: Duration = Duration::from_secs(60);
 
-/// Everything goes on before, during and after what happens to every node in turn.
+/// Checks that the load makes progress before, during and after a fault on each node in turn.
 async fn goes_on_through(
     mut begin: impl AsyncFnMut(&TestCluster, u32) -> Result<(), TestClusterError>,
     mut end: impl AsyncFnMut(&TestCluster, u32) -> Result<(), TestClusterError>,
@@ -94,7 +94,7 @@ async fn everything_goes_on_through_a_rolling_restart() {
     .await;
 }
 
-/// A client that does not hear of the nodes' states goes by what they answer.
+/// A client that receives no node states relies on the nodes' responses.
 #[tokio::test(flavor = "multi_thread")]
 async fn appends_pass_over_a_node_that_cannot_store() {
     let _alone = alone().await;
@@ -125,7 +125,7 @@ async fn appends_pass_over_a_node_that_cannot_store() {
     cluster.shutdown().await;
 }
 
-/// Appends records, consumes them, and waits until a checkpoint above `before` is told; which.
+/// Appends and consumes records, then waits for a checkpoint above `before` and returns it.
 async fn move_on(client: &Client, consumer: &Consumer, before: u64) -> u64 {
     for number in 0..5 {
         client.append("t", Record::raw(format!("{number}"))).await.unwrap();
@@ -155,7 +155,7 @@ async fn a_node_that_stood_still_tells_no_old_checkpoint() {
     let owner = any.lookup_subscription(request).await.unwrap().into_inner().server_node.unwrap().id;
     let old = wire(cluster.address(owner).unwrap()).await.unwrap();
     cluster.pause(owner).await.unwrap();
-    // Asked while it stands still, so that it answers the moment it goes on.
+    // Send the requests while the node is frozen, so that it answers as soon as it resumes.
     let asked = tokio::spawn(join_all((0..20).map(move |_| {
         let mut old = old.clone();
         async move { old.get_subscription(GetSubscriptionRequest { id: "t".into() }).await }
@@ -163,7 +163,7 @@ async fn a_node_that_stood_still_tells_no_old_checkpoint() {
     let after = move_on(&client, &consumer, before).await;
     cluster.resume(owner).await.unwrap();
     for answer in asked.await.unwrap() {
-        // It may as well refuse.
+        // A rejection is also valid.
         let Ok(answer) = answer else { continue };
         let told: Vec<u64> = answer.into_inner().offsets.iter().map(|offset| offset.batch_id).collect();
         assert!(told.iter().all(|batch| *batch >= after), "{told:?} after {after} had been told");

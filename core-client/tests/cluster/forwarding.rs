@@ -19,7 +19,7 @@ async fn a_consumer_that_can_only_be_passed_on_stays_and_says_who_serves_it() {
     direct.create_subscription("sub", "s", SubscriptionOptions::new()).await.unwrap();
     let owner = direct.lookup_subscription("sub").await.unwrap().address.to_string();
     let other = [1, 2].map(address).into_iter().find(|address| address.to_string() != owner).unwrap();
-    // Through it everything is at this one node.
+    // Through the proxy, this node appears to own everything.
     let proxy = RpcProxy::start(other.port()).await.unwrap();
     let client = Client::connect(&format!("hstream://127.0.0.1:{}", proxy.port())).await.unwrap();
     let served = Arc::<Mutex<Option<String>>>::default();
@@ -32,7 +32,7 @@ async fn a_consumer_that_can_only_be_passed_on_stays_and_says_who_serves_it() {
     let consumer = consumer.start().await.unwrap();
     let known = || std::future::ready(served.lock().unwrap().clone());
     assert_eq!(eventually("a node", Duration::from_secs(10), known).await, owner);
-    // A node that is not the owner says so whenever it is asked.
+    // A node that is not the owner reports that on every probe.
     let (reconnects, probes) =
         (consumer.stats().reconnects, || client.metrics().get("consumer_probes").unwrap());
     let enough = probes() + 4;

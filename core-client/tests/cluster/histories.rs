@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep};
 
 const READY: Duration = Duration::from_secs(60);
 
-/// Names the first seed, for a run that failed.
+/// The environment variable that sets the first seed, to reproduce a failure.
 const SEED: &str = "HSTREAM_CLUSTER_SEED";
-/// How many seconds of faults there are.
+/// The environment variable that sets the duration of the faults, in seconds.
 const LASTING: &str = "HSTREAM_CLUSTER_SECONDS";
 
 fn number(name: &str) -> Option<u64> {
@@ -40,8 +40,8 @@ async fn whatever_happens_to_the_nodes_nothing_that_was_acknowledged_is_lost() {
     cluster.shutdown().await;
 }
 
-/// Something happens to a node, or what has happened to one ends. At most one node is away at a time, so that there are
-/// always two that agree; others may be cut off from each other or from the store meanwhile.
+/// Injects or heals a fault on a node. At most one node is down at a time, which preserves a majority. The others may be
+/// partitioned from each other or from the store.
 async fn disturb(cluster: &TestCluster, random: &mut StdRng) {
     let mut away = None;
     for node in cluster.nodes() {
@@ -54,7 +54,7 @@ async fn disturb(cluster: &TestCluster, random: &mut StdRng) {
     match (random.random_range(0..10), away) {
         (0..4, Some((node, NodeStatus::Paused))) => cluster.resume(node).await.unwrap(),
         (0..4, Some((node, _))) => {
-            // It may have been cut off since it ended, and without its store nothing starts.
+            // The node may have been partitioned while it was down, and it cannot start without its store.
             cluster.heal_store(node).await.unwrap();
             cluster.restart(node).await.unwrap();
         }

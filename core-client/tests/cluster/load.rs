@@ -23,12 +23,12 @@ use tokio_util::sync::CancellationToken;
 const STREAM: &str = "s";
 const SUBSCRIPTION: &str = "sub";
 const SHARDS: u32 = 3;
-/// Between two appends of one producer.
+/// Interval between the appends of one producer.
 const PAUSE: Duration = Duration::from_millis(30);
-/// Everything goes on within this time, whatever happened.
+/// Maximum time to recover from any fault.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Number of the newest record that somebody has handled, plus one.
+/// The number of the newest record handled, plus one.
 #[derive(Debug, Default)]
 struct Mark(AtomicU64);
 
@@ -42,7 +42,7 @@ impl Mark {
     }
 }
 
-/// A client and all that goes on through it.
+/// A client and its workload.
 pub struct Load {
     url: String,
     client: Client,
@@ -56,7 +56,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Two producers, two consumers, and a reader of every kind.
+    /// Starts two producers, two consumers and one reader of each kind.
     pub async fn start(cluster: &TestCluster) -> Load {
         let client = Client::connect(&cluster.url()).await.unwrap();
         client.create_stream(STREAM, StreamOptions::new().shard_count(SHARDS)).await.unwrap();
@@ -80,7 +80,7 @@ impl Load {
             let (history, stop) = (load.history.clone(), load.stop_appending.clone());
             load.appending.push(tokio::spawn(append(producer, history, mark, stop)));
         }
-        // Which of the two gets something is the server's business, so they share a mark.
+        // The server decides which consumer gets a record, so both share one mark.
         let mark = load.mark("consumers".into());
         for _ in 0..2 {
             let consumer = client.consumer(SUBSCRIPTION).start().await.unwrap();
@@ -115,14 +115,14 @@ impl Load {
         mark
     }
 
-    /// The server forgets from here on what it had not made durable, and has done so when this is called again.
+    /// Records a fault. The server may lose non-durable state between this call and the next.
     pub fn note_fault(&self) {
         self.history.note(Event::Restarted);
     }
 
-    /// Waits until everybody has handled a record that was appended after this call.
+    /// Waits until every producer, consumer and reader has handled a record appended after this call.
     pub async fn goes_on(&self) {
-        // Numbers are given in the order of the appends.
+        // Records are numbered in append order.
         let newest = self.marks.iter().map(|(_, mark)| mark.get()).max().unwrap_or_default();
         let begun = Instant::now();
         loop {
@@ -135,7 +135,7 @@ impl Load {
         }
     }
 
-    /// Ends everything in order, and checks that nothing happened that must not.
+    /// Stops the workload gracefully and checks the history.
     pub async fn end(self) -> hstream_testkit::history::Summary {
         self.stop_appending.cancel();
         for task in self.appending {
@@ -160,7 +160,7 @@ impl Load {
         for task in self.others {
             timeout(WAIT_TIMEOUT, task).await.expect("a consumer or reader hangs").unwrap();
         }
-        // A key reader ends with what there is.
+        // A key reader ends at the current tail.
         let keyed = self.client.key_reader(STREAM, "key-0").until(Offset::Latest).open().await.unwrap();
         let mut seen = 0;
         while let Some(batch) = timeout(WAIT_TIMEOUT, keyed.next_batch()).await.unwrap().unwrap() {
@@ -189,7 +189,7 @@ async fn append(
             waiting.push((record, producer.append(content).await.unwrap()));
         }
         for (record, receipt) in waiting {
-            // Within the delivery timeout of two minutes every node is back.
+            // Every node recovers within the delivery timeout of two minutes.
             let id = receipt.await.unwrap();
             let id = Id { shard: id.shard_id, batch: id.batch_id, index: id.batch_index };
             history.resolve(record, Outcome::Stored(id));
@@ -255,7 +255,7 @@ async fn poll(
     while !stop.is_cancelled() {
         let batches = match reader.read(100).await {
             Ok(batches) => batches,
-            // It has tried as often as calls are; whoever wants more tries again.
+            // The client has exhausted its retries, so the application retries.
             Err(error) if error.is_retryable() || error.kind() == ErrorKind::Timeout => continue,
             Err(error) => panic!("{error}"),
         };
@@ -276,7 +276,7 @@ fn records_of(batch: &ReceivedBatch) -> Vec<(Id, u64)> {
     batch.records().unwrap().iter().map(record).collect()
 }
 
-/// All that is stored, in its order.
+/// Returns all stored records in order.
 async fn everything(url: &str) -> Vec<(Id, u64)> {
     let client = Client::connect(url).await.unwrap();
     let mut stored = Vec::new();

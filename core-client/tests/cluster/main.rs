@@ -10,7 +10,7 @@ mod load;
 use std::sync::OnceLock;
 use tokio::sync::{Mutex, MutexGuard};
 
-/// One cluster at a time: several on one machine would suspect each other's nodes for being slow.
+/// Runs one cluster at a time. Concurrent clusters would slow each other down and cause false suspicions.
 async fn alone() -> MutexGuard<'static, ()> {
     static TURN: OnceLock<Mutex<()>> = OnceLock::new();
     TURN.get_or_init(Mutex::default).lock().await

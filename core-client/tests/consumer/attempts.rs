@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The ack timeout of these tests, unless they must not wait for it.
+/// The ack timeout for tests that wait for it to expire.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A subscription `sub` whose dead letters go to the stream `dead`.
@@ -37,7 +37,7 @@ impl Queue {
         self.node.append_batches("s", self.shards[0], batches, records).await
     }
 
-    /// A consumer that has received so many batches ahead.
+    /// Starts a consumer and waits until it has prefetched `batches` batches.
     async fn consumer(&self, batches: usize) -> Consumer {
         let consumer = self.client.consumer("sub").start().await.unwrap();
         let is_filled = || async { (consumer.stats().buffered_batches >= batches).then_some(()) };
@@ -73,7 +73,7 @@ fn limit(max_deliveries: u32) -> SubscriptionOptions {
     SubscriptionOptions::new().ack_timeout_secs(1).dead_letter("dead", max_deliveries)
 }
 
-/// Runs a handler of records that takes `each` and fails on `bad`.
+/// Runs a record handler that takes `each` per record and fails on `bad`.
 fn run(consumer: &Consumer, options: RunOptions, each: Duration, bad: Option<RecordId>) -> Handled {
     let (consumer, handled) = (consumer.clone(), Handled::default());
     let log = handled.clone();
@@ -177,7 +177,7 @@ async fn the_records_of_a_paused_consumer_go_to_another_one_after_the_ack_timeou
     assert_eq!(*handled.lock().unwrap(), ids);
     eventually("dropping them", GRACE, || async { (paused.stats().overdue_records == 6).then_some(()) })
         .await;
-    // It gets a shard again.
+    // The resumed consumer is assigned a shard again.
     paused.resume();
     let old = std::mem::take(&mut ids);
     let deadline = std::time::Instant::now() + GRACE;
@@ -237,7 +237,7 @@ async fn a_batch_that_never_reached_its_caller_in_another_language_does_not_coun
     assert_eq!(queue.dead_letters(&ids).await, ids[..1]);
 }
 
-/// Records that were in the application's hands together when it stopped are suspects.
+/// Suspects are the records that the application was handling concurrently when it stopped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_attempts_of_suspects_run_one_at_a_time() {
     let mut queue = Queue::new(4, SubscriptionOptions::new().dead_letter("dead", 1)).await;

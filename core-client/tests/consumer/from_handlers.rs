@@ -5,7 +5,7 @@ use hstreamdb::{Client, Consumer, HandlerContext, Result};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// Handlers get three quarters of this, which is how long a call that waits for its own handler takes.
+/// Handlers get three quarters of this timeout. A call that waited for its own handler would block for that long.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ async fn a_handler_stops_its_consumer_or_client_without_waiting_for_itself() {
     let handled = Arc::new(Mutex::new(Vec::new()));
     for call in [Call::Stop, Call::StopInItsOwnTask, Call::Close] {
         let client = node.client().await;
-        // Neither number nor age sends an acknowledgement in time; leaving must.
+        // Neither the count nor the age limit is reached, so leaving must flush the acknowledgements.
         let builder =
             client.consumer("sub").ack_max_records(1_000_000).ack_max_age(Duration::from_secs(3600));
         let consumer = builder.start().await.unwrap();
@@ -53,7 +53,7 @@ async fn a_handler_stops_its_consumer_or_client_without_waiting_for_itself() {
         soon(run).await.unwrap();
         assert!(began.elapsed() < GRACE, "{call:?} waited for its own handler");
         assert_eq!(client.is_closed(), matches!(call, Call::Close));
-        // It has left by now, acknowledgements included.
+        // The consumer has already left and flushed its acknowledgements.
         let report = soon(consumer.stop(TIMEOUT)).await.unwrap();
         assert_eq!((report.clean, report.unsent_acks, report.unfinished_handlers), (true, 0, 0), "{call:?}");
     }
@@ -62,7 +62,7 @@ async fn a_handler_stops_its_consumer_or_client_without_waiting_for_itself() {
     assert_eq!(receive(&next, 1).await, ids[3..]);
 }
 
-/// What a handler has left behind may call, too: then there is a handler to wait for, or none.
+/// A handler's context may outlive the handler. A call in that context then waits like any other call.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_behind_a_handler_that_has_returned_waits_as_usual() {
     let mut node = TestNode::start().await;

@@ -36,7 +36,7 @@ async fn many_consumers_opened_at_once_lose_no_session_and_hold_up_no_append() {
     client.close(GRACE).await.unwrap();
 }
 
-/// Where storing one takes some milliseconds, the last ones wait longer for their turn than a call may take.
+/// If each creation takes a few milliseconds, the last ones queue for longer than the request timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_streams_created_at_once_are_all_created() {
     let (server, _directory) = server();

@@ -59,7 +59,7 @@ async fn acknowledgements_are_let_go_once_the_server_says_they_are_durable() {
     soon(consumer.flush_acks()).await.unwrap();
     assert_eq!(consumer.stats().unconfirmed_acks, 27);
     consumer.ack(&ids[..3]).unwrap();
-    // Asking for the checkpoints would take until the tenth second.
+    // Polling the checkpoints would confirm them only after ten seconds.
     eventually("the confirmation", Duration::from_secs(8), || {
         let stats = consumer.stats();
         async move { (stats.unsent_acks == 0 && stats.unconfirmed_acks == 0).then_some(()) }
@@ -95,7 +95,7 @@ async fn a_clean_stop_leaves_nothing_to_deliver_again() {
     node.subscription("sub", "s").await;
     node.append_batches("s", shard, 20, 5).await;
     let client = node.client().await;
-    // Neither age nor number would send these acknowledgements in time; stopping must.
+    // Neither the count nor the age limit is reached, so stopping must flush the acknowledgements.
     let builder = client.consumer("sub").ack_max_records(1_000_000).ack_max_age(Duration::from_secs(3600));
     let consumer = builder.start().await.unwrap();
     let ids = receive(&consumer, 100).await;
@@ -107,7 +107,7 @@ async fn a_clean_stop_leaves_nothing_to_deliver_again() {
     assert_eq!(consumer.ack(&ids).unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(soon(consumer.stop(GRACE)).await.unwrap(), report, "stopping twice is stopping once");
 
-    // Also after a restart, so that it is the checkpoint that counts.
+    // Restart the node, so that only the checkpoint remains.
     node.stop().await;
     node.start_again().await;
     let marker = node.append_batches("s", shard, 1, 1).await;
@@ -122,7 +122,7 @@ async fn what_a_stopped_consumer_had_not_acknowledged_is_there_for_the_next_one(
     node.subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 10, 1).await;
     let client = node.client().await;
-    // Each takes one batch; the others have been received ahead.
+    // Each consumer takes one batch and prefetches the others.
     for id in &ids {
         let consumer = client.consumer("sub").start().await.unwrap();
         assert_eq!(receive(&consumer, 1).await, [*id]);
@@ -140,7 +140,7 @@ async fn acks_survive_reconnects() {
     let client = node.client().await;
     let consumer = client.consumer("sub").start().await.unwrap();
     assert_eq!(receive(&consumer, 60).await, ids);
-    // Every other record: no checkpoint can move, so a restarted server has forgotten all of them.
+    // Acknowledge alternate records. No checkpoint can advance, so a restarted server forgets the acknowledgements.
     let (acked, open): (Vec<_>, Vec<_>) =
         ids.iter().partition(|id| id.batch_index == 0 && id.batch_id % 2 == 0);
     let (first, rest) = acked.split_at(acked.len() / 2);
@@ -171,7 +171,7 @@ async fn a_batch_acked_before_a_reconnect_is_not_shown_again() {
     let consumer = client.consumer("sub").start().await.unwrap();
     receive(&consumer, 20).await;
     node.stop().await;
-    // All but the first batch; the server is gone and cannot know.
+    // Acknowledge all but the first batch while the server is down.
     consumer.ack(&ids[2..]).unwrap();
     node.start_again().await;
     let marker = node.append_batches("s", shard, 1, 1).await;
@@ -237,7 +237,7 @@ async fn what_is_received_ahead_stays_bounded() {
     assert!(soon(by_number.stop(GRACE)).await.unwrap().clean);
 }
 
-/// Its acknowledgements need a session, and so does its place among the consumers.
+/// The consumer needs a session to send its acknowledgements and to remain a member of the subscription.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_is_not_read_attaches_again_and_hands_its_acks_in() {
     let mut node = TestNode::start().await;
@@ -341,7 +341,7 @@ async fn a_name_that_must_be_free_ends_the_consumer_when_it_stays_taken() {
     let error = soon(consumer("fail")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::AlreadyExists, "{error}");
     assert_eq!(error.message(), "ConsumerExists");
-    // The first one did not notice.
+    // The first consumer is unaffected.
     node.append_batches("s", shard, 1, 1).await;
     assert_eq!(receive(&first, 1).await.len(), 1);
     soon(first.stop(GRACE)).await.unwrap();
@@ -392,7 +392,7 @@ async fn a_server_that_goes_while_the_last_handler_works_is_not_waited_for() {
     let stop = async {
         eventually("the handler", GRACE, || async { (consumer.stats().running_handlers == 1).then_some(()) })
             .await;
-        // Longer than the test has.
+        // Longer than the test's timeout.
         consumer.stop(10 * GRACE).await.unwrap()
     };
     let leave = async {
@@ -421,7 +421,7 @@ async fn a_dropped_consumer_hands_its_acks_in() {
     assert_eq!(receive(&next, 1).await, marker);
 }
 
-/// One message holds a thousand.
+/// One message holds a thousand acknowledgements.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledgements_that_are_due_leave_together_however_many() {
     let mut node = TestNode::start().await;
@@ -462,7 +462,7 @@ async fn what_comes_again_is_marked_and_counted() {
     for _ in 0..3 {
         assert!(!soon(consumer.next_batch()).await.unwrap().unwrap().is_redelivered());
     }
-    // One record of the first batch stays open, and the third batch.
+    // One record of the first batch and the whole third batch stay unacknowledged.
     consumer.ack(&ids[1..4]).unwrap();
     let mut again = Vec::new();
     while again.len() < 3 {
@@ -494,7 +494,7 @@ async fn gauges_show_sessions_and_acknowledgements_and_go_back_to_nothing() {
     let consumer = client.consumer("sub").start().await.unwrap();
     assert_eq!(gauge("consumer_sessions"), 1);
     let ids = receive(&consumer, 8).await;
-    // The first batch stays open, so no checkpoint covers these.
+    // The first batch stays unacknowledged, so no checkpoint covers these.
     consumer.ack(&ids[4..]).unwrap();
     eventually("the gauge", GRACE, || async { (gauge("consumer_pending_acks") == 4).then_some(()) }).await;
     node.stop().await;

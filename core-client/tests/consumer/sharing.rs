@@ -11,7 +11,8 @@ use std::sync::{
 };
 use tokio::sync::Barrier;
 
-/// More batches than are received ahead, and as many handlers as shards: each call waits until all handlers are at work.
+/// The backlog exceeds the prefetch limit, and there is one handler per shard. Each call waits until all handlers are
+/// running.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_of_many_shards_keeps_all_handlers_at_work() {
     const SHARDS: usize = 8;
@@ -43,7 +44,7 @@ async fn a_backlog_of_many_shards_keeps_all_handlers_at_work() {
     }
 }
 
-/// A limit in bytes, as HTTP/2 has it, would let all of these batches through.
+/// A byte limit such as the HTTP/2 window would let all of these batches through.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_slow_consumer_does_not_take_ahead_is_there_for_the_next_one() {
     const BATCHES: usize = 60;
@@ -58,12 +59,12 @@ async fn what_a_slow_consumer_does_not_take_ahead_is_there_for_the_next_one() {
     let held = receive(&slow, 1).await;
     eventually("filling its buffer", GRACE, || async { (slow.stats().buffered_batches == 2).then_some(()) })
         .await;
-    // One of the shards is its own from now on. Three batches were taken or wait, and a few may be on their way.
+    // The new consumer gets one of the shards. Three batches were taken or prefetched, and a few may be in flight.
     let other = client.consumer("sub").start().await.unwrap();
     let got = receive(&other, BATCHES - 6).await;
     assert_eq!(got.iter().map(|id| id.shard_id).collect::<BTreeSet<_>>().len(), 1);
     assert!(!got.contains(&held[0]));
-    // The limit holds nothing up for good.
+    // The limit does not block delivery permanently.
     slow.ack(&held).unwrap();
     for _ in 0..BATCHES / 2 {
         let more = receive(&slow, 1).await;
@@ -71,8 +72,8 @@ async fn what_a_slow_consumer_does_not_take_ahead_is_there_for_the_next_one() {
     }
 }
 
-/// The next record comes only after the acknowledgement of the one before, which would wait for company in vain. With a tenth
-/// of a second each this would take too long.
+/// Each record is delivered only after the previous one is acknowledged, so batching acknowledgements only adds delay. At 100
+/// ms per record the test would time out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledgements_do_not_wait_for_others_that_cannot_come() {
     let mut node = TestNode::start().await;
@@ -103,7 +104,7 @@ async fn a_batch_and_its_acker_keep_no_consumer_attached() {
     let acker = consumer.acker();
     acker.ack_batch(&kept).unwrap();
     drop(consumer);
-    // What it had acknowledged is handed in, and the rest goes to others at once.
+    // The consumer flushes its acknowledgements, and the other records are redelivered immediately.
     let next = client.consumer("sub").start().await.unwrap();
     assert_eq!(receive(&next, 2).await, ids[1..]);
     let error = eventually("its end", GRACE, || async { acker.ack_batch(&kept).err() }).await;

@@ -17,26 +17,26 @@ use std::{
 };
 use tokio::{sync::watch, time::timeout};
 
-/// What a consumer that leaves in order is given, at the end of everything.
+/// Timeout for a consumer's graceful stop at the end of a round.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// A session that says nothing for so long is asked whether it still is one.
+/// Idle time after which a session is probed.
 const PROBE_MS: u32 = 200;
-/// How long a last consumer waits for what must not come.
+/// How long the final consumer waits for unexpected redeliveries.
 const QUIET: Duration = Duration::from_millis(300);
 
-/// What the members of a round are to do.
+/// The current task of a round's consumers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// Whatever they like.
+    /// Act randomly.
     Chaos,
     /// Acknowledge everything.
     Drain,
-    /// Leave in order.
+    /// Stop gracefully.
     Leave,
 }
 
-/// Restarts of a server that ignores what is acknowledged before it has delivered it again; none counts otherwise. What
-/// was acknowledged before one of those may come again however orderly a consumer leaves.
+/// Counts the restarts of a server that ignores acknowledgements of records it has not redelivered yet, or is `None` for
+/// other servers. Records acknowledged before such a restart may be redelivered even after a graceful stop.
 #[derive(Debug, Clone)]
 pub struct Restarts(pub Option<Arc<AtomicU32>>);
 
@@ -54,7 +54,7 @@ pub struct Consuming {
     history: Arc<History>,
     acked: Mutex<BTreeSet<Id>>,
     restarts: Restarts,
-    /// What must not have happened and is not for the history to say.
+    /// Violations that the history checker does not cover.
     pub complaints: Mutex<Vec<String>>,
 }
 
@@ -78,7 +78,7 @@ impl Consuming {
         self.complaints.lock().unwrap_or_else(PoisonError::into_inner).push(words);
     }
 
-    /// All members, until they are told to leave.
+    /// Runs all consumers until they are told to leave.
     pub async fn run(&self, plan: &Plan, of: &SubscriptionPlan, phase: &watch::Receiver<Phase>) {
         let members = (0..of.members).map(|member| {
             let seed = plan.seed ^ (u64::from(self.number) << 16) ^ (u64::from(member) << 24) ^ 0xC0;
@@ -101,8 +101,8 @@ impl Consuming {
                 .ack_max_age(Duration::from_millis(random.random_range(0..60)))
                 .ack_max_records(random.random_range(1..200))
                 .prefetch_batches(of.prefetch_batches);
-            // Where nothing happens to consumers none of them may lose its session: what it had would come again only after
-            // the ack timeout, which is longer than a test.
+            // Without consumer faults, no consumer may lose its session. Its records would be redelivered only after the ack
+            // timeout, which is longer than the test.
             let builder = builder.set("probe_interval_ms", if calm { 0 } else { PROBE_MS }).unwrap();
             let number = self.history.attach(self.number, calm);
             let restarts = self.restarts.count();
@@ -116,7 +116,7 @@ impl Consuming {
         }
     }
 
-    /// After everybody has left, what is confirmed does not come to anybody.
+    /// Checks that no confirmed record is redelivered after all consumers have left.
     pub async fn look_for_leftovers(&self) {
         let number = self.history.attach(self.number, false);
         let restarts = self.restarts.count();
@@ -132,9 +132,9 @@ struct Member<'a> {
     all: &'a Consuming,
     consumer: Consumer,
     number: u32,
-    /// Restarts of the server when it began.
+    /// The server's restart count when this consumer started.
     restarts: u32,
-    /// Shown and not acknowledged yet.
+    /// Records received but not yet acknowledged.
     later: Vec<RecordId>,
 }
 
@@ -149,7 +149,7 @@ impl Member<'_> {
                     return self.leave(WAIT_TIMEOUT).await;
                 }
             }
-            // A wait that is given up loses nothing.
+            // A cancelled wait loses no records.
             let pause = Duration::from_millis(random.random_range(1..30));
             if timeout(pause, self.next()).await == Ok(false) {
                 return;
@@ -171,13 +171,13 @@ impl Member<'_> {
                 if random.random() {
                     self.leave(Duration::from_millis(random.random_range(0..500))).await;
                 }
-                // Otherwise it is just dropped.
+                // Otherwise drop the consumer without stopping it.
                 return;
             }
         }
     }
 
-    /// Takes a batch; false at the end, which must not come by itself.
+    /// Takes a batch. Returns false if the consumer has ended, which must not happen unprompted.
     async fn next(&mut self) -> bool {
         let batch = match self.consumer.next_batch().await {
             Ok(Some(batch)) => batch,

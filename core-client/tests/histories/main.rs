@@ -41,7 +41,7 @@ async fn histories_hold_without_capabilities_when_server_processes_are_killed() 
     rounds(ServerKind::Process, false).await;
 }
 
-/// Not a test of its own: the process that is killed.
+/// The body of the server process, not a real test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by histories_hold_when_server_processes_are_killed"]
 async fn serve_until_killed() {
@@ -49,7 +49,7 @@ async fn serve_until_killed() {
     let config = NodeConfig { port: 0, data_dir: data_dir.into(), ..NodeConfig::default() };
     let node = Node::start(config).await.unwrap();
     hstream_testkit::announce_ready(node.address().port());
-    // A test that was killed itself leaves nothing behind.
+    // Exit if the parent test is killed.
     let parent = std::os::unix::process::parent_id();
     while std::os::unix::process::parent_id() == parent {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;

@@ -8,9 +8,9 @@ use std::{ops::RangeInclusive, time::Duration};
 /// Where the server runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServerKind {
-    /// In the test, on a disk in memory that fails and loses power.
+    /// In process, on an in-memory disk with injected failures and power loss.
     Disk,
-    /// In a process of its own that is killed.
+    /// In a separate process that is killed.
     Process,
 }
 
@@ -19,14 +19,14 @@ pub enum ServerKind {
 pub struct Plan {
     pub seed: u64,
     pub server: ServerKind,
-    /// Whether the server has anything beyond the published protocol.
+    /// Whether the server supports extensions to the upstream protocol.
     pub capable: bool,
     pub shards: u32,
-    /// How long faults happen.
+    /// Duration of the fault phase.
     pub chaos: Duration,
     pub producers: Vec<ProducerPlan>,
     pub subscriptions: Vec<SubscriptionPlan>,
-    /// Nothing happens to consumers, whose order is then checked.
+    /// Whether consumers are spared faults. Their delivery order is then checked.
     pub calm_consumers: bool,
     pub producer_link: Vec<Step<LinkFault>>,
     pub consumer_link: Vec<Step<LinkFault>>,
@@ -45,9 +45,9 @@ pub struct ProducerPlan {
     pub when_full: WhenFull,
     pub delivery_timeout: Duration,
     pub allow_duplicates: bool,
-    /// Callers that append at the same time through clones.
+    /// Number of callers that append concurrently through clones of the producer.
     pub lanes: u32,
-    /// Closed in the middle of it all, with little time.
+    /// Whether the producer is closed during the fault phase, with a short timeout.
     pub closes_early: bool,
 }
 
@@ -60,7 +60,7 @@ pub struct SubscriptionPlan {
     pub prefetch_batches: usize,
 }
 
-/// After a pause, something happens for a while.
+/// A fault that starts after a delay and lasts for a given time.
 #[derive(Debug, Clone, Copy)]
 pub struct Step<F> {
     pub after: Duration,
@@ -82,14 +82,14 @@ pub enum LinkFault {
 #[derive(Debug, Clone, Copy)]
 pub enum ServerFault {
     LostReplies(u32),
-    /// Appends arrive up to so many milliseconds late and out of order, also those that were given up.
+    /// Appends, including abandoned ones, arrive out of order and up to this many milliseconds late.
     LateAppends(u32),
     CutAtTheServer,
-    /// Without any cleanup; the time is how long it stays away.
+    /// The server stops without cleanup and stays down for the duration of the step.
     Killed,
-    /// In order.
+    /// The server stops gracefully.
     Stopped,
-    /// The next sync fails, after which the server takes nothing until it is started again.
+    /// The next sync fails, and the server rejects writes until it is restarted.
     FailedSync,
     SlowSync,
     FullDisk,
@@ -199,7 +199,7 @@ fn link_fault(random: &mut StdRng) -> LinkFault {
     }
 }
 
-/// Steps that together take about as long as the chaos.
+/// Generates steps that roughly fill the fault phase.
 fn steps<F>(
     random: &mut StdRng,
     chaos: Duration,

@@ -20,9 +20,9 @@ use std::{
 };
 use tokio::{sync::watch, time::timeout};
 
-/// Whatever was appended is answered this long after everything works again, at the latest.
+/// Maximum time for every append to resolve after the faults end.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// What a producer that is closed in the middle of it all is given.
+/// Timeout for closing a producer during the fault phase.
 const SHORT: Duration = Duration::from_millis(300);
 
 pub fn id(id: RecordId) -> Id {
@@ -37,12 +37,12 @@ pub struct Producing {
     ledger: Arc<Ledger>,
 }
 
-/// What its callers were told.
+/// The outcomes reported to a producer's callers.
 struct Ledger {
     history: Arc<History>,
-    /// Records the producer took on.
+    /// Number of records that the producer accepted.
     accepted: AtomicU64,
-    /// Answers that are still to come.
+    /// Number of pending outcomes.
     open: AtomicUsize,
 }
 
@@ -65,7 +65,7 @@ impl Ledger {
         }
         for (range, error) in &outcome.errors {
             for place in range.clone() {
-                // One that has an id and an error is told twice, which the check notices.
+                // A record with both an id and an error is reported twice, which the checker detects.
                 told[place] = true;
                 self.tell(records[place], &Err(error.clone()));
             }
@@ -99,7 +99,7 @@ impl Producing {
         Producing { producer, number, closes_early: plan.closes_early, ledger: Arc::new(ledger) }
     }
 
-    /// Runs the callers until the chaos is over; then they have appended everything they will.
+    /// Runs the callers until the fault phase ends. They append nothing afterwards.
     pub async fn append(&self, plan: &Plan, of: &ProducerPlan, over: &watch::Receiver<bool>) {
         let promise = match (plan.capable, of.allow_duplicates) {
             (true, _) => Promise::ExactlyOnce,
@@ -112,7 +112,7 @@ impl Producing {
                 producer: self.producer.clone(),
                 ledger: self.ledger.clone(),
                 lane: self.ledger.history.lane(promise),
-                // A record larger than flow control allows is refused, which is another test.
+                // Stay within the flow control limit. Another test covers oversized appends.
                 most: of.flow_records.min(25),
                 random: StdRng::seed_from_u64(seed),
             };
@@ -121,7 +121,7 @@ impl Producing {
         futures::future::join_all(lanes).await;
     }
 
-    /// Ends a producer that is closed before everything works again.
+    /// Closes the producer before the fault phase ends.
     pub async fn close_early(&self) {
         if self.closes_early {
             let closed = timeout(WAIT_TIMEOUT, self.producer.close(SHORT)).await;
@@ -129,9 +129,9 @@ impl Producing {
         }
     }
 
-    /// Ends the producer, and checks that everybody was told and nothing is held.
+    /// Closes the producer, and checks that every append has resolved and nothing is pending.
     pub async fn finish(self) {
-        // The first error of a record is none of the flush.
+        // Ignore the result: a flush returns the first error of any record.
         let _ = timeout(WAIT_TIMEOUT, self.producer.flush()).await.expect("a flush ends");
         eventually("an answer for every append", WAIT_TIMEOUT, || async {
             (self.ledger.open.load(Ordering::Acquire) == 0).then_some(())
@@ -153,7 +153,7 @@ impl Producing {
     }
 }
 
-/// One caller: what it appends comes one after the other.
+/// A caller that appends sequentially.
 struct Caller {
     producer: Producer,
     ledger: Arc<Ledger>,
@@ -174,7 +174,7 @@ impl Caller {
                 17 => self.append_and_forget().await,
                 18 => {
                     let limit = Duration::from_millis(self.random.random_range(0..20));
-                    // Given up or not, successful or not: only the wait is.
+                    // The result does not matter. Cancelling a flush cancels only the wait.
                     let _ = timeout(limit, self.producer.flush()).await;
                 }
                 _ => {}
@@ -209,7 +209,7 @@ impl Caller {
         self.ledger.accepted.fetch_add(records as u64, Ordering::AcqRel);
     }
 
-    /// Notes what the future says, whenever it does.
+    /// Records the future's output when it resolves.
     fn await_answer<F>(&self, answer: F, note: impl FnOnce(&Ledger, F::Output) + Send + 'static)
     where
         F: Future<Output: Send> + Send + 'static,
@@ -280,7 +280,7 @@ impl Caller {
         }
     }
 
-    /// Drops the append before it has found room, if there is none.
+    /// Cancels the append if it has to wait for capacity.
     fn append_and_think_better_of_it(&mut self) {
         let (number, record) = self.record();
         let producer = self.producer.clone();

@@ -13,16 +13,16 @@ use std::{
 };
 use tokio::{sync::watch, time::timeout};
 
-/// A reader of what there is comes to its end this soon, whatever happens in between.
+/// Maximum time for a bounded reader to finish, despite faults.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Reading {
     pub client: Client,
     pub stream: String,
     pub history: Arc<History>,
-    /// Records the present follower has given.
+    /// Number of records that the current follower has returned.
     pub followed: AtomicUsize,
-    /// Readers that came to their end, and those that failed.
+    /// Counts of readers that finished and that failed.
     pub finished: AtomicU32,
     pub failed: AtomicU32,
 }
@@ -40,7 +40,7 @@ impl Reading {
         }
     }
 
-    /// Follows the stream from its beginning until it is over.
+    /// Follows the stream from its start until `over` is set.
     pub async fn follow(&self, mut over: watch::Receiver<bool>) {
         let over = over.wait_for(|over| *over);
         tokio::select! {
@@ -66,7 +66,7 @@ impl Reading {
         }
     }
 
-    /// Reads what there is, again and again.
+    /// Repeatedly reads up to the current tail.
     pub async fn look(&self, seed: u64, shards: &[u64], over: watch::Receiver<bool>) {
         let random = &mut StdRng::seed_from_u64(seed ^ 0x4EAD);
         while !*over.borrow() {
@@ -96,7 +96,7 @@ impl Reading {
         }
     }
 
-    /// A connection that says nothing for a while is tried.
+    /// Enables probes on idle connections.
     fn probing(&self, builder: ReaderBuilder) -> ReaderBuilder {
         builder.set("probe_interval_ms", 200).unwrap()
     }
@@ -106,7 +106,7 @@ impl Reading {
     }
 }
 
-/// Everything that is stored, shard after shard.
+/// Returns all stored records, shard by shard.
 pub async fn everything(client: &Client, stream: &str) -> Vec<(Id, u64)> {
     let mut all = Vec::new();
     for shard in client.list_shards(stream).await.unwrap() {

@@ -23,9 +23,9 @@ use tokio::{sync::watch, time::Instant};
 const SEED: &str = "HSTREAM_HISTORY_SEED";
 const ROUNDS: &str = "HSTREAM_HISTORY_ROUNDS";
 const DUMP: &str = "HSTREAM_HISTORY_DUMP";
-/// Rounds of each test unless told otherwise.
+/// Default number of rounds per test.
 const FEW: u64 = 3;
-/// Once everything works again, everything is delivered and read this soon.
+/// Maximum time to deliver and read every record after the faults end.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const STREAM: &str = "s";
 
@@ -39,7 +39,7 @@ pub async fn rounds(server: ServerKind, capable: bool) {
         (None, Some(rounds)) => (0..rounds).map(|_| rand::random::<u32>().into()).collect(),
         (None, None) => (1..=FEW).collect(),
     };
-    // A second test finds it done.
+    // Another test may have installed the subscriber already.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
         .with_writer(std::io::stderr)
@@ -105,7 +105,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
     let (phase, phases) = watch::channel(Phase::Chaos);
     let (stop_reading, reading_is_over) = watch::channel(false);
     let main = async {
-        // The faults, and callers who append all the while.
+        // Inject the faults while the callers append.
         let appends = join_all(
             producing.iter().zip(&plan.producers).map(|(producer, of)| producer.append(plan, of, &is_over)),
         );
@@ -123,10 +123,10 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
             );
         };
         tokio::join!(appends, chaos);
-        // From here on everything works.
+        // The fault phase is over.
         join_all(producing.drain(..).map(Producing::finish)).await;
         producers.close(WAIT_TIMEOUT).await.unwrap();
-        // What the network still held has arrived or never will.
+        // Cut the link, so that delayed requests either have arrived or are lost.
         world.producers.cut(Ending::Reset);
         eventually("what was late", WAIT_TIMEOUT, || async { world.has_settled().then_some(()) }).await;
         phase.send_replace(Phase::Drain);
@@ -169,7 +169,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
     Ok(report(plan, &summary, &world, &reading))
 }
 
-/// Waits until consumers and the follower have had everything.
+/// Waits until the consumers and the follower have received every record.
 async fn drained(consuming: &[Consuming], reading: &Reading, stored: &[(Id, u64)]) {
     let end = Instant::now() + WAIT_TIMEOUT;
     loop {

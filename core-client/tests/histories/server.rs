@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::{process::Command, sync::Arc, time::Duration};
 use tokio::runtime::Runtime;
 
-/// Names the data directory to the process that is killed.
+/// The environment variable that passes the data directory to the server process.
 pub const DIRECTORY: &str = "HSTREAM_HISTORY_SERVER";
 
 pub enum Server {
@@ -18,7 +18,7 @@ pub enum Server {
     Process { directory: tempfile::TempDir, running: Option<ServerProcess> },
 }
 
-/// A node on a runtime of its own, so that it can vanish without any cleanup.
+/// A node on its own runtime, so that it can be stopped without cleanup.
 pub struct Running {
     node: Option<Node>,
     runtime: Option<Runtime>,
@@ -26,7 +26,7 @@ pub struct Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // First the tasks, so that none of them sees its node stop.
+        // Stop the tasks first, so that none of them sees the node shut down.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
@@ -45,7 +45,7 @@ impl Server {
         }
     }
 
-    /// Starts it on what is stored; the port it took.
+    /// Starts the server on the existing data and returns its port.
     pub async fn start(&mut self) -> u16 {
         match self {
             Server::Disk { disk, running, .. } => {
@@ -77,11 +77,11 @@ impl Server {
         }
     }
 
-    /// Power loss, or SIGKILL.
+    /// Simulates a power loss, or sends SIGKILL.
     pub async fn kill(&mut self) {
         match self {
             Server::Disk { disk, running, random } => {
-                // Of what was not synced, any part may have reached the disk.
+                // Any part of the unsynced data may have reached the disk.
                 let after = disk.crash_keeping(|_, length| Some(random.random_range(0..=length)));
                 *disk = after;
                 *running = None;
@@ -93,7 +93,7 @@ impl Server {
         }
     }
 
-    /// In order where that can be asked for.
+    /// Stops the server, gracefully if its kind supports that.
     pub async fn stop(&mut self) {
         match self {
             Server::Disk { running, .. } => {
@@ -107,7 +107,7 @@ impl Server {
         }
     }
 
-    /// The disk, where there is one to play with.
+    /// Returns the fault-injecting disk, if the server has one.
     pub fn disk(&self) -> Option<&FaultDisk> {
         match self {
             Server::Disk { disk, .. } => Some(disk),

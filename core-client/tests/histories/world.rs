@@ -18,16 +18,16 @@ use std::{
 };
 use tokio::{sync::Mutex, time::sleep};
 
-/// Deadline of one try where faults are, shorter than most of them.
+/// Request timeout on links with faults. It is shorter than most faults.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
-/// The same where there are none.
+/// Request timeout on links without faults.
 const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a full disk has left: less than the server keeps for trims and checkpoints, so that it refuses batches and nothing
-/// else. Without any of it the metadata would take nothing either, until the next start.
+/// Free space on a full disk. It is below the server's reserve for trims and checkpoints, so only appends are rejected. With
+/// no space at all, metadata writes would also fail until the next start.
 const RESERVED: u64 = 32 << 20;
 
-/// Clients reach the proxy through links of their own, and the server through the proxy.
+/// The test network. Clients connect through their own links to a proxy in front of the server.
 pub struct World {
     server: Mutex<(Server, u16)>,
     proxy: RpcProxy,
@@ -61,7 +61,7 @@ impl World {
         self.through(link, SHORT_TIMEOUT).await
     }
 
-    /// One that takes nothing for a fault that is none, as a busy machine.
+    /// Connects a client with a long timeout, so that a busy machine does not look like a fault.
     pub async fn calm_client(&self, link: &Link) -> Client {
         self.through(link, LONG_TIMEOUT).await
     }
@@ -71,13 +71,13 @@ impl World {
         connect(&link.url(), vec![(proxy, link.address().to_string())], request_timeout).await
     }
 
-    /// A client of the server itself, which bears with a busy machine.
+    /// Connects a client directly to the server, with a long timeout.
     pub async fn direct(&self) -> Client {
         let port = self.server.lock().await.1;
         connect(&format!("hstream://127.0.0.1:{port}"), Vec::new(), LONG_TIMEOUT).await
     }
 
-    /// Does to the link what the steps say; how many there were when `ended` is over.
+    /// Applies the fault steps to the link.
     pub async fn disturb(link: &Link, steps: &[Step<LinkFault>]) {
         for step in steps {
             sleep(step.after).await;
@@ -104,7 +104,7 @@ impl World {
         }
     }
 
-    /// Does to the server what the steps say.
+    /// Applies the fault steps to the server.
     pub async fn harm(&self, steps: &[Step<ServerFault>]) {
         for step in steps {
             sleep(step.after).await;
@@ -151,12 +151,12 @@ impl World {
         }
     }
 
-    /// Whether all that was held up on its way to the server has arrived.
+    /// Whether all delayed requests have reached the server.
     pub fn has_settled(&self) -> bool {
         self.proxy.late() == 0
     }
 
-    /// Ends the server and starts it again after a while.
+    /// Stops the server and restarts it after `away`.
     async fn end(&self, in_order: bool, away: Duration) {
         let mut server = self.server.lock().await;
         self.restarts.fetch_add(1, Ordering::AcqRel);
@@ -173,7 +173,7 @@ impl World {
         self.proxy.point_at(port).unwrap();
     }
 
-    /// Connections that links and proxy have broken so far, and accepted.
+    /// Returns the numbers of connections that the links and the proxy have broken and accepted.
     pub fn connections(&self) -> (u64, u64) {
         let all = [&self.producers, &self.consumers, &self.readers].map(|link| link.stats());
         (all.iter().map(|stats| stats.broken).sum(), all.iter().map(|stats| stats.accepted).sum())

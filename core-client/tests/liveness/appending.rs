@@ -31,12 +31,12 @@ async fn appends_go_to_another_node_when_theirs_says_nothing() {
         soon(receipt).await.unwrap();
     }
     world.silence();
-    // Several batches are under way at the silent node, and more wait for them.
+    // Several batches are in flight to the unresponsive node, and more are queued behind them.
     for receipt in begin(&producer, 3..20).await {
         soon(receipt).await.unwrap();
     }
     assert_eq!(world.count("node_suspects"), 1, "one node fell silent, and was given up once");
-    // What was on its way to it arrives late, after its repeat.
+    // The original requests arrive late, after their retries.
     world.resume();
     for receipt in begin(&producer, 20..25).await {
         soon(receipt).await.unwrap();
@@ -68,7 +68,8 @@ async fn what_must_not_be_sent_twice_waits_for_its_answer() {
     soon(begin(&producer, 0..1).await.remove(0)).await.unwrap();
     world.silence();
     let receipt = begin(&producer, 1..2).await.remove(0);
-    // The silence is noticed, and others are spared; this batch may be stored, and nobody could tell its repeat.
+    // The client suspects the node and sends other batches elsewhere. This batch may be stored, and a retry could not be
+    // deduplicated.
     hstream_testkit::eventually("a suspicion", Duration::from_secs(20), || async {
         (world.count("node_suspects") == 1).then_some(())
     })
@@ -115,7 +116,7 @@ async fn a_dead_connection_is_left_when_its_node_answers_on_another() {
     world.script.running(&[&world.members[0]]);
     soon(world.client.refresh_nodes()).await.unwrap();
     let producer = producer(&world).await;
-    // As a proxy that lost its other side: what is open stays open and is dead, new connections work.
+    // Simulate a proxy that lost its backend: existing connections stay open but dead, and new ones work.
     world.members[0].relay.bury();
     for receipt in begin(&producer, 0..5).await {
         soon(receipt).await.unwrap();

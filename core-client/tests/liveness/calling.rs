@@ -38,12 +38,12 @@ async fn a_call_for_the_owner_waits_until_the_cluster_names_another() {
     world.silence();
     let question = world.client.get_query("q");
     let failover = async {
-        // Longer than all tries of a call and their pauses together.
+        // Longer than all attempts of a call, including back-off.
         sleep(Duration::from_secs(4)).await;
         world.script.owner(&world.members[1]);
     };
     let (answer, ()) = soon(async { tokio::join!(question, failover) }).await;
-    // An answer it is: there is no such query.
+    // The new owner responds that the query does not exist.
     assert!(!answer.unwrap_err().is_retryable());
     assert_eq!(world.members[1].calls("GetQuery"), 1);
 }

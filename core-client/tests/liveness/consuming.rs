@@ -35,7 +35,7 @@ async fn a_consumer_follows_its_subscription_away_from_a_silent_node() {
     soon(consumer.flush_acks()).await.unwrap();
     world.kill();
     let failover = async {
-        // The cluster takes its time; looking for the new owner meanwhile is not one of the tries.
+        // Failover is slow. Owner lookups in the meantime do not count as attempts.
         sleep(Duration::from_secs(5)).await;
         world.script.owner(&world.members[1]);
     };
@@ -48,7 +48,7 @@ async fn a_consumer_follows_its_subscription_away_from_a_silent_node() {
     assert!(world.members[1].calls("StreamingFetch") >= 1);
 }
 
-/// As behind a proxy that lost its other side: the node takes the old call for alive, and has sent into it.
+/// Simulates a proxy that lost its backend. The node considers the old call alive and has sent records on it.
 #[tokio::test]
 async fn a_consumer_whose_connection_died_comes_back_under_its_name_and_waits_for_nothing() {
     let world = World::start().await;
@@ -97,7 +97,7 @@ async fn a_short_pause_of_a_node_costs_no_session() {
     let consumer = soon(world.client.consumer("sub").start()).await.unwrap();
     append(&world, "one").await;
     assert_eq!(next(&consumer).await, "one");
-    // Nothing was heard for some time when the pause begins, so the question falls into it.
+    // The connection is already idle when the pause starts, so the probe falls within the pause.
     let asked = world.count("consumer_probes");
     eventually("a question", WAIT_TIMEOUT, || async {
         (world.count("consumer_probes") > asked).then_some(())

@@ -27,7 +27,7 @@ impl World {
         World::with(|client| client).await
     }
 
-    /// The client connects with the first node only, so calls go there, and it owns everything.
+    /// The client connects only to the first node, which receives all calls and owns everything.
     async fn with(options: impl FnOnce(ClientBuilder) -> ClientBuilder) -> World {
         World::over(Script::default(), options).await
     }
@@ -48,18 +48,18 @@ impl World {
         let client = soon(options(builder).connect()).await.unwrap();
         soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
         let members: Vec<Member> = [first].into_iter().chain(others).collect();
-        // Known before anything fails, and not before the client has chosen its first node.
+        // Announce the other nodes after the client has chosen its first node, but before any fault.
         script.running(&members.iter().collect::<Vec<_>>());
         soon(client.refresh_nodes()).await.unwrap();
         World { script, members, client }
     }
 
-    /// The node that the client talks to says nothing any more.
+    /// Makes the client's node unresponsive.
     fn silence(&self) {
         self.members[0].relay.set(Network::Silent);
     }
 
-    /// The same for good: the others learn that its connections are gone.
+    /// Like `silence`, but permanent: the server side sees its connections close.
     fn kill(&self) {
         self.members[0].relay.set(Network::Dead);
     }

@@ -34,7 +34,7 @@ async fn readers_go_on_at_another_node() {
     for reader in &open {
         assert_eq!(payload(&soon(reader.next_batch()).await.unwrap().unwrap()), "two");
     }
-    // A key reader ends with what there is, and begins at a node that answers.
+    // A key reader starts on a responsive node and ends at the current tail.
     let keyed = soon(world.client.key_reader("s", "").open()).await.unwrap();
     assert_eq!(payload(&soon(keyed.next_batch()).await.unwrap().unwrap()), "one");
 }

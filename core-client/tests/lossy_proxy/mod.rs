@@ -38,7 +38,7 @@ impl LossyProxy {
         self.address
     }
 
-    /// From now on connections break instead of delivering some of the answers.
+    /// Sets whether to drop some responses by breaking their connections.
     pub fn lose_answers(&self, lose: bool) {
         self.losing.store(lose, Ordering::SeqCst);
     }
@@ -60,14 +60,14 @@ async fn forward(client: TcpStream, target: SocketAddr, losing: Arc<AtomicBool>,
     let replies = async move {
         let mut buffer = vec![0; 64 * 1024];
         while let Ok(length) = from_server.read(&mut buffer).await {
-            // Whatever this piece answers was processed by the server; every seventh is lost.
+            // Drop every seventh chunk of response data. The server has already processed the request.
             let lose = losing.load(Ordering::SeqCst) && answers.fetch_add(1, Ordering::SeqCst) % 7 == 6;
             if length == 0 || lose || to_client.write_all(&buffer[..length]).await.is_err() {
                 return;
             }
         }
     };
-    // Whichever ends first takes both directions along.
+    // Close both directions when either one ends.
     tokio::select! {
         () = requests => {}
         () = replies => {}

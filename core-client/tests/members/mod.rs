@@ -32,7 +32,7 @@ use tonic::{
 };
 use tower::Service;
 
-/// What the gateways of a cluster say.
+/// The scripted responses of a cluster's gateways.
 #[derive(Clone, Default)]
 pub struct Script(Arc<Mutex<GatewayState>>);
 
@@ -41,14 +41,14 @@ struct GatewayState {
     nodes: Vec<api::ServerNodeStatus>,
     owner: Option<api::ServerNode>,
     silent_about_the_cluster: bool,
-    /// Before what methods how long a gateway waits.
+    /// Gateway delays, by method.
     slow: HashMap<&'static str, Duration>,
     published: bool,
     known_calls_only: bool,
 }
 
 impl Script {
-    /// These are in the cluster, in these states.
+    /// Sets the cluster's members and their states.
     pub fn nodes(&self, nodes: &[(&Member, api::NodeState)]) {
         let status = |(member, state): &(&Member, api::NodeState)| api::ServerNodeStatus {
             node: Some(member.wire()),
@@ -57,33 +57,33 @@ impl Script {
         self.0.lock().unwrap().nodes = nodes.iter().map(status).collect();
     }
 
-    /// These are in the cluster and serve.
+    /// Sets the cluster's members, all running.
     pub fn running(&self, members: &[&Member]) {
         let all: Vec<_> = members.iter().map(|member| (*member, api::NodeState::Running)).collect();
         self.nodes(&all);
     }
 
-    /// This one owns every shard and subscription. Without a word about it, the node that is asked does.
+    /// Makes `member` the owner of every shard and subscription. By default each node reports itself as the owner.
     pub fn owner(&self, member: &Member) {
         self.0.lock().unwrap().owner = Some(member.wire());
     }
 
-    /// From now on nobody answers who is in the cluster.
+    /// Sets whether cluster description requests go unanswered.
     pub fn silent_about_the_cluster(&self, silent: bool) {
         self.0.lock().unwrap().silent_about_the_cluster = silent;
     }
 
-    /// From now on calls of a method wait so long at the gateway.
+    /// Delays calls of `method` at the gateway.
     pub fn slow(&self, method: &'static str, by: Duration) {
         self.0.lock().unwrap().slow.insert(method, by);
     }
 
-    /// Nodes announce none of what they can do beyond the published protocol.
+    /// Makes nodes announce no extensions to the upstream protocol.
     pub fn published(&self) {
         self.0.lock().unwrap().published = true;
     }
 
-    /// Nodes announce calls that the published protocol does not have, and something on the way refuses them.
+    /// Makes nodes announce extension calls that an intermediary rejects.
     pub fn known_calls_only(&self) {
         self.0.lock().unwrap().known_calls_only = true;
     }
@@ -122,18 +122,18 @@ impl Script {
 /// One node with its gateway and its network.
 pub struct Member {
     id: u32,
-    /// The network before it.
+    /// The relay in front of the gateway.
     pub relay: Relay,
     calls: Arc<Mutex<HashMap<String, u64>>>,
     node: Arc<(Node, tempfile::TempDir)>,
 }
 
-/// How a member is made.
+/// Options for starting a member.
 #[derive(Default)]
 pub struct MemberOptions {
-    /// TLS of its gateway.
+    /// The gateway's TLS configuration.
     pub tls: Option<ServerTlsConfig>,
-    /// Tokens its node takes; none takes everybody.
+    /// The tokens that the node accepts. An empty list disables authentication.
     pub tokens: Vec<String>,
 }
 
@@ -155,7 +155,7 @@ impl Member {
         Member::before(node, id, script, options.tls).await
     }
 
-    /// Another member over the same store, as nodes of one cluster are.
+    /// Starts another member that shares this member's store.
     pub async fn another(&self, id: u32, script: &Script, tls: Option<ServerTlsConfig>) -> Member {
         Member::before(self.node.clone(), id, script, tls).await
     }
@@ -183,7 +183,7 @@ impl Member {
         self.relay.address()
     }
 
-    /// Its node without the script and the network before it.
+    /// Returns the node's direct address, which bypasses the gateway and the relay.
     pub fn node_address(&self) -> SocketAddr {
         self.node.0.address()
     }
@@ -226,7 +226,7 @@ impl Service<http::Request<Body>> for Gateway {
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let mut gateway = self.clone();
-        // Each node has a store of its own, and with it another identity.
+        // Each node has its own store and therefore its own cluster id.
         request.headers_mut().remove(CLUSTER_ID);
         Box::pin(async move {
             let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
@@ -248,7 +248,7 @@ impl Service<http::Request<Body>> for Gateway {
             if gateway.script.0.lock().unwrap().published {
                 response.headers_mut().remove(CAPABILITIES);
             }
-            // The node's refusal, of a wrong token for one, stays what it is.
+            // Pass the node's errors through unchanged, for example for an invalid token.
             if response.headers().contains_key("grpc-status") {
                 return Ok(response);
             }
@@ -260,7 +260,7 @@ impl Service<http::Request<Body>> for Gateway {
     }
 }
 
-/// One message and a good end.
+/// A response body with one message and an OK status.
 struct Scripted(VecDeque<http_body::Frame<Bytes>>);
 
 impl Scripted {

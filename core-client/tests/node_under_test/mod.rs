@@ -12,15 +12,15 @@ use prost::Message as _;
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// Nothing in these tests takes longer than this unless it hangs.
+/// A timeout that only a hang exceeds.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct TestNode {
     node: Option<Node>,
-    /// Nobody else's, also while the node is down.
+    /// Stays reserved while the node is down.
     port: Port,
     directory: tempfile::TempDir,
-    /// The raw wire.
+    /// A raw gRPC client.
     pub wire: HStreamApiClient<Channel>,
 }
 
@@ -29,12 +29,12 @@ impl TestNode {
         Self::start_with(Limits::default()).await
     }
 
-    /// Starts one with these limits.
+    /// Starts a node with these limits.
     pub async fn start_with(limits: Limits) -> Self {
         Self::start_configured(NodeConfig { limits, ..NodeConfig::default() }).await
     }
 
-    /// Starts one that answers the calls of queries as release 0.6 does.
+    /// Starts a node that answers query calls as release 0.6 does.
     pub async fn start_without_sql() -> Self {
         Self::start_configured(NodeConfig { sql: None, ..NodeConfig::default() }).await
     }
@@ -57,23 +57,23 @@ impl TestNode {
             .unwrap()
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     pub fn address(&self) -> std::net::SocketAddr {
         ([127, 0, 0, 1], self.port.number()).into()
     }
 
-    /// Ends the node; its data stays.
+    /// Stops the node and keeps its data.
     pub async fn stop(&mut self) {
         self.node.take().unwrap().shutdown(Duration::from_secs(2)).await;
     }
 
-    /// Starts it again on the same data and port.
+    /// Restarts the node with the same data and port.
     pub async fn start_again(&mut self) {
         assert!(self.node.is_none());
         self.node = Some(start(&self.directory, self.port.number(), NodeConfig::default()).await);
     }
 
-    /// Starts it again on a log in which a batch that contains these bytes was damaged meanwhile.
+    /// Corrupts the batch that contains `content` and restarts the node.
     pub async fn start_damaged(&mut self, content: &[u8]) {
         assert!(self.node.is_none());
         let data = self.directory.path().join("data");
@@ -170,12 +170,12 @@ impl TestNode {
 
 async fn start(directory: &tempfile::TempDir, port: u16, config: NodeConfig) -> Node {
     let data_dir = directory.path().join("data");
-    // No test cuts the power of this machine.
+    // These tests involve no power loss, so skip syncing.
     let config = NodeConfig { port, data_dir, sync: false, ..config };
     Node::start(config).await.unwrap()
 }
 
-/// The future's result; a test that would hang fails instead.
+/// Awaits the future, and fails the test on timeout.
 pub async fn soon<F: Future>(future: F) -> F::Output {
     tokio::time::timeout(WAIT_TIMEOUT, future).await.expect("nothing happened for 20 seconds")
 }

@@ -17,25 +17,25 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// For the port to be free again.
+/// Maximum wait for the port to be released.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What happens to connections, those that are open included.
+/// The network condition, for both new and existing connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Network {
-    /// Everything passes.
+    /// Forwards all data.
     Well,
-    /// Connections open and nothing passes.
+    /// Accepts connections but forwards no data.
     Silent,
-    /// The same, and the server learns that its connections are gone, as it does when its machine is.
+    /// Like `Silent`, but closes the server's side of each connection.
     Dead,
-    /// What the client sends passes, answers do not.
+    /// Forwards requests but not responses.
     HalfOpen,
-    /// Connections are closed as soon as the client says something.
+    /// Closes each connection as soon as the client sends data.
     Resetting,
 }
 
-/// Forwards connections until it is told otherwise.
+/// A TCP proxy that injects network faults.
 #[derive(Debug)]
 pub struct Relay {
     address: SocketAddr,
@@ -45,16 +45,16 @@ pub struct Relay {
     burials: watch::Sender<u64>,
     frames: Arc<Frames>,
     accepting: Mutex<Option<JoinHandle<()>>>,
-    /// Nobody else's, also while it is down.
+    /// Stays reserved while the relay is down.
     _port: Port,
 }
 
-/// What was seen on its way from clients.
+/// Counters of client traffic.
 #[derive(Debug, Default)]
 pub struct Frames {
     /// Connections accepted.
     pub connections: AtomicU64,
-    /// HTTP/2 pings that ask for an answer.
+    /// HTTP/2 pings, excluding acknowledgements.
     pub pings: AtomicU64,
 }
 
@@ -93,7 +93,7 @@ impl Relay {
         self.cuts.send_modify(|cuts| *cuts += 1);
     }
 
-    /// From now on nothing passes on the connections that are open now, and none of them ends; new ones work.
+    /// Stops forwarding on existing connections without closing them. New connections work.
     pub fn bury(&self) {
         self.burials.send_modify(|burials| *burials += 1);
     }
@@ -109,9 +109,9 @@ impl Relay {
         self.cut();
     }
 
-    /// Listens again where it did.
+    /// Listens on the same address again.
     pub async fn come_back(&self) {
-        // A process that another test starts has a copy of the old listener until it runs its own program.
+        // A child process of another test holds a copy of the old listener until it calls `exec`.
         let listener = eventually("listening again", WAIT_TIMEOUT, || async {
             TcpListener::bind(self.address).await.ok()
         });
@@ -135,7 +135,7 @@ impl Relay {
                         _ = cuts.changed() => return,
                         _ = burials.changed() => {}
                     }
-                    // Its sockets stay open in what is no longer driven.
+                    // The forwarding future is no longer polled, but keeps its sockets open.
                     let _ = cuts.changed().await;
                 });
             }
@@ -164,7 +164,7 @@ async fn forward(
         () = carry(&mut client, target, network, frames) => return,
         _ = death.wait_for(|network| *network == Network::Dead) => {}
     }
-    // The server's side is gone, the client's stays.
+    // The server's side is closed, and the client's stays open.
     std::future::pending::<()>().await;
 }
 
@@ -215,14 +215,14 @@ async fn carry(
     }
 }
 
-/// Finds the frames in what a client sends in plain text.
+/// Parses HTTP/2 frames from a client's plaintext traffic.
 #[derive(Default)]
 struct FrameReader {
     pending: Vec<u8>,
     greeted: bool,
 }
 
-/// `PRI * HTTP/2.0 …`, with which every connection begins.
+/// Length of the HTTP/2 connection preface.
 const PREFACE: usize = 24;
 const HEADER: usize = 9;
 const PING: u8 = 6;

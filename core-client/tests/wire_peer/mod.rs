@@ -10,15 +10,15 @@ use std::{
 };
 use tokio::net::{TcpListener, TcpStream};
 
-/// What a call is answered with.
+/// The scripted response to a call.
 pub enum Reply {
-    /// A whole answer.
+    /// A complete response.
     Message(Vec<u8>),
-    /// Headers, and then nothing.
+    /// Response headers without a body.
     Headers,
-    /// Nothing.
+    /// No response.
     Silence,
-    /// The end of the stream, once all of the call is there.
+    /// A stream reset, sent after the whole request has arrived.
     Reset(h2::Reason),
 }
 
@@ -27,7 +27,7 @@ pub enum Reply {
 pub struct Seen {
     pub method: String,
     pub headers: http::HeaderMap,
-    /// How the client ended it before it was answered.
+    /// The reason, if the client reset the stream before the response.
     pub reset: Option<h2::Reason>,
 }
 
@@ -39,7 +39,7 @@ pub struct WirePeer {
 type Answers = Arc<dyn Fn(&str) -> Reply + Send + Sync>;
 
 impl WirePeer {
-    /// Describes itself as the whole cluster and answers everything else as told.
+    /// Starts a peer that describes itself as a one-node cluster and responds to other calls with `answers`.
     pub async fn start(answers: impl Fn(&str) -> Reply + Send + Sync + 'static) -> WirePeer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -92,7 +92,7 @@ async fn serve(stream: TcpStream, answers: Answers, seen: Arc<Mutex<Vec<Seen>>>)
     }
 }
 
-/// Answers a call; tells how the client ended it where it had no whole answer.
+/// Responds to a call. Returns the client's reset reason if the response was incomplete.
 async fn answer(
     request: http::Request<h2::RecvStream>,
     mut respond: h2::server::SendResponse<Bytes>,
@@ -119,7 +119,7 @@ async fn answer(
             data.put_u8(0);
             data.put_u32(message.len() as u32);
             data.put_slice(&message);
-            // The client may give up a message that is too large for it before it has all of it.
+            // The client may reset the stream before it has received all of an oversized message.
             stream.send_data(data.freeze(), false).ok()?;
             let mut trailers = http::HeaderMap::new();
             trailers.insert("grpc-status", http::HeaderValue::from_static("0"));

@@ -245,7 +245,7 @@ mod tests {
             "parse::time::tests::of_an_hour_that_comes_twice_it_is_the_first_and_of_a_skipped_one_the_next";
         if std::env::var_os("HSTREAM_TEST_ZONE").is_some() {
             let utc = |text| parse(text, Zone::Utc).unwrap();
-            // As in Berlin.
+            // Berlin's daylight saving transitions.
             assert_eq!(parse("2026-10-25T02:30", Zone::Local), Some(utc("2026-10-25T00:30Z")));
             assert_eq!(parse("2026-10-25T03:30", Zone::Local), Some(utc("2026-10-25T02:30Z")));
             assert_eq!(parse("2026-03-29T02:30", Zone::Local), Some(utc("2026-03-29T01:30Z")));

@@ -204,7 +204,7 @@ mod tests {
         );
         assert_eq!(refusal(local(), "GET", "/", &behind("evil.example")), 403);
         assert_eq!(refusal(local(), "GET", "/", &behind("console.example.com, evil.example")), 403);
-        // A page can add this header to a request for its own name.
+        // A page can add this header to a same-origin request.
         let forged = [("host", "evil.example"), ("x-forwarded-host", "localhost")];
         assert_eq!(refusal(open(), "GET", "/", &forged), 403);
     }
@@ -251,7 +251,7 @@ mod tests {
         ] {
             let headers = [from_here[0], from_here[1], ("content-type", kind)];
             assert_eq!(refusal(open(), "POST", "/v1/streams", &headers), refused, "{kind:?}");
-            // Programs such as curl name no origin, and send JSON as a form.
+            // Programs such as curl send no origin, and label JSON as form data.
             let headers = [from_here[0], ("content-type", kind)];
             assert_eq!(refusal(open(), "POST", "/v1/streams", &headers), 0, "{kind:?}");
         }

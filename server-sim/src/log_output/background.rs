@@ -102,7 +102,7 @@ mod tests {
     fn an_output_that_stands_still_holds_up_no_thread_and_the_log_says_what_is_missing() {
         let written = Written::default();
         let (mut log, end) = write_to(written.clone(), false);
-        // Writes block while the test holds this.
+        // Writes block while the test holds this lock.
         let still = written.lock();
         for number in 0..MAX_QUEUED_LINES + 100 {
             log.write_all(format!("{number}\n").as_bytes()).unwrap();

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request};
 
-/// `Basic base64(user:password)` on every call.
+/// Adds the `Basic base64(user:password)` header that the client sends on every call.
 fn signed_in<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("authorization", "Basic dXNlcjpwYXNzd29yZA==".parse().unwrap());
@@ -31,7 +31,7 @@ async fn it_connects_finds_its_shards_and_appends() {
     assert_eq!(echo.into_inner().msg, "elixir-ping");
     client.create_stream(signed_in(stream("s", 4))).await.unwrap();
     for shard in shards(&mut client, "s").await {
-        // Either way of finding the node, both by the text or number of the shard's id.
+        // The client has two ways to look up the node: by the shard id as a string or as a number.
         let request =
             LookupResourceRequest { res_type: ResourceType::ResShard as i32, res_id: shard.to_string() };
         let found = client.lookup_resource(signed_in(request)).await.unwrap().into_inner();
@@ -44,12 +44,12 @@ async fn it_connects_finds_its_shards_and_appends() {
     }
     let found = client.lookup_key(signed_in(LookupKeyRequest { partition_key: "k".into() })).await.unwrap();
     assert_eq!(found.into_inner().port, port);
-    // `delete_stream/2` ignores what is missing and forces.
+    // `delete_stream/2` forces the deletion and ignores a missing stream.
     let delete = DeleteStreamRequest { stream_name: "s".into(), ignore_non_exist: true, force: true };
     for _ in 0..2 {
         client.delete_stream(signed_in(delete.clone())).await.unwrap();
     }
-    // Transient to it: it retries and discovers anew.
+    // The client treats this status as transient: it repeats discovery and retries.
     let request = ListShardsRequest { stream_name: "s".into() };
     assert_eq!(client.list_shards(signed_in(request)).await.unwrap_err().code(), Code::Unavailable);
     node.stop().await;
@@ -118,7 +118,7 @@ async fn a_record_of_another_shard_is_a_shard_mismatch_in_the_trailers() {
                 read_record_count: 1,
                 ..Default::default()
             };
-            // The call itself begins: headers first, the error at its end.
+            // The call opens successfully: the headers arrive first and the error ends the stream.
             let call = client.read_stream_by_key(signed_in(tokio_stream::iter([request]))).await;
             if let Err(status) = call.expect("the call begins").into_inner().message().await {
                 let body = ErrorBody::parse(status.message()).expect("a JSON text");

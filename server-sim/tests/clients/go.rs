@@ -8,7 +8,7 @@ use hstreamdb_proto::api::*;
 use hstreamdb_proto::compression::compress;
 use tonic::{Code, Request};
 
-/// The interceptor's doing.
+/// Adds the authorisation header, as the client's interceptor does.
 fn authorized<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("authorization", "Basic aHN0cmVhbTpoc3RyZWFt".parse().unwrap());
@@ -22,7 +22,7 @@ async fn start() -> (tempfile::TempDir, TestNode, Client) {
     (dir, node, client)
 }
 
-/// With its defaults: three replicas and a week.
+/// Creates a stream with the client's defaults: three replicas and one week of retention.
 async fn create_stream(client: &mut Client, name: &str, shard_count: u32) -> Vec<u64> {
     let definition = Stream { replication_factor: 3, backlog_duration: 604_800, ..stream(name, shard_count) };
     client.create_stream(authorized(definition)).await.unwrap();
@@ -38,7 +38,7 @@ fn assert_counts_agree(received: &ReceivedRecord) {
 async fn its_calls_are_answered_with_a_token_nobody_asked_for() {
     let (_dir, node, mut client) = start().await;
     create_stream(&mut client, "s", 1).await;
-    // `GetServerInfo`, every thirty seconds; it joins host and port.
+    // The client calls `GetServerInfo` every thirty seconds and joins host and port into an address.
     let cluster = client.describe_cluster(authorized(())).await.unwrap().into_inner();
     assert!(cluster.server_nodes.iter().all(|node| !node.host.is_empty() && node.port > 0));
     let listed = client.list_streams(authorized(ListStreamsRequest {})).await.unwrap().into_inner();
@@ -61,7 +61,7 @@ async fn its_calls_are_answered_with_a_token_nobody_asked_for() {
 
 #[tokio::test]
 async fn deletions_after_a_forced_one_are_all_forced() {
-    // Its options are variables of the package.
+    // The client keeps its delete options in package-level variables.
     let (_dir, node, mut client) = start().await;
     create_stream(&mut client, "s", 1).await;
     let delete = DeleteStreamRequest { stream_name: "s".into(), ignore_non_exist: true, force: true };
@@ -76,7 +76,7 @@ async fn every_message_has_as_many_ids_as_its_batch_claims_records_also_when_it_
     let (_dir, node, mut client) = start().await;
     let shard = create_stream(&mut client, "s", 1).await[0];
     client.create_subscription(authorized(subscription("sub", "s", 1))).await.unwrap();
-    // Its gzip is flushed and never closed: no final block, no checksum, no length.
+    // The client flushes its gzip stream but never closes it, so the final block, checksum and length are missing.
     let mut records = batch((0..4).map(|number| record("k", &number.to_string())).collect());
     let closed = compress(CompressionType::Gzip, None, records.payload).unwrap();
     records.compression_type = CompressionType::Gzip as i32;
@@ -85,7 +85,7 @@ async fn every_message_has_as_many_ids_as_its_batch_claims_records_also_when_it_
     let mut consumer = attach(&client, "sub", "go").await;
     let first = consumer.next().await;
     assert_counts_agree(&first);
-    // Its stop path acknowledges ids that are blank.
+    // The client acknowledges blank ids when it stops.
     let blank = RecordId::default();
     consumer.ack(vec![first.record_ids[1], blank, blank]).await;
     let again = consumer.rest_of(&first.record_ids).await;
@@ -113,7 +113,7 @@ async fn what_it_acknowledges_before_it_cancels_its_call_counts() {
         let ids = consumer.next().await.record_ids;
         consumer.ack(ids).await;
     }
-    // Its stop path sends the last ones and cancels; they are on their way once the transport has taken them.
+    // On stop, the client sends its last acknowledgements and cancels. They count as sent once the transport has taken them.
     let requests = consumer.requests.as_ref().unwrap();
     poll("the transport takes them", async || requests.capacity() == requests.max_capacity()).await;
     client.describe_cluster(authorized(())).await.unwrap();
@@ -170,12 +170,12 @@ async fn its_shard_reader_prefetches_batch_by_batch_and_takes_a_missing_reader_f
         received.extend(payloads(&answer.received_records));
     }
     assert_eq!(received, ["0", "1", "2"]);
-    // `DeleteShardReader` looks the shard up, not the reader.
+    // `DeleteShardReader` looks up the shard, not the reader.
     client.lookup_shard(authorized(LookupShardRequest { shard_id: shard })).await.unwrap();
     let request = DeleteShardReaderRequest { reader_id: "go".into() };
     client.delete_shard_reader(authorized(request)).await.unwrap();
     for _ in 0..2 {
-        // FAILED_PRECONDITION makes it look up once more and try again, whatever the code is.
+        // On FAILED_PRECONDITION the client repeats the lookup and retries, regardless of the error code.
         let request = ReadShardRequest { reader_id: "go".into(), max_records: 1 };
         let refused = client.read_shard(authorized(request)).await.unwrap_err();
         assert_eq!(refused.code(), Code::FailedPrecondition);
@@ -214,7 +214,7 @@ async fn read_stream_reads_as_many_batches_as_asked_for_over_all_shards() {
         }
         assert_eq!(received.len(), expected);
         received.iter().for_each(assert_counts_agree);
-        // Ids of one shard compare in the order in which they come.
+        // The ids of a shard arrive in ascending order.
         for shard in &ids {
             let of_shard: Vec<RecordId> =
                 received.iter().map(|each| each.record_ids[0]).filter(|id| id.shard_id == *shard).collect();

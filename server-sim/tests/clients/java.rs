@@ -15,7 +15,7 @@ use tonic::{Code, Request, Status};
 
 const AGENT: &str = "hstreamdb-java/0.17.0";
 
-/// What `HServerException` is made of; any other shape becomes another exception.
+/// The error body that Java parses into `HServerException`. Any other shape raises a different exception.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ErrBody {
@@ -30,14 +30,14 @@ fn timed<T>(message: T) -> Request<T> {
     request
 }
 
-/// `HServerException`: status and code, or `None` for what Java wraps as `HStreamDBClientException`.
+/// Returns the contents of the `HServerException`, or `None` if Java would raise `HStreamDBClientException`.
 fn server_exception(status: &Status) -> Option<(Code, i32, String)> {
     let body: ErrBody = serde_json::from_str(status.message()).ok()?;
     assert!(!body.extra.is_object());
     Some((status.code(), body.error, body.message))
 }
 
-/// The shard whose range, two decimal texts, holds the hash of the key.
+/// Returns the shard whose hash range contains the key's hash. The range bounds are decimal strings.
 async fn shard_of(client: &mut Client, stream: &str, key: &str) -> u64 {
     let request = timed(ListShardsRequest { stream_name: stream.into() });
     let shards = client.list_shards(request).await.unwrap().into_inner().shards;
@@ -63,7 +63,7 @@ async fn write(client: &mut Client, stream: &str, key: &str, payload: &str) -> S
     ids[0].to_string()
 }
 
-/// `Long.parseLong` on each part.
+/// Parses each part of a record id as `Long.parseLong` does.
 fn signed(id: &str) -> [i64; 3] {
     let parts: Vec<i64> = id.split('-').map(|part| part.parse().expect("fits into a signed long")).collect();
     parts.try_into().expect("three parts")
@@ -75,10 +75,10 @@ async fn it_bootstraps_writes_and_reads_its_ids_as_signed_longs() {
     let node = TestNode::start(dir.path()).await;
     let mut client = connect_as(node.node.address().port(), AGENT).await;
     let cluster = client.describe_cluster(timed(())).await.unwrap().into_inner();
-    // The list of nodes replaces the bootstrap list: it must hold something one can connect to.
+    // The node list replaces the bootstrap list, so it must contain a reachable address.
     let found = &cluster.server_nodes[0];
     assert_eq!((found.host.as_str(), found.port), ("127.0.0.1", u32::from(node.node.address().port())));
-    // Its defaults.
+    // Use the client's defaults.
     let definition = Stream { backlog_duration: 86_400, ..stream("s", 1) };
     client.create_stream(timed(definition)).await.unwrap();
     let ids = [write(&mut client, "s", "k", "a").await, write(&mut client, "s", "", "b").await];
@@ -108,12 +108,12 @@ async fn errors_are_json_of_three_members_where_it_expects_them() {
     assert_eq!(server_exception(&held), Some(expected));
     let missing = client.create_subscription(timed(subscription("more", "none", 600))).await.unwrap_err();
     assert_eq!(server_exception(&missing), Some((Code::FailedPrecondition, 302, "NonExistentStream".into())));
-    // These two surface raw: the status is what users look at.
+    // The client does not wrap these two errors, so users see the gRPC status.
     let get = client.get_subscription(timed(GetSubscriptionRequest { id: "none".into() })).await.unwrap_err();
     assert_eq!(get.code(), Code::NotFound);
     let delete = DeleteSubscriptionRequest { subscription_id: "none".into(), force: false };
     assert_eq!(client.delete_subscription(timed(delete)).await.unwrap_err().code(), Code::NotFound);
-    // A missing stream makes `listShards` try other nodes: UNAVAILABLE, and no JSON.
+    // A missing stream returns UNAVAILABLE without a JSON body, which makes `listShards` try other nodes.
     let shards =
         client.list_shards(timed(ListShardsRequest { stream_name: "none".into() })).await.unwrap_err();
     assert_eq!((shards.code(), server_exception(&shards)), (Code::Unavailable, None));
@@ -138,7 +138,7 @@ async fn an_append_to_a_stream_that_is_gone_is_worth_five_tries_and_then_an_erro
     node.stop().await;
 }
 
-/// LookupSubscription, then the stream; acknowledgements in batches on the request side.
+/// Calls LookupSubscription and opens the fetch stream, on which the client sends batched acknowledgements.
 async fn start_consumer(client: &mut Client, id: &str, name: &str) -> Consumer {
     let request = LookupSubscriptionRequest { subscription_id: id.into() };
     let found = client.lookup_subscription(timed(request)).await.unwrap().into_inner();
@@ -162,7 +162,7 @@ async fn its_consumer_survives_a_restart_because_every_end_of_a_stopping_server_
     wait_for_consumers(&mut client, "sub", &["java"]).await;
     let listed = consumers(&mut client, "sub").await;
     assert!(listed[0].user_agent.starts_with(AGENT), "{}", listed[0].user_agent);
-    // Its ack buffer of a hundred.
+    // The client buffers 100 acknowledgements.
     let mut buffer = Vec::new();
     for _ in 0..100 {
         buffer.extend(consumer.next().await.record_ids);
@@ -180,7 +180,7 @@ async fn its_consumer_survives_a_restart_because_every_end_of_a_stopping_server_
     }
     node.stop().await;
     let end = consumer.end().await.unwrap_err();
-    // Every other status makes the consumer fail for good.
+    // Any other status makes the consumer fail permanently.
     assert_eq!(end.code(), Code::Unavailable, "{end}");
 
     let node = TestNode::start_with(config).await;
@@ -189,7 +189,7 @@ async fn its_consumer_survives_a_restart_because_every_end_of_a_stopping_server_
     for number in 100..200 {
         assert_eq!(consumer.take().await, [number.to_string()]);
     }
-    // `stopAsync` cancels: the name is free and the consumer is not listed any more.
+    // `stopAsync` cancels the call, which frees the name and removes the consumer from the list.
     drop(consumer);
     wait_for_consumers(&mut client, "sub", &[]).await;
     start_consumer(&mut client, "sub", "java").await.finish().await;
@@ -240,7 +240,7 @@ async fn its_key_reader_asks_for_one_record_at_a_time_until_the_server_ends() {
         for record in message.received_records {
             received.push(String::from_utf8(record.payload.to_vec()).unwrap());
             let more = ReadStreamByKeyRequest { read_record_count: 1, ..Default::default() };
-            // The call may be over by now, which is no error to it.
+            // The call may have ended already. The client does not treat that as an error.
             let _ = requests.send(more).await;
         }
     }

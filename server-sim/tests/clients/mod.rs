@@ -9,7 +9,7 @@ mod rust;
 use crate::support::Client;
 use tonic::transport::Channel;
 
-/// A connection with the client's own user agent in front of the transport's.
+/// Connects with the client's user agent prepended to the transport's.
 async fn connect_as(port: u16, agent: &'static str) -> Client {
     let channel =
         Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap().user_agent(agent).unwrap();

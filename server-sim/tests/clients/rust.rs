@@ -36,7 +36,7 @@ async fn it_keeps_running_nodes_only_and_appends_by_range_to_twelve_shards() {
     let mut appended: HashMap<u64, usize> = HashMap::new();
     for number in 0..50 {
         let key = number.to_string();
-        // A linear scan over the texts.
+        // The client scans the hash range strings linearly.
         let found: Vec<&Shard> = listed
             .iter()
             .filter(|shard| {
@@ -73,12 +73,12 @@ async fn it_acknowledges_record_by_record_while_the_call_goes_on() {
     for id in received.record_ids {
         consumer.ack(vec![id]).await;
     }
-    // Sent to any node; here it is the right one.
+    // The client sends this to any node. Here the only node is the owner.
     wait_for_consumers(&mut client, "sub", &["rust"]).await;
     let got =
         client.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.unwrap().into_inner();
     assert_eq!(got.subscription.unwrap().stream_name, "s");
-    // Nothing comes again: the ack timeout passes while the next record is waited for.
+    // Nothing is redelivered, although the ack timeout expires during the wait for the next record.
     append(&mut client, shard, "next").await;
     assert_eq!(consumer.take().await, ["next"]);
     let moment = tokio::time::timeout(std::time::Duration::from_millis(3500), consumer.responses.message());
@@ -93,7 +93,7 @@ async fn its_zstd_without_content_size_is_split_for_redelivery_and_for_keys() {
     let (_dir, node, mut client) = start().await;
     client.create_stream(stream("s", 1)).await.unwrap();
     let shard = shards(&mut client, "s").await[0];
-    // The golden vector: twenty records of key `k`.
+    // The golden vector contains twenty records with key `k`.
     let payload = base64::engine::general_purpose::STANDARD
         .decode("KLUv/QBYDQEAqArKAgoFCAEaAWsSwAJwYXlsb2FkIAIAtAi1erBmamEC")
         .unwrap();

@@ -37,7 +37,7 @@ async fn exists(client: &mut Client, id: &str) -> bool {
     client.check_subscription_exist(request).await.unwrap().into_inner().exists
 }
 
-/// Deletes a subscription where it may be deleted.
+/// Deletes a subscription on the node that owns it.
 async fn unsubscribe(clients: &mut [Client], id: &str) {
     let node = owner(&mut clients[0], id).await;
     let request = DeleteSubscriptionRequest { subscription_id: id.into(), force: false };
@@ -63,7 +63,7 @@ async fn what_one_node_has_answered_every_other_one_knows() {
             for client in &mut clients {
                 assert_eq!(get(client, "s").await, Err(Code::NotFound));
             }
-            // What was archived can still be read, and goes with its last subscription.
+            // The archived stream stays readable until its last subscription is deleted.
             assert_eq!(payloads(&read_all(&mut clients[two], made[0]).await), ["x"]);
             unsubscribe(&mut clients, "sub").await;
         } else {
@@ -110,7 +110,7 @@ async fn a_node_that_was_cut_off_from_the_store_knows_afterwards_what_it_missed(
     cluster.cut_off_store(2).await.unwrap();
     create(&mut clients[0], "after", 1).await;
     delete(&mut clients[0], "before", false).await.unwrap();
-    // It does not know, and does not say that there is none.
+    // The node cannot know whether the stream exists, so it must not return NOT_FOUND.
     assert_eq!(get(&mut clients[1], "after").await, Err(Code::Unavailable));
     assert_eq!(names(&mut clients[1]).await, ["before"]);
     cluster.heal_store(2).await.unwrap();

@@ -66,7 +66,7 @@ async fn a_node_that_comes_back_has_its_ports_whatever_happened_to_them_meanwhil
     assert_eq!(refused.kind(), std::io::ErrorKind::AddrInUse, "nobody is given the port by chance");
     let refused = tokio::net::TcpStream::connect(address).await.unwrap_err();
     assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
-    // Somebody who has it for a moment, as programs have that are being started, is waited for.
+    // The restart waits if another process holds the port briefly, as a newly spawned process can.
     let moment = std::net::TcpListener::bind(address).unwrap();
     let mut restart = std::pin::pin!(cluster.restart(1));
     let early = tokio::time::timeout(Duration::from_millis(100), &mut restart).await;

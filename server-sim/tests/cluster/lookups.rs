@@ -35,7 +35,7 @@ pub async fn subscribe(client: &mut Client, id: &str, stream: &str) {
     client.create_subscription(subscription).await.unwrap();
 }
 
-/// Any node but this one.
+/// Returns a node other than `owner`.
 pub fn another(owner: u32, nodes: u32) -> u32 {
     owner % nodes + 1
 }
@@ -84,7 +84,7 @@ async fn all_nodes_give_the_same_answers_and_spread_what_they_place() {
         placed.resize(one.len(), BTreeSet::new());
         placed.iter_mut().zip(one).for_each(|(nodes, node)| _ = nodes.insert(*node));
     }
-    // 40 draws out of 3 that miss a node: 3 * (2/3)^40 < 10^-6.
+    // The probability that 40 placements miss one of 3 nodes is at most 3 * (2/3)^40 < 10^-6.
     assert!(placed.iter().all(|nodes| nodes.len() == 3), "{placed:?}");
     cluster.shutdown().await;
 }
@@ -113,7 +113,7 @@ async fn a_node_that_does_not_serve_a_subscription_says_so_in_the_published_word
         assert_eq!(refusal(list), expected);
         let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: true };
         assert_eq!(refusal(client.delete_subscription(delete).await), expected);
-        // What there is not is not there on every node.
+        // Every node returns NOT_FOUND for a missing subscription.
         let missing = client.get_subscription(GetSubscriptionRequest { id: "none".into() }).await;
         assert_eq!(refusal(missing).0, Code::NotFound);
     }

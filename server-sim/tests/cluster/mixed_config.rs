@@ -54,7 +54,7 @@ async fn through_a_listener_that_only_one_node_has_everything_is_reached_there()
         assert_eq!(inside.lookup_key(key).await.unwrap().into_inner().id, 1);
     }
 
-    // Served by the other node, and consumed all the same.
+    // The subscription can be consumed although the other node owns it.
     let shard = create(&mut main, "s", 1).await[0];
     let mut number = 0;
     let id = loop {
@@ -86,21 +86,21 @@ async fn the_gossip_key_is_changed_while_the_cluster_runs() {
         NodeConfig { cluster: ClusterConfig { gossip_key, ..Default::default() }, ..Default::default() };
     let cluster = start(config, dir.path(), 3).await;
     let shard = create(&mut client(&cluster, 1).await, "s", 1).await[0];
-    // As the manual has it: a new one behind the old one, then before it, then alone.
+    // Rotate the key as the manual describes: add the new key last, move it first, then remove the old key.
     for keys in [format!("{old}\n{new}"), format!("{new}\n{old}"), new] {
         for node in cluster.nodes() {
             cluster
                 .reconfigure(node, |config| config.cluster.gossip_key = Some(keys.parse().unwrap()))
                 .unwrap();
             cluster.stop(node).await.unwrap();
-            // Everybody hears it say goodbye, whichever key it proves with.
+            // All nodes accept its leave message, whichever key authenticates it.
             cluster.await_seen(node, MemberState::Left, DEADLINE).await.unwrap();
             cluster.restart(node).await.unwrap();
             cluster.await_ready(DEADLINE).await.unwrap();
             append(&mut client(&cluster, node).await, shard, "x").await;
         }
     }
-    // The old key opens nothing any more.
+    // The old key is now rejected.
     cluster.reconfigure(3, |config| config.cluster.gossip_key = Some(old.parse().unwrap())).unwrap();
     let refused = cluster.restart(3).await.unwrap_err();
     let stranger = |source: &StartError| matches!(source, StartError::Gossip(GossipError::Stranger { .. }));

@@ -17,7 +17,7 @@ pub async fn describe(client: &mut Client) -> DescribeClusterResponse {
     client.describe_cluster(()).await.expect("DescribeCluster always answers").into_inner()
 }
 
-/// States by number.
+/// Returns the node states by node id.
 pub fn states(cluster: &DescribeClusterResponse) -> BTreeMap<u32, NodeState> {
     let states = cluster.server_nodes_status.iter();
     states.map(|status| (status.node.as_ref().unwrap().id, status.state())).collect()
@@ -38,7 +38,7 @@ async fn every_node_describes_the_whole_cluster_and_itself_first() {
     let cluster = crate::support::cluster(3).await;
     for node in 1..=3 {
         let mut client = client(&cluster, node).await;
-        // Gossip brings the last change of phase a moment after the nodes themselves are ready.
+        // Gossip spreads the last phase change shortly after the nodes become ready.
         poll("all nodes are seen running", async || {
             states(&describe(&mut client).await).values().all(|state| *state == NodeState::Running)
         })
@@ -75,7 +75,7 @@ async fn the_time_a_cluster_is_up_counts_from_its_founding_and_is_the_same_every
     cluster.shutdown().await;
 }
 
-/// Three nodes that give a suspect minutes to answer.
+/// Starts three nodes with a suspicion timeout of several minutes.
 async fn patient() -> TestCluster {
     let gossip = GossipSettings { suspicion_mult: 100, ..GossipSettings::default() };
     crate::support::builder().nodes(3).gossip(gossip).start().await.unwrap()
@@ -87,7 +87,7 @@ async fn a_suspect_is_dead_when_its_lease_is_over() {
     cluster.kill(2).await.unwrap();
     let within = Duration::from_secs(30);
     cluster.await_seen(2, MemberState::Down, within).await.unwrap();
-    // As any other that was found dead.
+    // The node rejoins like any other node that was declared dead.
     cluster.restart(2).await.unwrap();
     cluster.await_ready(within).await.unwrap();
     cluster.shutdown().await;
@@ -98,7 +98,7 @@ async fn a_suspect_that_renews_its_lease_is_given_its_time() {
     let cluster = patient().await;
     cluster.partition(2).await.unwrap();
     cluster.await_seen_by(&[1], 2, MemberState::Suspect, DEADLINE).await.unwrap();
-    // Longer than a lease lasts.
+    // Wait longer than the lease duration.
     let down = cluster.await_seen_by(&[1], 2, MemberState::Down, Duration::from_secs(5)).await;
     assert!(down.is_err());
     cluster.shutdown().await;
@@ -168,7 +168,7 @@ async fn whoever_comes_through_a_listener_is_told_the_addresses_of_its_key_on_ev
     let told: Vec<_> = told.into_iter().map(|node| (node.id, node.host, node.port)).collect();
     let expected = [2, 1].map(|id| (id, "inside.test".to_owned(), u32::from(port_of(id))));
     assert_eq!(told, expected);
-    // Lookups name nodes by the same addresses.
+    // Lookups return the same addresses.
     for shard_id in 0..8 {
         let found = client.lookup_shard(LookupShardRequest { shard_id }).await.unwrap().into_inner();
         assert_eq!(found.server_node.unwrap().host, "inside.test");
@@ -192,7 +192,7 @@ async fn several_seeds_wait_for_init_and_lookups_wait_with_them() {
         let ready = command(client, "server ready").await;
         assert_eq!(ready, serde_json::json!({ "type": "error", "content": "Cluster is not ready!" }));
     }
-    // What needs no placement is served.
+    // Calls that need no placement are served.
     crate::wire::create(&mut clients[0], "early", 1).await;
     let mut patient = clients[2].clone();
     let waiting = tokio::spawn(async move {
@@ -224,7 +224,7 @@ async fn a_cluster_that_was_down_as_a_whole_comes_back_without_a_second_init() {
     cluster.kill(1).await.unwrap();
     cluster.kill(2).await.unwrap();
     cluster.restart(2).await.unwrap();
-    // Alone, although the other one still has a lease.
+    // The node serves alone, although the other node's lease has not expired.
     let mut two = client(&cluster, 2).await;
     poll("the first one back serves", async || {
         command(&mut two, "server ready").await["content"] == "Cluster is ready"

@@ -16,7 +16,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-/// Three nodes, a stream with a subscription, who serves it, and somebody else.
+/// A three-node cluster with a stream and a subscription, and the ids of its owner and of another node.
 struct Fixture {
     cluster: TestCluster,
     clients: Vec<Client>,
@@ -78,7 +78,7 @@ async fn a_consumer_at_another_node_has_all_it_would_have_at_the_owner() {
     }
     assert_eq!(texts, ["a", "b", "c"]);
     assert_eq!(confirmed.map(|id| id.shard_id), Some(scene.shard), "told what is durable, as it had asked");
-    // Half-close, flush and the end with OK pass through as well.
+    // The proxy also forwards the half-close, the flush and the final OK status.
     consumer.finish().await;
     let mut next = Consumer::attach(&scene.at(scene.owner), "sub", "d").await.unwrap();
     scene.append(&["d"]).await;
@@ -90,7 +90,7 @@ async fn a_consumer_at_another_node_has_all_it_would_have_at_the_owner() {
 #[tokio::test]
 async fn the_owner_lists_the_client_and_not_the_node_in_between() {
     let scene = Fixture::new().await;
-    // From an address and with a name that no node has.
+    // Connect with an address and a user agent that no node uses.
     let port = scene.cluster.address(scene.other).unwrap().port();
     let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap();
     let endpoint = endpoint.user_agent("somebody/9").unwrap().local_address(Some([127, 0, 0, 9].into()));
@@ -125,7 +125,7 @@ async fn what_the_owner_refuses_is_refused_in_its_words() {
     let missing = refusal(Consumer::attach(&scene.at(scene.other), "none", "c").await.map(|_| ()));
     assert_eq!(missing.0, Code::NotFound);
     first.finish().await;
-    // An end that the owner gives reaches the consumer as it is.
+    // The owner's final status reaches the consumer unchanged.
     let mut second = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: true };
     scene.at(scene.owner).delete_subscription(delete).await.unwrap();
@@ -157,14 +157,14 @@ async fn what_a_consumer_acknowledges_before_it_cancels_its_call_reaches_the_own
     while ids.len() < texts.len() {
         ids.extend(consumer.next().await.record_ids);
     }
-    // The node in between gets the acknowledgements and the end of the call in one piece.
+    // The proxy node receives the acknowledgements and the end of the call together.
     link.freeze();
     for id in &ids {
         consumer.ack(vec![*id]).await;
     }
     let requests = consumer.requests.as_ref().unwrap();
     poll("the transport takes them", async || requests.capacity() == requests.max_capacity()).await;
-    // The connection writes what it has taken when it has its turn.
+    // Yield so that the connection task writes out the queued messages.
     for _ in 0..1000 {
         tokio::task::yield_now().await;
     }
@@ -190,7 +190,7 @@ async fn when_the_owner_dies_the_consumer_is_told_to_look_again_and_finds_it_els
     let end = consumer.end().await.unwrap_err();
     assert_eq!(end.code(), Code::Unavailable, "{end:?}");
     assert!(end.message().contains(&format!("node {}", scene.owner)), "{end:?}");
-    // A client that comes again gets it, wherever it asks, once the cluster has noticed.
+    // Once the cluster detects the failure, a client can reconnect through any node.
     let (mut texts, mut client) = (Vec::new(), scene.at(scene.other));
     poll("it is served again", async || {
         if owner(&mut client, "sub").await == scene.owner {
@@ -213,7 +213,7 @@ async fn when_the_owner_dies_the_consumer_is_told_to_look_again_and_finds_it_els
     scene.cluster.shutdown().await;
 }
 
-/// The owner hears nothing of it: the connection between the two nodes is as silent as the one to the consumer.
+/// The owner gets no notification: the connection between the two nodes goes silent, like the consumer's connection.
 #[tokio::test]
 async fn when_the_node_in_between_dies_its_consumers_leave_the_owner_within_seconds() {
     let scene = Fixture::new().await;
@@ -236,7 +236,7 @@ async fn a_consumer_whose_node_in_between_died_is_served_by_the_owner_at_once() 
     scene.append(&["a"]).await;
     assert_eq!(payloads(&[lost.next().await]), ["a"]);
     scene.cluster.kill(scene.other).await.unwrap();
-    // Another one cannot have its name; the same one can, though the owner has not seen its first call end.
+    // Only the same consumer instance can reuse the name while the owner still considers its first call open.
     let taken = Consumer::attach(&scene.at(scene.owner), "sub", "c").await.map(|_| ()).unwrap_err();
     assert_eq!(taken.code(), Code::AlreadyExists, "{taken:?}");
     let (mut consumer, _) = Consumer::attach_with(&scene.at(scene.owner), "sub", "c", keys).await.unwrap();
@@ -263,7 +263,7 @@ async fn a_consumer_that_does_not_read_holds_nobody_up() {
         append(&mut scene.at(scene.other), scene.shard, &large).await;
     }
     let _silent = Consumer::attach(&scene.at(scene.other), "sub", "silent").await.unwrap();
-    // On a connection of its own to the same node: there the two would share a window.
+    // Use a separate connection to the same node, or the two consumers would share a flow-control window.
     let own = crate::node_status::client(&scene.cluster, scene.other).await;
     let mut busy = Consumer::attach(&own, &twin, "busy").await.unwrap();
     for _ in 0..24 {
@@ -277,7 +277,7 @@ async fn a_consumer_that_does_not_read_holds_nobody_up() {
 async fn a_call_that_was_passed_on_is_not_passed_on_again() {
     let scene = Fixture::new().await;
     let held = Consumer::attach(&scene.at(scene.owner), "sub", "c").await.unwrap();
-    // As another node would call one that is not the owner.
+    // Simulate a forwarded call that reaches a node other than the owner.
     let address = scene.cluster.internal_address(scene.other).unwrap();
     let mut node = NodeClient::connect(format!("http://{address}")).await.unwrap();
     let (requests, receiver) = tokio::sync::mpsc::channel(1);
@@ -328,7 +328,7 @@ async fn tokens_are_asked_for_on_the_way_and_at_the_owner() {
     let attached = Consumer::attach_with(&clients[other as usize - 1], "sub", "c", keys.clone()).await;
     let (consumer, _) = attached.unwrap();
     consumer.finish().await;
-    // The internal port takes calls of nodes only, and a token makes no client a node.
+    // The internal port accepts calls only from nodes. A client token does not grant access.
     let address = cluster.internal_address(owner).unwrap();
     let mut node = NodeClient::connect(format!("http://{address}")).await.unwrap();
     let call = |keys: MetadataMap| {

@@ -38,7 +38,7 @@ impl Fixture {
         self.client.lookup_resource(ResourceKind::Query, "q").await.unwrap().id
     }
 
-    /// Appends so many rows, a batch each.
+    /// Appends `rows` rows, one per batch.
     async fn append(&mut self, rows: usize) {
         let producer = self.client.producer("rows").build().await.unwrap();
         for _ in 0..rows {
@@ -81,7 +81,7 @@ async fn each_result_is_written_once_whatever_becomes_of_the_node_that_runs_the_
     scene.cluster.pause(owner).await.unwrap();
     scene.append(30).await;
     scene.check("paused").await;
-    // It wakes up and believes to own the query.
+    // The resumed node still believes that it owns the query.
     scene.cluster.resume(owner).await.unwrap();
     scene.append(30).await;
     scene.check("awake").await;

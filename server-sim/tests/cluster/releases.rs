@@ -23,7 +23,7 @@ async fn start(store: &EmbeddedStore) -> Node {
     node
 }
 
-/// Adds a field to everything that has fields; how many there were.
+/// Adds an unknown field to every structured metadata value and returns the number of changed values.
 async fn say_more(meta: &dyn MetaStore) -> usize {
     let mut changed = 0;
     for (key, found) in meta.list("").await.unwrap() {
@@ -68,7 +68,7 @@ async fn fields_that_a_later_release_adds_to_the_metadata_are_passed_over() {
     drop(client);
     node.shutdown(DEADLINE).await;
 
-    // Of the stream, the subscription, the reader, the lease, the owner and the cluster at least.
+    // Expect at least the stream, subscription, reader, lease, owner and cluster entries.
     let changed = say_more(&*store.meta()).await;
     assert!(changed >= 6, "{changed}");
     let node = start(&store).await;

@@ -29,7 +29,7 @@ async fn a_node_without_the_store_ends_its_reads_and_nobody_is_sent_to_it() {
         })
         .await;
         assert_eq!(usable(&describe(client).await).contains(&1), asked == 0, "who answers is listed");
-        // 20 draws out of 3 that miss a node: (2/3)^20 < 0.001.
+        // The probability that 20 placements among 3 nodes miss a given node is (2/3)^20 < 0.001.
         for shard_id in 0..20 {
             let found = client.lookup_shard(LookupShardRequest { shard_id }).await.unwrap().into_inner();
             assert_ne!(found.server_node.unwrap().id, 1, "told by node {}", asked + 1);
@@ -46,14 +46,14 @@ async fn a_node_without_the_store_ends_its_reads_and_nobody_is_sent_to_it() {
 
 #[tokio::test]
 async fn reads_wait_for_a_store_that_is_gone_for_all() {
-    // Leases end apart by the time between two renewals, which has to be less than a node waits for the others.
+    // Leases expire up to one renewal interval apart. That must be less than the time a node waits for the others.
     let lease = Duration::from_secs(3);
     let cluster = builder().lease(lease).start().await.unwrap();
     let mut clients = clients(&cluster).await;
     let shard = create(&mut clients[0], "s", 1).await[0];
     let mut read = follow(&mut clients[0], shard).await;
     append(&mut clients[0], shard, "w").await;
-    // It has begun, and does nothing but wait by the time the third node is cut off, which is its own.
+    // Make sure that the read has started and is idle before its own node is cut off, last of the three.
     assert_eq!(payloads(&read.message().await.unwrap().unwrap().received_records), ["w"]);
     for node in [3, 2, 1] {
         cluster.cut_off_store(node).await.unwrap();
@@ -65,7 +65,7 @@ async fn reads_wait_for_a_store_that_is_gone_for_all() {
         .await;
         assert_eq!(usable(&describe(client).await).len(), 3, "one is as good as any other");
     }
-    // Four times as long as a node waits for the others.
+    // This is four times as long as a node waits for the others.
     let end = tokio::time::timeout(lease * 2, read.message()).await;
     assert!(end.is_err(), "there is no better place: {end:?}");
     for node in cluster.nodes() {
@@ -83,7 +83,7 @@ async fn appends_do_not_wait_for_a_store_that_other_nodes_reach() {
     let cluster = builder().lease(Duration::from_secs(1)).start().await.unwrap();
     let mut clients = clients(&cluster).await;
     let shard = create(&mut clients[1], "s", 1).await[0];
-    // One that is under way when the lease ends; on a slow machine the store's own patience may end before that.
+    // The append must be in flight when the lease expires. Retry, because on a slow machine the store may time out first.
     poll("what may be sent again is sent elsewhere", async || {
         cluster.heal_store(1).await.unwrap();
         cluster.await_ready(DEADLINE).await.unwrap();

@@ -26,7 +26,7 @@ impl Fixture {
         Fixture { cluster, client, appended: 0 }
     }
 
-    /// Appends so many records with the next numbers, one batch each.
+    /// Appends `records` consecutively numbered records, one per batch.
     async fn append(&mut self, records: u32) {
         let producer = self.client.producer("s").build().await.unwrap();
         for _ in 0..records {
@@ -40,14 +40,14 @@ impl Fixture {
         self.client.lookup_subscription("sub").await.unwrap().id
     }
 
-    /// The node that serves it according to this one; `None` while there is no answer.
+    /// Returns the subscription's owner according to `node`, or `None` if the lookup fails.
     async fn owner_seen_by(&self, node: u32) -> Option<u32> {
         let request = LookupSubscriptionRequest { subscription_id: "sub".into() };
         let asked = wire(&self.cluster, node).await.lookup_subscription(request).await;
         Some(asked.ok()?.into_inner().server_node?.id)
     }
 
-    /// Waits until `node` finds that another one than `old` serves it.
+    /// Waits until `node` reports an owner other than `old`.
     async fn moved_from(&self, old: u32, node: u32) -> u32 {
         poll("the subscription moves", async || {
             self.owner_seen_by(node).await.is_some_and(|owner| owner != old)
@@ -67,7 +67,7 @@ impl Fixture {
     }
 }
 
-/// Takes and acknowledges until these records were there.
+/// Receives and acknowledges records until all of `wanted` have arrived.
 async fn take(consumer: &Consumer, wanted: std::ops::Range<u32>) -> Vec<u32> {
     let mut missing: BTreeSet<u32> = wanted.clone().collect();
     let mut taken = Vec::new();
@@ -99,12 +99,12 @@ async fn a_subscription_moves_when_its_owner_is_killed_and_what_was_committed_do
     let again = take(&consumer, 20..40).await;
     assert_ne!(scene.owner().await, owner);
     assert!(scene.checkpoint().await >= before, "checkpoints never go back");
-    // Acknowledged and seen to be committed is never delivered again, whoever serves it.
+    // No owner redelivers a record whose acknowledgement was committed.
     assert!(again.iter().all(|number| *number >= 20), "{again:?}");
     scene.client.close(Duration::from_secs(10)).await.unwrap();
 }
 
-/// What it has in memory is old, and its store does not answer; its consumers and those who ask it hear of that all the same.
+/// The node's in-memory state is stale and its store is unreachable. It must still notify consumers and lookup callers.
 #[tokio::test]
 async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_is_over() {
     let mut scene = Fixture::new().await;
@@ -112,7 +112,7 @@ async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_
     scene.append(5).await;
     take(&consumer, 0..5).await;
     let owner = scene.owner().await;
-    // Somebody who only notices what the node says.
+    // This raw consumer reacts only to the node's responses.
     let (requests, outgoing) = tokio::sync::mpsc::channel(8);
     let hello = StreamingFetchRequest {
         subscription_id: "sub".into(),
@@ -128,7 +128,7 @@ async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_
     scene.cluster.cut_off_store(owner).await.unwrap();
     let cut = Instant::now();
     if let Some(batch) = batch {
-        // Its checkpoint waits for the store.
+        // The checkpoint write blocks on the store.
         consumer.ack_batch(&batch).unwrap();
         consumer.flush_acks().await.unwrap();
     }
@@ -142,12 +142,12 @@ async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_
     });
     let end = end.await.unwrap().unwrap_err();
     assert_eq!(end.code(), tonic::Code::Unavailable, "{end:?}");
-    // The lease of three seconds, and a machine that is busy with other tests.
+    // Allow for the three-second lease and a busy machine.
     assert!(cut.elapsed() < Duration::from_secs(20), "{:?}", cut.elapsed());
     let request = LookupSubscriptionRequest { subscription_id: "sub".into() };
     let asked = node.lookup_subscription(request).await.unwrap_err();
     assert_eq!(asked.code(), tonic::Code::Unavailable, "{asked:?}");
-    // The consumer of the client goes on elsewhere while the node is still cut off.
+    // The client's consumer continues on another node while this node is still cut off.
     let other = others[0];
     scene.moved_from(owner, other).await;
     scene.append(5).await;
@@ -163,7 +163,7 @@ async fn an_owner_that_was_paused_wakes_up_and_serves_nothing_any_more() {
     take(&consumer, 0..5).await;
     let owner = scene.owner().await;
     let witness = scene.cluster.nodes().find(|node| *node != owner).unwrap();
-    // Somebody who holds on to the old owner, without a client that would leave it.
+    // This raw consumer stays on the old owner, whereas a client would move away.
     let (requests, outgoing) = tokio::sync::mpsc::channel(8);
     let hello = StreamingFetchRequest {
         subscription_id: "sub".into(),
@@ -182,7 +182,7 @@ async fn an_owner_that_was_paused_wakes_up_and_serves_nothing_any_more() {
     let committed = scene.checkpoint().await;
     scene.cluster.resume(owner).await.unwrap();
 
-    // What it was sent before the pause it may still read; then the stream ends, and not as if all were read.
+    // The consumer may still read records sent before the pause. The stream must then end with an error.
     let ended = tokio::time::timeout(DEADLINE, async {
         loop {
             match deliveries.message().await {
@@ -226,7 +226,7 @@ async fn a_node_cut_off_from_the_store_stops_serving_within_its_lease_and_comes_
     .await
     .expect("what it serves ends");
     outcome.expect_err("with an error");
-    // The lease of three seconds, and a machine that is busy with other tests.
+    // Allow for the three-second lease and a busy machine.
     assert!(cut.elapsed() < Duration::from_secs(20), "{:?}", cut.elapsed());
 
     scene.cluster.heal_store(owner).await.unwrap();
@@ -257,13 +257,13 @@ async fn nothing_is_lost_and_little_comes_twice_while_every_node_in_turn_is_rest
     scene.client.close(Duration::from_secs(10)).await.unwrap();
 }
 
-/// Texts of the records of a batch.
+/// Returns the payloads of a batch as strings.
 pub fn texts(batch: &ReceivedBatch) -> Vec<String> {
     let records = batch.records().unwrap();
     records.iter().map(|record| String::from_utf8_lossy(&record.payload).into_owned()).collect()
 }
 
-/// Asks until it holds.
+/// Polls until the condition holds.
 async fn poll(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
     while !holds().await {

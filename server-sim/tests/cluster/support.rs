@@ -10,16 +10,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// No step of a test takes longer, unless something hangs.
+/// Timeout for each test step. Only a hang should exceed it.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Speaks with one node, whoever should be asked.
+/// A raw gRPC client for one node, without routing.
 pub type Wire = HStreamApiClient<Channel>;
 
-/// A cluster on the store that the tests run on.
+/// Returns a builder for a cluster on the configured test store.
 pub fn builder() -> TestClusterBuilder {
     static CLUSTERS: AtomicU32 = AtomicU32::new(0);
-    // Nothing is written there; another cluster, another store.
+    // Nothing is written to this directory. Its unique name gives each cluster its own store.
     let number = CLUSTERS.fetch_add(1, Ordering::Relaxed);
     let data_dir = std::env::temp_dir().join(format!("{}-{number}", std::process::id()));
     let store = on_chosen_store(NodeConfig { data_dir, ..NodeConfig::default() }).store;
@@ -33,7 +33,7 @@ pub async fn cluster(nodes: u32) -> TestCluster {
     builder().nodes(nodes).start().await.unwrap_or_else(|error| panic!("a cluster starts: {error}"))
 }
 
-/// A bare connection to each of the nodes, in the order of their numbers.
+/// Opens a raw connection to each node, in node id order.
 pub async fn wires(cluster: &TestCluster) -> Vec<Wire> {
     let mut wires = Vec::new();
     for node in cluster.nodes() {

@@ -5,7 +5,7 @@ use crate::support::create;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// A node with 100 records in a stream and a sink of it.
+/// Starts a node with a stream of 100 records and a sink that reads it.
 async fn sink(own: Value, ours: Value) -> IoNode {
     let node = IoNode::start().await;
     create(&mut node.client(), "items", 1).await;

@@ -6,12 +6,12 @@ use hstreamdb_proto::api::Connector;
 use serde_json::{Value, json};
 use tonic::Code;
 
-/// The fixture with 100 records and these events.
+/// Returns the fixture configuration for 100 records and these events.
 fn with(events: Value) -> Value {
     json!({"events": events})
 }
 
-/// The connector failed for good, and says why in one line.
+/// Asserts that the connector fails permanently with a one-line reason.
 async fn fails(node: &IoNode, name: &str, says: &[&str]) -> Connector {
     let failed = node.reaches(name, "FAILED").await;
     for part in says {
@@ -43,7 +43,7 @@ async fn what_is_no_message_is_a_line_in_the_log_and_nothing_else() {
         assert!(logs.contains(line), "{line:?} is not in the log");
     }
 
-    // In a connector of its own: a flood on stderr can overtake lines on stdout and fill the log's queue, which then drops them.
+    // Use a separate connector: a flood on stderr can overtake stdout and fill the logging queue, which then drops lines.
     node.source("flood", with(json!([{"at": 11, "do": "stderr", "bytes": 3_000_000}])), json!({})).await;
     node.reaches("flood", "COMPLETED").await;
     assert_eq!(node.ids("flood_items").await, up_to(100));
@@ -52,7 +52,7 @@ async fn what_is_no_message_is_a_line_in_the_log_and_nothing_else() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_that_is_too_large_fails_with_stream_key_and_size() {
     let node = IoNode::start().await;
-    // As record 51, before the one that is meant.
+    // The oversized record is inserted before the regular record 51.
     let own = with(json!([{"at": 51, "do": "record", "bytes": 9 << 20}]));
     node.source("people", own.clone(), json!({})).await;
     fails(&node, "people", &["stream items", "\"51\"", "9437331 bytes"]).await;
@@ -60,7 +60,7 @@ async fn a_record_that_is_too_large_fails_with_stream_key_and_size() {
     assert_eq!(ids, up_to(ids.len() as u64), "nothing behind it is stored");
     assert!(ids.len() <= 50);
 
-    // The user may want a note instead.
+    // With an error stream, the connector reports the record there instead of failing.
     node.source("others", own, json!({"error_stream": "refused"})).await;
     node.reaches("others", "COMPLETED").await;
     assert_eq!(node.ids("others_items").await, up_to(100));
@@ -81,7 +81,7 @@ async fn a_line_above_the_limit_fails_a_source() {
     fails(&node, "people", &["stream items", "36900864 bytes"]).await;
 }
 
-/// The run goes wrong behind record 45; the last good state stays, and the next run brings everything else.
+/// Fails a run after record 45 and checks that the next run delivers the rest from the last good state.
 async fn is_tried_again(events: Value, says: &str) {
     let node = IoNode::start().await;
     node.source("people", with(events), json!({})).await;
@@ -107,7 +107,7 @@ async fn a_source_that_is_killed_is_tried_again() {
     is_tried_again(json!([{"at": 46, "do": "kill", "runs": [1]}]), "SIGKILL").await;
 }
 
-/// As many sources end that skip a stream. Another run would skip it again and store the others once more.
+/// Many sources exit this way after skipping a stream. A retry would skip it again and duplicate the other streams.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incomplete_stream_of_a_source_that_exits_with_0_is_a_warning() {
     let node = IoNode::start().await;
@@ -200,7 +200,7 @@ async fn a_silent_source_runs_on_unless_the_operator_set_a_limit() {
     let node = IoNode::start().await;
     node.source("people", with(json!([{"at": 46, "do": "sleep"}])), json!({})).await;
     node.until_ids("people_items", 45).await;
-    // Its status says how long ago it said something.
+    // The status shows the time since the program's last output.
     node.until("people", "silent for two seconds", |now| now.docker_status.contains("2 s ago")).await;
     assert_eq!(node.get("people").await.status, "RUNNING");
 }
@@ -239,7 +239,7 @@ async fn an_operator_may_limit_silence_and_the_time_of_an_answer() {
     let command = json!([python(), "-S", "-E", fixture("source.py")]);
     let program = json!({"command": command, "stall": "500ms", "answer-within": "2s"});
     let settings = json!({"hserver": {"hstream-io": {"sources": {"hasty": program}}}});
-    // JSON is YAML.
+    // JSON is valid YAML.
     std::fs::write(&file, settings.to_string()).expect("a file");
     let flags = ["--config-path".to_owned(), file.display().to_string()];
     let node = IoNode::start_with(Store::default(), &flags).await;

@@ -16,13 +16,13 @@ use std::time::Instant;
 use tempfile::TempDir;
 use tonic::Code;
 
-/// A node and what it is started with.
+/// A node and its start options.
 struct NodeSlot {
     options: ServerOptions,
     process: Option<ServerProcess>,
 }
 
-/// What the operator of a node allows.
+/// The connector programs that a node may run.
 #[derive(Clone, Copy, PartialEq)]
 enum AllowedPrograms {
     Nothing,
@@ -54,7 +54,7 @@ async fn start(options: ServerOptions) -> ServerProcess {
 }
 
 impl Cluster {
-    /// Nodes 1, 2, … with these programs and short leases. The client knows them all.
+    /// Starts nodes 1, 2, … with these programs and short leases, and a client of all of them.
     async fn start(nodes: &[AllowedPrograms]) -> Cluster {
         let servers = vec![env!("CARGO_BIN_EXE_hstream-server").into(); nodes.len()];
         Cluster::start_releases(nodes, servers).await
@@ -78,7 +78,7 @@ impl Cluster {
             options
         };
         let options: Vec<ServerOptions> = servers.into_iter().enumerate().map(options).collect();
-        // They wait for each other.
+        // Start the nodes concurrently, because they wait for each other.
         let processes = futures::future::join_all(options.iter().cloned().map(start)).await;
         let addresses: Vec<String> = options.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect();
         let client = Client::connect(&format!("hstream://{}", addresses.join(","))).await.expect("a client");
@@ -101,7 +101,7 @@ impl Cluster {
         connect(self.seats[node - 1].options.port).await
     }
 
-    /// The node that another one names for a connector.
+    /// Looks up a connector's node through node `asked`.
     async fn looked_up(&self, asked: usize, name: &str) -> usize {
         let request =
             LookupResourceRequest { res_type: ResourceType::ResConnector as i32, res_id: name.into() };
@@ -109,7 +109,7 @@ impl Cluster {
         named.into_inner().id as usize
     }
 
-    /// A source of the fixtures under this name.
+    /// Creates a fixture source with this name.
     async fn source(&self, name: &str, mut own: Value) {
         own["notes"] = json!(self.notes.folder(name));
         let config = json!({"config": own}).to_string();
@@ -117,7 +117,7 @@ impl Cluster {
         created.expect("it is created");
     }
 
-    /// A destination of the fixtures that writes into `delivered(name)`.
+    /// Creates a fixture sink whose output `delivered(name)` reads.
     async fn sink(&self, name: &str, stream: &str) {
         let own = json!({"notes": self.notes.folder(name), "file": self.file(name)});
         let often = json!({"records": 9, "time": "200ms"});
@@ -130,16 +130,16 @@ impl Cluster {
         self.folder.path().join(format!("{name}.jsonl"))
     }
 
-    /// The member `id` of everything that a destination has written, in its order.
+    /// Returns the `id` field of each record that a destination has written, in order.
     fn delivered(&self, name: &str) -> Vec<u64> {
         let text = std::fs::read_to_string(self.file(name)).unwrap_or_default();
-        // The last line may be under way.
+        // The last line may be incomplete.
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);
         let data = |line: &str| line.parse::<Value>().expect("a record")["record"]["data"].to_string();
         whole.lines().map(|line| id_of(&data(line))).collect()
     }
 
-    /// Everything in a stream, in its order.
+    /// Returns all records of a stream, in order.
     async fn records(&self, stream: &str) -> Vec<Value> {
         let reader = self.client.stream_reader(stream).from(Offset::Earliest).until(Offset::Latest);
         let Ok(reader) = reader.open().await else { return Vec::new() };
@@ -171,7 +171,7 @@ impl Cluster {
         .await
     }
 
-    /// How many programs of connectors run.
+    /// Counts the running connector programs.
     fn programs(&self) -> usize {
         let nodes = self.seats.iter().filter_map(|seat| seat.process.as_ref());
         let nodes: Vec<u32> = nodes.map(ServerProcess::id).collect();
@@ -227,7 +227,7 @@ async fn connectors_go_on_when_their_owner_dies_or_stands_still() {
     }
     let kept = cluster.records("people_items").await.len();
     cluster.until_records("people_items", kept + 30).await;
-    // There is one program, whatever the woken nodes were running.
+    // Only one program remains, even if the resumed nodes were running their own.
     cluster.until_programs(1).await;
     cluster.client.delete_connector("people").await.expect("it is deleted");
     cluster.until_programs(0).await;
@@ -252,7 +252,7 @@ async fn a_planned_stop_moves_connectors_in_order() {
     let records = cluster.records("people_items").await;
     check(&records, &cluster.notes, 2);
     let ids: BTreeSet<u64> = records.iter().map(|record| record["id"].as_u64().expect("a number")).collect();
-    // The source says where it is after every seventh record, and each run goes on from the last time it did.
+    // The source emits its state after every seventh record, and each run resumes from the last state.
     let again = records.len() - ids.len();
     assert!(again <= 2 * 6, "{again} records are there again: a state was not saved");
     let delivered = eventually("all records in the lake", TIMEOUT, || async {
@@ -267,7 +267,7 @@ async fn a_planned_stop_moves_connectors_in_order() {
 async fn only_nodes_with_the_program_run_a_connector() {
     let mut cluster =
         Cluster::start(&[AllowedPrograms::Nothing, AllowedPrograms::Source, AllowedPrograms::Both]).await;
-    // A look-up does not know which program is meant.
+    // A lookup does not know which program the connector needs.
     for node in 1..=3 {
         let mut wire = cluster.wire(node).await;
         for number in 0..8 {
@@ -291,7 +291,7 @@ async fn only_nodes_with_the_program_run_a_connector() {
     eventually("all records", TIMEOUT, || async { (cluster.delivered("lake0").len() == 20).then_some(()) })
         .await;
 
-    // Every node tells the same.
+    // All nodes give the same answer.
     let mut told = BTreeSet::new();
     for node in 1..=3 {
         let mut wire = cluster.wire(node).await;
@@ -315,7 +315,7 @@ async fn only_nodes_with_the_program_run_a_connector() {
     );
     let left = cluster.client.connector_logs("lake0", 1, 10).await.expect("an answer");
     assert_eq!(left, "[the log of the last run is on node 3, which is gone]\n");
-    // Nobody has to run what has ended, and what has no program can be deleted all the same.
+    // A completed connector needs no node. A connector can be deleted even if no node has its program.
     let once = cluster.client.get_connector("once").await.expect("it is there");
     assert_eq!(once.state, ConnectorState::Completed);
     cluster.client.delete_connector("lake1").await.expect("it is deleted");
@@ -328,7 +328,7 @@ async fn only_nodes_with_the_program_run_a_connector() {
     assert!(delivered.into_iter().eq(up_to(20)));
 }
 
-/// `dev/upgrade.sh` names the older server.
+/// `dev/upgrade.sh` sets the path of the older server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_of_the_release_before_never_get_a_connector() {
     let Some(old) = std::env::var_os("HSTREAM_OLD_SERVER").map(PathBuf::from) else {
@@ -345,7 +345,7 @@ async fn nodes_of_the_release_before_never_get_a_connector() {
         }
     }
     assert_eq!(named, [2, 3].into());
-    // Created as a client does that knows the newer nodes.
+    // Create the connector as a client that knows the newer nodes would.
     let mut own = endless();
     own["notes"] = json!(cluster.notes.folder("people"));
     let request = CreateConnectorRequest {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::process::Command;
 use std::str::FromStr as _;
 
-/// States often, so that few records suffice.
+/// Configures frequent state messages, so that tests need few records.
 fn often() -> Value {
     json!({"state_every": {"records": 10, "time": "200ms"}})
 }
@@ -18,7 +18,7 @@ fn ids(delivered: &[Delivered]) -> Vec<u64> {
     delivered.iter().map(|record| record.members["id"].parse().expect("a number")).collect()
 }
 
-/// The record up to which the destination has confirmed everything of a stream with one shard.
+/// Returns the record up to which the destination has confirmed a single-shard stream.
 fn confirmed(sink: &Connector) -> Option<RecordId> {
     let offset = sink.offsets.first()?.fields.get("offset")?;
     match offset.kind.as_ref()? {
@@ -85,7 +85,7 @@ async fn a_new_field_widens_the_schema_and_loses_nothing() {
     let delivered = node.until_delivered("lake", 40).await;
     assert_eq!(ids(&delivered), up_to(40), "none is repeated");
     assert_eq!(delivered[20].members["colour"], "\"blue\"");
-    // Published destinations would have dropped what is not declared.
+    // Upstream destinations would have dropped undeclared fields.
     assert_eq!(node.notes.text("lake", "undeclared"), "");
     let runs = node.notes.starts("lake", "write");
     let schema = |run: &Value| run["catalog"]["streams"][0]["stream"]["json_schema"]["properties"].clone();
@@ -93,7 +93,7 @@ async fn a_new_field_widens_the_schema_and_loses_nothing() {
     assert!(schema(&runs[runs.len() - 1]).get("colour").is_some());
 }
 
-/// Records before and after a pause arrive once, however the destination gives states back.
+/// Checks that records before and after a pause arrive exactly once with this mode of echoing states.
 async fn arrives_once(echo: &str) {
     let node = IoNode::start().await;
     create(&mut node.client(), "items", 1).await;
@@ -149,7 +149,7 @@ async fn one_state_covers_those_before_it() {
     node.pause("lake").await;
     node.resume("lake").await;
     append_items(&node, "items", 96..=100).await;
-    // What came behind the last state that was given back comes again.
+    // Records after the last echoed state are redelivered.
     let delivered = ids(&node.until_delivered("lake", 100).await);
     let again = delivered.len() - 100;
     assert!(again <= 35, "{again} records came again");
@@ -207,6 +207,6 @@ async fn a_destination_goes_on_in_restored_servers_behind_what_it_had_at_the_bac
     node.start_over(Store::At(after)).await;
     assert_eq!(node.ids("items").await, up_to(20));
     append_items(&node, "items", 31..=35).await;
-    // Five further record ids: none comes again for another record.
+    // The five new records get new ids: the restored store does not reuse ids.
     assert_eq!(ids(&node.until_delivered("lake", 35).await), up_to(35));
 }

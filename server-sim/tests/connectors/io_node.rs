@@ -15,37 +15,37 @@ use tempfile::TempDir;
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// No event of a test takes longer, unless something hangs.
+/// Timeout for each awaited event. Only a hang should exceed it.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the operator calls both programs.
+/// The target name under which both fixture programs are registered.
 pub const TARGET: &str = "fixture";
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/connectors/fixtures");
 
-/// The node, killed on drop, and a client of it.
+/// A node and its client. The node is killed on drop.
 pub struct IoNode {
     server: Option<ServerProcess>,
     options: ServerOptions,
     client: Client,
-    /// What the fixtures have noted.
+    /// The notes that the fixtures write.
     pub notes: Notes,
     folder: TempDir,
 }
 
-/// A client that waits for the check of a published connector on a busy machine.
+/// Connects with a timeout long enough for an upstream connector's check on a busy machine.
 async fn patient(port: u16) -> Client {
     let server = Channel::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
     let channel = server.timeout(Duration::from_secs(300)).connect().await.expect("the node accepts");
     Client::new(channel)
 }
 
-/// Path of a file beside the fixtures.
+/// Returns the path of a file in the fixtures folder.
 pub fn fixture(name: &str) -> PathBuf {
     Path::new(FIXTURES).join(name)
 }
 
-/// An interpreter that is the program itself, not a script that looks for it.
+/// Returns the Python binary, preferring it to a wrapper script.
 pub fn python() -> PathBuf {
     let usual = PathBuf::from("/usr/bin/python3");
     if usual.is_file() {
@@ -55,7 +55,8 @@ pub fn python() -> PathBuf {
     String::from_utf8(output.expect("Python is installed").stdout).expect("a path").trim().into()
 }
 
-/// Flags of a server whose operator allows the fixtures. Their arguments name the folder of tasks, which should be the test's.
+/// Returns the server flags that allow the fixtures and set the tasks folder. Use the test's own folder, because its path in the
+/// programs' arguments identifies their processes.
 pub fn allowed(tasks: &Path) -> Vec<String> {
     let command = |kind: &str, program: &str| {
         // Without `site`, Python starts in milliseconds.
@@ -73,10 +74,10 @@ pub struct Stored {
     pub data: String,
 }
 
-/// What the destination has written of a record: its members, each as the text that came.
+/// A record that the destination has written, with each field as its raw JSON text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivered {
-    /// Where the record lies in its stream.
+    /// The record's id in its stream.
     pub id: String,
     pub members: BTreeMap<String, String>,
 }
@@ -86,7 +87,7 @@ impl IoNode {
         Self::start_with(Store::default(), &[]).await
     }
 
-    /// On a store, with further flags.
+    /// Starts a node on this store with additional flags.
     pub async fn start_with(store: Store, flags: &[String]) -> IoNode {
         let folder = tempfile::tempdir().expect("a folder");
         let mut options = ServerOptions::new(folder.path().join("data"));
@@ -100,7 +101,7 @@ impl IoNode {
         IoNode { server: Some(server), options, client, notes: Notes::in_folder(folder.path()), folder }
     }
 
-    /// SIGKILL to the node, and the same node again.
+    /// Kills the node with SIGKILL and restarts it.
     pub async fn kill_and_start(&mut self) {
         self.kill();
         self.start_again().await;
@@ -116,7 +117,7 @@ impl IoNode {
         self.server = Some(server);
     }
 
-    /// The node that was killed, over another store.
+    /// Restarts the killed node on another store.
     pub async fn start_over(&mut self, store: Store) {
         self.options.store = store;
         self.start_again().await;
@@ -126,12 +127,12 @@ impl IoNode {
         self.client.clone()
     }
 
-    /// Where the test may put files.
+    /// Returns a folder for the test's files.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// What the server has logged.
+    /// Returns the server's log output.
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder().join("server.log")).unwrap_or_default()
     }
@@ -152,7 +153,7 @@ impl IoNode {
         self.client().create_connector(request).await.map(tonic::Response::into_inner)
     }
 
-    /// The fixture's source under this name: `own` is its own configuration, `ours` stands around it.
+    /// Creates a fixture source. `own` is the program's configuration, and `ours` is the enclosing connector configuration.
     pub async fn source(&self, name: &str, own: Value, ours: Value) -> Connector {
         self.try_source(name, own, ours).await.expect("the source is created")
     }
@@ -161,7 +162,7 @@ impl IoNode {
         self.create(name, "SOURCE", TARGET, &self.around(name, own, ours)).await
     }
 
-    /// The fixture's destination for a stream, which writes into `delivered(name)`.
+    /// Creates a fixture sink for a stream. `delivered(name)` reads its output.
     pub async fn sink(&self, name: &str, stream: &str, mut own: Value, mut ours: Value) -> Connector {
         own["file"] = json!(self.folder().join(format!("{name}.jsonl")));
         ours["stream"] = json!(stream);
@@ -211,7 +212,7 @@ impl IoNode {
         self.client().get_connector_logs(request).await.expect("it has a log").into_inner().logs
     }
 
-    /// Waits until the connector fits; panics with what it is and with its log.
+    /// Waits until the connector satisfies the predicate. On timeout, panics with its status and log output.
     pub async fn until(
         &self,
         name: &str,
@@ -236,7 +237,7 @@ impl IoNode {
         self.until(name, status, |now| now.status == status).await
     }
 
-    /// What a stream holds, shard by shard; nothing while there is no such stream.
+    /// Returns a stream's records, shard by shard, or none if the stream does not exist.
     pub async fn stored(&self, stream: &str) -> Vec<Stored> {
         let mut client = self.client();
         if client.list_shards(ListShardsRequest { stream_name: stream.into() }).await.is_err() {
@@ -256,12 +257,12 @@ impl IoNode {
         stored
     }
 
-    /// The member `id` of everything in a stream, in its order.
+    /// Returns the `id` field of each record in a stream, in order.
     pub async fn ids(&self, stream: &str) -> Vec<u64> {
         self.stored(stream).await.iter().map(|record| id_of(&record.data)).collect()
     }
 
-    /// Waits until a stream has at least so many records; their ids.
+    /// Waits until a stream has at least `count` records and returns their ids.
     pub async fn until_ids(&self, stream: &str, count: usize) -> Vec<u64> {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -274,7 +275,7 @@ impl IoNode {
         }
     }
 
-    /// What the destination with this name has written, in its order.
+    /// Returns the records that the named destination has written, in order.
     pub fn delivered(&self, name: &str) -> Vec<Delivered> {
         #[derive(serde::Deserialize)]
         struct Line {
@@ -285,7 +286,7 @@ impl IoNode {
             data: BTreeMap<String, Box<RawValue>>,
         }
         let text = fs::read_to_string(self.folder().join(format!("{name}.jsonl"))).unwrap_or_default();
-        // The last line may be under way.
+        // The last line may be incomplete.
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);
         whole
             .lines()
@@ -300,7 +301,7 @@ impl IoNode {
             .collect()
     }
 
-    /// Waits until the destination has written so many different records; all that it has written.
+    /// Waits until the destination has written `count` distinct records, and returns all of its records.
     pub async fn until_delivered(&self, name: &str, count: usize) -> Vec<Delivered> {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -321,17 +322,17 @@ impl IoNode {
         }
     }
 
-    /// Processes of connectors that run.
+    /// Returns the ids of the running connector processes.
     pub fn processes(&self) -> Vec<u32> {
         processes_below(self.folder()).into_iter().filter(|pid| *pid != self.id()).collect()
     }
 
-    /// Of the node's process; 0 while there is none.
+    /// Returns the node's process id, or 0 if it is not running.
     fn id(&self) -> u32 {
         self.server.as_ref().map_or(0, ServerProcess::id)
     }
 
-    /// Bytes of memory that the node's process takes.
+    /// Returns the node's resident memory in bytes.
     pub fn memory(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id())).expect("it runs");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a size");
@@ -347,7 +348,7 @@ impl IoNode {
 }
 
 impl Drop for IoNode {
-    /// Connectors end with their node, and what they leave behind ends when the folder is gone; a bit later.
+    /// Connectors exit with their node. Their leftover processes exit shortly after the folder is removed.
     fn drop(&mut self) {
         self.server = None;
         if thread::panicking() {
@@ -356,7 +357,7 @@ impl Drop for IoNode {
     }
 }
 
-/// How many records a connector has delivered, as it says itself.
+/// Returns the number of delivered records that a connector reports.
 pub fn counted(connector: &Connector) -> u64 {
     let counts = connector.offsets.iter().filter_map(|place| place.fields.get("records")?.kind.as_ref());
     counts
@@ -367,7 +368,7 @@ pub fn counted(connector: &Connector) -> u64 {
         .sum()
 }
 
-/// The member `id` of a record.
+/// Returns the `id` field of a record.
 pub fn id_of(data: &str) -> u64 {
     let record: Value = serde_json::from_str(data).expect("a JSON object");
     record["id"].as_u64().expect("a number")
@@ -378,7 +379,7 @@ pub fn up_to(last: u64) -> Vec<u64> {
     (1..=last).collect()
 }
 
-/// Appends records `{"id": N, "name": "item N"}` to a stream that is there, five in a batch.
+/// Appends records `{"id": N, "name": "item N"}` to an existing stream, five per batch.
 pub async fn append_items(node: &IoNode, stream: &str, ids: std::ops::RangeInclusive<u64>) {
     let texts: Vec<String> = ids.map(|id| format!(r#"{{"id": {id}, "name": "item {id}"}}"#)).collect();
     for batch in texts.chunks(5) {

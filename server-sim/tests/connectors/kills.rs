@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::Command;
 
-/// How many kills, `HSTREAM_TEST_ALL` means all, and what they are drawn from: `HSTREAM_TEST_SEED` or chance.
+/// Returns the number of kills and a random generator. `HSTREAM_TEST_ALL` selects the full number, and `HSTREAM_TEST_SEED` fixes the
+/// seed.
 pub fn plan() -> (usize, StdRng) {
     let all = std::env::var_os("HSTREAM_TEST_ALL").is_some_and(|value| !value.is_empty() && value != "0");
     let seed = std::env::var("HSTREAM_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
@@ -19,22 +20,22 @@ pub fn plan() -> (usize, StdRng) {
     (if all { 50 } else { 5 }, StdRng::seed_from_u64(seed))
 }
 
-/// A source without an end whose records say which run they are of.
+/// Configures an endless source whose records contain their run number.
 pub fn endless() -> Value {
     let data = r#"{"id": $id, "name": "item $id", "run": $run}"#;
     let streams = json!([{"name": "items", "records": null, "data": data}]);
     json!({"streams": streams, "per_second": 200, "state_every": 7})
 }
 
-/// The records of [`endless`] in the order of their stream: none is missing, one is there again only if a later run had to begin
-/// before it, and no run has written behind a later one.
+/// Checks the records of `endless`, given in stream order. No record is missing. A record repeats only if a later run resumed before
+/// it. No run writes after a later run.
 pub fn check(records: &[Value], notes: &Notes, kills: usize) {
     let number = |record: &Value, name: &str| record[name].as_u64().expect("a number");
     let mut times: BTreeMap<u64, usize> = BTreeMap::new();
     records.iter().for_each(|record| *times.entry(number(record, "id")).or_default() += 1);
     let ids: Vec<u64> = times.keys().copied().collect();
     assert_eq!(ids, up_to(ids.last().copied().unwrap_or_default()), "a record is missing");
-    // What each run was given, and so which records it can have sent.
+    // The initial state of each run determines which records it can have sent.
     let runs = notes.starts("people", "read");
     let begin = |run: &Value| run["state"][0]["stream"]["stream_state"]["id"].as_u64().unwrap_or_default();
     let begins: Vec<u64> = runs.iter().map(begin).collect();
@@ -51,16 +52,16 @@ pub fn check(records: &[Value], notes: &Notes, kills: usize) {
 
 fn kill(processes: &[u32]) {
     for pid in processes {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = Command::new("kill").args(["-s", "KILL", &pid.to_string()]).status();
     }
 }
 
-/// Kills something again and again while records flow, pauses the source, and returns what the stream has.
+/// Kills processes repeatedly while records flow, then pauses the source and returns the stream's records.
 async fn under_kills(node: &mut IoNode, rounds: usize, random: &mut StdRng) -> Vec<Stored> {
     let mut before = 0;
     for round in 0..rounds {
-        // Somewhere in the work: between two states, within a batch, during a start.
+        // Kill at a random point: between two states, within a batch or during a start.
         before = node.until_ids("people_items", before + random.random_range(1..60)).await.len();
         let processes = node.processes();
         let what = match random.random_range(0..3) {
@@ -129,7 +130,7 @@ async fn every_record_arrives_whatever_is_killed() {
 async fn a_table_has_every_record_once_whatever_is_killed() {
     let (rounds, mut random) = plan();
     let postgres = Postgres::start().expect("a PostgreSQL server");
-    // Beside the server's own program.
+    // The destination binary is next to the server binary.
     let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
     let mut node = IoNode::start_with(Store::default(), &flags).await;
     node.source("people", endless(), json!({})).await;
@@ -140,7 +141,7 @@ async fn a_table_has_every_record_once_whatever_is_killed() {
     node.create("table", "SINK", "postgresql", &config).await.expect("it is created");
     let stored = under_kills(&mut node, rounds, &mut random).await;
 
-    // The table is there from the first commit on.
+    // The table exists only after the first commit.
     let tables = "SELECT tablename FROM pg_tables WHERE tablename = 'people_items'";
     let count = || match postgres.query(tables).len() {
         0 => 0,

@@ -11,7 +11,7 @@ fn code(refused: Result<impl std::fmt::Debug, Status>) -> (Code, i32) {
     (status.code(), ErrorBody::parse(status.message()).map_or(0, |body| body.error))
 }
 
-/// 50 records a second, without an end.
+/// Configures an endless source of 50 records per second.
 fn endless() -> Value {
     json!({"streams": [{"name": "items", "records": null}], "per_second": 50, "state_every": 5})
 }
@@ -58,7 +58,7 @@ async fn a_paused_source_goes_on_where_it_was() {
     let before = node.ids("people_items").await;
     node.resume("people").await;
     let ids = node.until_ids("people_items", before.len() + 20).await;
-    // Since the last state at most a handful had come; they come again.
+    // The few records after the last state are delivered again.
     let second = node.notes.starts("people", "read")[1]["state"][0]["stream"]["stream_state"]["id"]
         .as_u64()
         .expect("a state");
@@ -74,7 +74,7 @@ async fn a_changed_configuration_takes_effect_at_once_if_it_brings_its_secrets()
     own["password"] = json!("hunter2");
     node.source("people", own, json!({})).await;
     node.until_ids("people_items", 10).await;
-    // What a user has read is what it sends back. With one member changed, the secret is missing.
+    // A user edits one field of the displayed configuration and sends it back, so the secret is missing.
     let shown: Value = serde_json::from_str(&node.get("people").await.config).expect("JSON");
     let mut changed = shown["config"].clone();
     assert_ne!(changed["password"], "hunter2");
@@ -106,7 +106,7 @@ async fn nothing_is_left_of_a_deleted_connector() {
     assert_eq!(left.connectors, []);
     let folders = std::fs::read_dir(node.folder().join("tasks")).expect("the folder of tasks").count();
     assert_eq!(folders, 0);
-    // The same name again is another connector, which begins at the beginning.
+    // Reusing the name creates a new connector, which starts from the beginning.
     node.source("people", json!({"streams": [{"name": "others", "records": 5}]}), json!({})).await;
     node.reaches("people", "COMPLETED").await;
     assert_eq!(node.ids("people_others").await, up_to(5));
@@ -130,7 +130,7 @@ async fn connectors_of_a_killed_node_go_on_with_it() {
     node.pause("paused").await;
     node.reaches("done", "COMPLETED").await;
     node.kill();
-    // A program ends with its node; a child of it that ignores signals stays until the node is back.
+    // A program exits with its node. A child process that ignores signals survives until the node restarts.
     let child: u32 = node.notes.text("people", "child").trim().parse().expect("a number");
     hstream_testkit::eventually("the end of its programs", super::io_node::TIMEOUT, || async {
         (node.processes() == [child]).then_some(())
@@ -139,7 +139,7 @@ async fn connectors_of_a_killed_node_go_on_with_it() {
     node.start_again().await;
     let before = node.ids("people_items").await.len();
     let ids = node.until_ids("people_items", before + 20).await;
-    // The child has ended, too. There may be another one: the program has it at record 15, which comes again after an early kill.
+    // The child has exited too. A new child may exist: the program spawns one at record 15, which repeats after an early kill.
     assert!(!node.processes().contains(&child));
     assert_eq!(node.notes.starts("people", "read").len(), 2);
     let state = node.notes.starts("people", "read")[1]["state"][0]["stream"]["stream_state"]["id"]

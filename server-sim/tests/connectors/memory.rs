@@ -6,10 +6,10 @@ use hstream_testkit::{Flow, Link, Store, Way, nats::Nats};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Text of a large record: the fixtures need as long for a small one.
+/// Text length of a record. Records are large because the fixtures take as long to process a small one.
 const TEXT: usize = 10_000;
 
-/// Watches the memory until `done`; it may take so many MiB more than that of an idle server.
+/// Asserts that memory use stays within `more` MiB of the idle level until `done` returns true.
 async fn stays_flat(
     node: &IoNode,
     (idle, more): (u64, u64),
@@ -35,7 +35,7 @@ async fn a_slow_store_holds_a_source_back_that_never_stops() {
     let store = Store::At(format!("nats://127.0.0.1:{}/slow-{}", link.port(), std::process::id()));
     let node = IoNode::start_with(store, &[]).await;
     let idle = node.memory();
-    // Hundreds of MB a second, if it may.
+    // Without back-pressure, this source emits hundreds of MB per second.
     let data = json!({"id": "$id", "text": "x".repeat(TEXT)}).to_string().replace("\"$id\"", "$id");
     let own = json!({"streams": [{"name": "items", "records": null, "data": data}], "state_every": 100});
     node.source("people", own, json!({})).await;
@@ -47,7 +47,7 @@ async fn a_slow_store_holds_a_source_back_that_never_stops() {
     node.delete("people").await;
 }
 
-/// A node that has just started on a stream with 50 MB, and a sink of it.
+/// Returns a freshly started node with a 50 MB stream and a sink that reads it.
 async fn behind(own: Value, ours: Value) -> (IoNode, u64) {
     let mut node = IoNode::start_with(Store::Embedded, &[]).await;
     create(&mut node.client(), "items", 1).await;

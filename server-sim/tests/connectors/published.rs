@@ -14,13 +14,13 @@ fn installed(name: &str, command: &str) -> PathBuf {
     PathBuf::from(folder).join(name).join("bin").join(command)
 }
 
-/// A node whose operator allows one more program.
+/// Starts a node that allows one additional program.
 async fn node(kind: &str, target: &str, command: &str) -> IoNode {
     let entry = format!("{kind} {target} {command}");
     IoNode::start_with(Store::default(), &["--io-connector".into(), entry]).await
 }
 
-/// The web API of the tests, with so many records.
+/// A mock web API that serves a given number of records.
 struct Api {
     process: Child,
     url: String,
@@ -45,7 +45,7 @@ impl Drop for Api {
     }
 }
 
-/// The records of a stream that came from a source, compared with what the destination of the tests has got of them.
+/// Returns the records that a source wrote to a stream, after checking that the fixture sink receives them unchanged.
 async fn carried_on(node: &IoNode, stream: &str, count: usize) -> Vec<Value> {
     let stored = node.stored(stream).await;
     assert_eq!(stored.len(), count);
@@ -66,7 +66,7 @@ async fn carried_on(node: &IoNode, stream: &str, count: usize) -> Vec<Value> {
     stored
 }
 
-/// One source and one destination: what `make test` runs.
+/// The subset that `make test` runs: one source and one destination.
 mod some {
     use super::*;
 
@@ -90,7 +90,7 @@ mod some {
             people.iter().all(|person| person["email"].as_str().is_some_and(|email| email.contains('@')))
         );
 
-        // The destination answers by itself only if Python does not hold its output back.
+        // The destination replies promptly only if Python's output is unbuffered.
         let embed = node.folder().join("embed.py");
         let script = "import json, sys\nprint(json.dumps([[1.0, 2.0] for _ in json.load(sys.stdin)]))\n";
         std::fs::write(&embed, script).expect("a script");
@@ -109,7 +109,7 @@ mod some {
         assert_eq!(rows, expected.collect());
     }
 
-    /// Id and text of each row in a lake, read by the library that the destination brings.
+    /// Reads the id and text of each row in a lake with the destination's own Parquet library.
     fn rows(lake: &std::path::Path) -> Vec<(u64, String)> {
         let script = "import json, pathlib, sys, pyarrow.parquet as parquet\n\
             for file in pathlib.Path(sys.argv[1]).rglob('*.parquet'):\n    \

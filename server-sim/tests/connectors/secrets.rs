@@ -41,7 +41,7 @@ async fn a_program_gets_a_short_environment_and_a_folder_of_its_own() {
     .await;
     let environment = start["environment"].as_object().expect("variables");
     let mut names: Vec<&str> = environment.keys().map(String::as_str).collect();
-    // What Python itself sets where the language is C.
+    // Python sets this variable itself in the C locale.
     names.retain(|name| *name != "LC_CTYPE");
     names.sort_unstable();
     let expected =

@@ -29,14 +29,14 @@ async fn records_arrive_as_they_came_keyed_and_in_order() {
     assert_eq!(node.notes.starts("people", "read").len(), 1, "it has read everything once");
 }
 
-/// A run that dies behind record 35 is followed by one that gets the state of record 30, in the shape of its kind.
+/// Crashes a run after record 35 and checks that the next run gets the state of record 30 in the format for `kind`.
 async fn resumes(kind: &str, given: Value) {
     let node = IoNode::start().await;
     let crash = json!([{"at": 36, "do": "exit", "code": 3, "runs": [1]}]);
     let own = json!({"streams": [{"name": "items", "records": 55}], "state": kind, "events": crash});
     node.source("people", own, json!({})).await;
     let done = node.reaches("people", "COMPLETED").await;
-    // What came behind the last state comes again, and nothing else.
+    // Only the records after the last state are delivered again.
     let expected: Vec<u64> = (1..=35).chain(31..=55).collect();
     assert_eq!(node.ids("people_items").await, expected, "{done:?}");
     let runs = node.notes.starts("people", "read");
@@ -76,7 +76,7 @@ async fn with_an_interval_only_new_records_come() {
     let node = IoNode::start().await;
     let own = json!({"streams": [{"name": "items", "records": 25, "more": 5}]});
     node.source("people", own, json!({"interval": "1s"})).await;
-    // Three runs, each from the last state of the one before, which came behind the end of its stream.
+    // Each of the three runs resumes from the state that the previous run emitted after the end of its stream.
     let ids = node.until_ids("people_items", 35).await;
     assert_eq!(ids, up_to(ids.len() as u64));
     assert_ne!(node.get("people").await.status, "COMPLETED");
@@ -130,7 +130,7 @@ async fn a_new_configuration_is_stored_from_every_command_at_once() {
             json!({"type": "CONNECTOR_CONFIG", "emitted_at": 1.5, "connectorConfig": {"config": config}});
         json!({"at": at, "do": "say", "message": {"type": "CONTROL", "control": control}, "command": command, "runs": [1]})
     };
-    // The configuration that the check sends has no events, so the read that follows sends none.
+    // The check emits a configuration without events, so the following read emits none.
     let own = json!({"ticket": "first", "events": [renewed("second", "check", 0)]});
     node.source("people", own, json!({"interval": "1s"})).await;
     hstream_testkit::eventually("the first run", TIMEOUT, || async {

@@ -8,10 +8,10 @@ use crate::relay::PathConditions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// All randomness of the relay comes from it.
+/// Seed for the relay's random generator.
 const SEED: u64 = 42;
 
-/// A running cluster. Everything of it is gone when it is dropped.
+/// A running cluster. Dropping it removes its processes and namespaces.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: BTreeMap<u32, Process>,
@@ -20,12 +20,12 @@ pub struct Cluster {
     answered: usize,
     usual: PathConditions,
     count: u32,
-    // Last, so that it is dropped after the processes in it.
+    // Declared last, so that it is dropped after the processes that run in it.
     _namespaces: Namespaces,
 }
 
 impl Cluster {
-    /// Nodes `1..=count`, all of which list all as seeds. Nothing, with a printed reason, where namespaces cannot be made.
+    /// Starts nodes `1..=count`, each with all nodes as seeds. Prints the reason and returns `None` if namespaces are unavailable.
     pub fn start(count: u32, way: PathConditions) -> Option<Cluster> {
         let namespaces = match Namespaces::create(count) {
             Ok(namespaces) => namespaces,
@@ -69,12 +69,12 @@ impl Cluster {
         self.await_relay();
     }
 
-    /// Lets nothing through in that direction.
+    /// Blocks all traffic from `from` to `to`.
     pub fn block(&mut self, from: u32, to: u32) {
         self.set(from, to, PathConditions { blocked: true, ..self.usual });
     }
 
-    /// Makes every way as it was at the start.
+    /// Restores the initial conditions on every path.
     pub fn heal(&mut self) {
         for from in 1..=self.count {
             for to in 1..=self.count {
@@ -83,36 +83,36 @@ impl Cluster {
         }
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL to a node.
     pub fn kill(&mut self, node: u32) {
         self.nodes.remove(&node).unwrap().signal("KILL");
     }
 
-    /// SIGTERM.
+    /// Sends SIGTERM to a node.
     pub fn terminate(&mut self, node: u32) {
         let mut process = self.nodes.remove(&node).unwrap();
         process.signal("TERM");
         poll("the process ends", || process.has_ended().then_some(()), String::new);
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP to a node.
     pub fn pause(&mut self, node: u32) {
         self.paused.insert(node);
         self.nodes[&node].signal("STOP");
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT to a node.
     pub fn go_on(&mut self, node: u32) {
         self.paused.remove(&node);
         self.nodes[&node].signal("CONT");
     }
 
-    /// What a node sees now.
+    /// Returns a node's current view.
     pub fn seen(&self, node: u32) -> View {
         self.nodes[&node].said().iter().rev().find_map(|line| View::read(line)).unwrap_or_default()
     }
 
-    /// All states in which `node` has seen `other`, each once in a row.
+    /// Returns the states in which `node` has seen `other`, without consecutive duplicates.
     pub fn history(&self, node: u32, other: u32) -> Vec<String> {
         let views = self.nodes[&node].said();
         let views = views.iter().filter_map(|line| View::read(line));
@@ -121,7 +121,7 @@ impl Cluster {
         states
     }
 
-    /// Waits until a node sees that.
+    /// Waits until a node's view satisfies `wanted`.
     pub fn until(&self, node: u32, what: &str, wanted: impl Fn(&View) -> bool) {
         let all = || format!("{:#?}", self.seen(node));
         poll(&format!("node {node} sees {what}"), || wanted(&self.seen(node)).then_some(()), all);
@@ -131,14 +131,14 @@ impl Cluster {
         self.nodes.keys().filter(|node| !self.paused.contains(node))
     }
 
-    /// Waits until all nodes that run see that.
+    /// Waits until every running node's view satisfies `wanted`.
     pub fn until_all(&self, what: &str, wanted: impl Fn(&View) -> bool) {
         for node in self.running() {
             self.until(*node, what, &wanted);
         }
     }
 
-    /// Waits until some node sees that.
+    /// Waits until any running node's view satisfies `wanted`.
     pub fn until_any(&self, what: &str, wanted: impl Fn(&View) -> bool) {
         let any = || self.running().find(|node| wanted(&self.seen(**node))).map(|_| ());
         poll(&format!("some node sees {what}"), any, String::new);

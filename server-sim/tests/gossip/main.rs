@@ -14,16 +14,16 @@ use cluster::Cluster;
 use relay::PathConditions;
 use std::time::{Duration, Instant};
 
-/// How long anything may take that happens within seconds on a machine with time.
+/// Timeout for events that take seconds on an idle machine.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Default settings: three probe intervals of half a second for each ceil(ln(nodes + 1)), which is 2 for five nodes.
+/// Default suspicion timeout: three 500 ms probe intervals times ceil(ln(nodes + 1)), which is 2 for five nodes.
 const SUSPICION: Duration = Duration::from_secs(3);
-/// Longest that a probe of a dead node was ever awaited by one of five nodes: nine intervals, and the one of the verdict.
+/// Longest time until one of five nodes probes a dead node: nine intervals, plus one for the probe to fail.
 const FIRST_PROBE: Duration = Duration::from_secs(5);
-/// Factor for a machine on which other tests run, too.
+/// Timeout multiplier for a machine that also runs other tests.
 const SLACK_FACTOR: u32 = 3;
 
-/// A network such as nobody would run a cluster on.
+/// Network conditions worse than any production cluster should see.
 const BAD: PathConditions = PathConditions { delay_ms: 20, jitter_ms: 10, loss: 0.05, blocked: false };
 
 #[test]
@@ -48,7 +48,7 @@ fn a_bad_network_keeps_nobody_away_and_hides_no_death() {
         assert_eq!(states.last().map(String::as_str), Some("Left"));
         assert!(!states.iter().any(|state| state == "Down"), "node {node} saw node 5 {states:?}");
     }
-    // The others are what they were.
+    // The other nodes are unaffected.
     cluster.until_all("three nodes alive", |seen| seen.count("Alive") == 3);
 }
 
@@ -57,7 +57,7 @@ fn a_process_that_stands_still_is_suspected_and_comes_back() {
     let Some(mut cluster) = Cluster::start(5, PathConditions::GOOD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
 
-    // Too short for a verdict: it goes on as soon as somebody suspects it.
+    // Resume the node as soon as it is suspected, before it can be declared dead.
     cluster.pause(2);
     cluster.until_any("node 2 suspected", |seen| seen.state(2) == "Suspect");
     cluster.go_on(2);
@@ -67,7 +67,7 @@ fn a_process_that_stands_still_is_suspected_and_comes_back() {
         assert!(!states.iter().any(|state| state == "Down"), "node {node} saw node 2 {states:?}");
     }
 
-    // What it has missed it does not hold against the others.
+    // The resumed node does not declare others dead because of the messages it missed.
     for other in [1, 3, 4, 5] {
         let states = cluster.history(2, other);
         assert!(!states.iter().any(|state| state == "Down"), "node 2 saw node {other} {states:?}");
@@ -86,7 +86,7 @@ fn a_process_that_stands_still_is_suspected_and_comes_back() {
 fn a_node_that_one_other_cannot_hear_is_kept_alive_by_the_rest() {
     let Some(mut cluster) = Cluster::start(5, PathConditions::GOOD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
-    // What node 2 says does not reach node 1; the other direction works.
+    // Block traffic from node 2 to node 1 only.
     let before = cluster.seen(1).indirect_probes;
     cluster.block(2, 1);
     cluster.until(1, "indirect probes", |seen| seen.indirect_probes >= before + 5 * 3);
@@ -94,8 +94,8 @@ fn a_node_that_one_other_cannot_hear_is_kept_alive_by_the_rest() {
         let states = cluster.history(node, 2);
         assert!(!states.iter().any(|state| state == "Down"), "node {node} saw node 2 {states:?}");
     }
-    // It is the others' answers that keep it alive: without them node 1 suspects it at each of its five probes, and it has
-    // to refute.
+    // Indirect probes keep node 2 alive. Without them, node 1 would suspect it after each of its five probes, and node 2 would have to
+    // refute.
     let suspected = cluster.history(1, 2).iter().filter(|state| *state == "Suspect").count();
     assert!(suspected <= 2, "suspected {suspected} times in five probes");
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
@@ -122,14 +122,14 @@ fn both_sides_of_a_partition_find_each_other_again() {
     println!("a partition that ends is healed for all after {:?}", healed.elapsed());
 }
 
-/// Not a test: what a process does that a test has started.
+/// Not a test: the entry point of a node process that the tests spawn.
 #[test]
 #[ignore = "started by the tests"]
 fn be_a_node() {
     node::run();
 }
 
-/// Not a test: what a process does that a test has started.
+/// Not a test: the entry point of the relay process that the tests spawn.
 #[test]
 #[ignore = "started by the tests"]
 fn be_the_relay() {

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use std::sync::Once;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Every name begins with it, followed by the number of the process that made it.
+/// Prefix of every namespace name. The id of the creating process follows it.
 const PREFIX: &str = "hstream-gossip-";
 
 /// Address of a node in its namespace.
@@ -15,7 +15,7 @@ pub fn address(node: u32) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, node, 2)
 }
 
-/// Address by which all others know a node; the relay has it.
+/// Returns a node's advertised address, which belongs to the relay.
 pub fn known_as(node: u32) -> Ipv4Addr {
     let [node, ..] = node.to_le_bytes();
     Ipv4Addr::new(10, 88, 0, node)
@@ -32,7 +32,7 @@ impl Namespaces {
     /// Namespaces for nodes `1..=nodes` and for the relay between them.
     ///
     /// # Errors
-    /// Why there are none to be had here.
+    /// Returns the reason if this machine cannot create namespaces.
     pub fn create(nodes: u32) -> Result<Namespaces, String> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         static SWEPT: Once = Once::new();
@@ -40,7 +40,7 @@ impl Namespaces {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = |which: &str| format!("{PREFIX}{}-{number}-{which}", std::process::id());
         let mut made = Namespaces { relay: name("relay"), nodes: Vec::new() };
-        // If this works, everything else has to.
+        // If this command succeeds, any later failure is a test failure.
         ip(&format!("netns add {}", made.relay))?;
         let must = |arguments: String| ip(&arguments).unwrap_or_else(|error| panic!("{error}"));
         let relay = &made.relay;
@@ -61,12 +61,12 @@ impl Namespaces {
         Ok(made)
     }
 
-    /// The one of the relay.
+    /// Returns the relay's namespace.
     pub fn relay(&self) -> &str {
         &self.relay
     }
 
-    /// The one of a node.
+    /// Returns a node's namespace.
     pub fn node(&self, node: u32) -> &str {
         &self.nodes[node as usize - 1]
     }
@@ -75,13 +75,12 @@ impl Namespaces {
 impl Drop for Namespaces {
     fn drop(&mut self) {
         for name in self.nodes.iter().chain([&self.relay]) {
-            // Removing is all that can be done; what is left over goes at the next run.
+            // Ignore errors: the next run removes leftover namespaces.
             let _ = ip(&format!("netns delete {name}"));
         }
     }
 }
 
-/// Runs `ip` with these arguments.
 fn ip(arguments: &str) -> Result<Output, String> {
     let output = Command::new("ip")
         .args(arguments.split_whitespace())
@@ -93,7 +92,7 @@ fn ip(arguments: &str) -> Result<Output, String> {
     Err(format!("`ip {arguments}`: {}", String::from_utf8_lossy(&output.stderr).trim()))
 }
 
-/// Removes what test processes have left that were killed.
+/// Removes namespaces left behind by killed test processes.
 fn remove_abandoned() {
     let Ok(list) = ip("netns list") else { return };
     let list = String::from_utf8_lossy(&list.stdout).into_owned();

@@ -19,29 +19,29 @@ use tonic::transport::Server;
 
 /// The internal port of all nodes.
 pub const PORT: u16 = 6571;
-/// How often a node tells the test what it sees, beside every change.
+/// Interval between a node's view reports. The node also reports every change.
 const REPORT: Duration = Duration::from_millis(200);
 
-/// What a node sees.
+/// A node's view of the cluster.
 #[derive(Debug, Clone, Default)]
 pub struct View {
-    /// How many probes it has asked others for.
+    /// Number of indirect probes that the node has requested.
     pub indirect_probes: u64,
     members: Vec<(u32, String)>,
 }
 
 impl View {
-    /// What it thinks of that node.
+    /// Returns the state of `node` in this view.
     pub fn state(&self, node: u32) -> &str {
         self.members.iter().find(|(id, _)| *id == node).map_or("unknown", |(_, state)| state)
     }
 
-    /// How many nodes are in that state.
+    /// Counts the nodes in `state`.
     pub fn count(&self, state: &str) -> usize {
         self.members.iter().filter(|(_, its)| its == state).count()
     }
 
-    /// A view as a node says it; nothing if the line says something else.
+    /// Parses a view report. Returns `None` for any other line.
     pub fn read(line: &str) -> Option<View> {
         let (probes, members) = line.strip_prefix("sees ")?.split_once(' ')?;
         let members = members.split(' ').filter_map(|member| {
@@ -58,12 +58,12 @@ fn tell(gossip: &Gossip, members: &Members) {
     say(&format!("sees {} {}", gossip.stats().swim.indirect_probes, states.join(" ")));
 }
 
-/// Gossips until it is told to stop by SIGTERM. `TASK` is its number and the number of nodes.
+/// Gossips until SIGTERM. `TASK` holds the node id and the node count.
 pub fn run() {
     let task = std::env::var("TASK").unwrap();
     let (id, nodes) = task.split_once(' ').unwrap();
     let (id, nodes): (u32, u32) = (id.parse().unwrap(), nodes.parse().unwrap());
-    // A test that was killed must not leave anything behind.
+    // Exit when stdin closes, so that a killed test leaves no process behind.
     std::thread::spawn(|| {
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         std::process::exit(1);

@@ -4,10 +4,10 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-/// Begins every line that is meant for the test; the rest is what the test runner prints, and logs.
+/// Prefix that distinguishes lines for the test from test runner and logging output.
 const MARK: &str = "@";
 
-/// Says something to the test that has started this process.
+/// Sends a line to the parent test process.
 pub fn say(line: &str) {
     println!("{MARK}{line}");
 }
@@ -21,7 +21,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts this executable as `part` in that namespace, with `task` as its environment's `TASK`.
+    /// Runs this executable as `part` in the namespace, with the environment variable `TASK` set to `task`.
     pub fn start(namespace: &str, part: &str, task: &str) -> Process {
         let mut child = Command::new("ip")
             .args(["netns", "exec", namespace])
@@ -37,7 +37,7 @@ impl Process {
         let all = said.clone();
         std::thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
-                // The runner's own line about the test may stand before the first of ours.
+                // The test runner's own output may precede the first mark on the same line.
                 if let Some((_, line)) = line.split_once(MARK) {
                     all.lock().unwrap().push(line.to_owned());
                 }
@@ -46,22 +46,22 @@ impl Process {
         Process { child, input, said }
     }
 
-    /// Everything it has said so far.
+    /// Returns all lines that the process has sent so far.
     pub fn said(&self) -> Vec<String> {
         self.said.lock().unwrap().clone()
     }
 
-    /// Tells it something.
+    /// Writes a line to the process's stdin.
     pub fn tell(&mut self, line: &str) {
         writeln!(self.input, "{line}").unwrap();
     }
 
-    /// Whether it has ended.
+    /// Returns whether the process has exited.
     pub fn has_ended(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }
 
-    /// Sends it a signal, `KILL` for example.
+    /// Sends a signal, such as `KILL`, to the process.
     pub fn signal(&self, signal: &str) {
         let id = self.child.id().to_string();
         assert!(Command::new("kill").args(["-s", signal, &id]).status().unwrap().success());

@@ -13,22 +13,22 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
-/// What happens to what one node says to another; the way back is another one.
+/// Network conditions for one direction between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct PathConditions {
     pub delay_ms: u64,
-    /// More or less than the delay by up to that.
+    /// Maximum deviation from the delay, in either direction.
     pub jitter_ms: u64,
-    /// Part of the datagrams that is lost.
+    /// Fraction of datagrams that are lost.
     pub loss: f64,
     pub blocked: bool,
 }
 
 impl PathConditions {
-    /// A network as it should be.
+    /// A network without delay or loss.
     pub const GOOD: PathConditions = PathConditions { delay_ms: 0, jitter_ms: 0, loss: 0.0, blocked: false };
 
-    /// As a command to the relay.
+    /// Formats the conditions as a relay command.
     pub fn command(self, from: u32, to: u32) -> String {
         let PathConditions { delay_ms, jitter_ms, loss, blocked } = self;
         format!("{from} {to} {delay_ms} {jitter_ms} {loss} {blocked}")
@@ -52,7 +52,7 @@ struct Paths {
 
 type Shared = Arc<Mutex<Paths>>;
 
-/// What happens to a datagram: nothing, or it arrives after a while.
+/// Returns a random delay for a datagram, or `None` if the datagram is dropped.
 fn draw(ways: &Shared, pair: (u32, u32)) -> Option<Duration> {
     let mut ways = ways.lock().unwrap();
     let way = ways.ways[&pair];
@@ -67,7 +67,7 @@ fn delay(way: PathConditions, rng: &mut StdRng) -> Duration {
     Duration::from_millis(rng.random_range(least..=most))
 }
 
-/// Passes on until its input ends. `TASK` is the number of nodes and the seed.
+/// Relays traffic until stdin closes. `TASK` holds the node count and the seed.
 pub fn run() {
     let task = std::env::var("TASK").unwrap();
     let (nodes, seed) = task.split_once(' ').unwrap();
@@ -107,7 +107,7 @@ fn node_at(address: SocketAddr, nodes: u32) -> u32 {
 async fn pass_datagrams(to: u32, sockets: HashMap<u32, Arc<UdpSocket>>, ways: Shared) {
     let mut buffer = [0; 2048];
     loop {
-        // An error is about an earlier datagram that nobody took.
+        // An error here refers to an earlier, undeliverable datagram.
         let Ok((length, from)) = sockets[&to].recv_from(&mut buffer).await else { continue };
         let from = node_at(from, sockets.len() as u32);
         let Some(delay) = draw(&ways, (from, to)) else { continue };
@@ -125,7 +125,7 @@ async fn pass_connections(to: u32, nodes: u32, listener: TcpListener, ways: Shar
         let from = node_at(peer, nodes);
         let ways = ways.clone();
         tokio::spawn(async move {
-            // As if its first packet were repeated until it comes through.
+            // Simulate retransmission of the first packet until it gets through.
             wait_for(&ways, (from, to)).await;
             wait_for(&ways, (to, from)).await;
             let socket = TcpSocket::new_v4().unwrap();
@@ -157,7 +157,7 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, ways: &Shared, pa
         let length = from.read(&mut buffer).await.unwrap_or(0);
         wait_for(ways, pair).await;
         if length == 0 || to.write_all(&buffer[..length]).await.is_err() {
-            // The end is passed on, too.
+            // Forward the end of the stream too.
             let _ = to.shutdown().await;
             return;
         }

@@ -96,7 +96,7 @@ async fn newest_records_are_told_once_and_one_is_told_whole() {
         let path = format!("/console/records/{id}");
         assert_eq!(ask(address, Method::GET, &path, &[], "").await.status, status, "{id}");
     }
-    // Looks of the page are no reads of the stream.
+    // Console views do not count as reads of the stream.
     assert_eq!(get(address, "streams/s").await["traffic"]["records_out"], 0.0);
     node.stop().await;
 }
@@ -114,7 +114,7 @@ async fn any_node_shows_the_whole_cluster_and_since_when_one_is_down() {
     for payload in ["a", "b", "c"] {
         append(&mut client, shard, payload).await;
     }
-    // Whichever node serves it, a consumer is known to all.
+    // Every node reports the consumer, whichever node serves it.
     let mut consumer = Consumer::attach(&client, "sub-0", "<b>").await.unwrap();
     let received = consumer.next().await;
     for node in 1..=3 {

@@ -76,7 +76,7 @@ async fn a_page_behind_a_reverse_proxy_can_read_and_change_things() {
             );
         }
     }
-    // A name that leads to the proxy without being its own.
+    // This host name resolves to the proxy but is not an allowed host.
     assert_eq!(status(address, "/", &[("host", &here), ("x-forwarded-host", "other.example")]).await, 403);
     node.shutdown(Duration::from_secs(5)).await;
 }
@@ -103,7 +103,7 @@ async fn browsers_keep_no_answer_and_show_it_to_no_other_page() {
     node.shutdown(Duration::from_secs(5)).await;
 }
 
-/// The status of a call to the port for clients, as a browser makes it that trusts the server's certificate.
+/// Calls the client port as a browser that trusts the server's certificate would, and returns the status.
 async fn call(address: SocketAddr, method: &str, headers: &[(&str, &str)], message: &[u8]) -> u16 {
     let socket = TcpStream::connect(address).await.unwrap();
     let builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-/// Bytes of each record, and of the string that shows it.
+/// Size in bytes of each record and of its escaped JSON string.
 const RECORD: usize = 1 << 20;
 const SHOWN: usize = 6 * RECORD;
 
@@ -27,7 +27,7 @@ fn zeros() -> BatchedRecord {
     }
 }
 
-/// Length of the texts of large records, and how many small ones there are.
+/// Returns the total text length of the large records and the number of small records.
 fn found<'a>(records: impl IntoIterator<Item = &'a Value>) -> (usize, usize) {
     records.into_iter().fold((0, 0), |(large, small), record| match record["data"].as_str().unwrap() {
         "small" => (large, small + 1),
@@ -68,7 +68,7 @@ async fn large_records_are_read_whole_by_every_call_although_there_is_memory_for
         assert_eq!(found(&lines), (3 * RECORD, 3));
     };
     let fetch = async {
-        // One fetch takes the batches that come at once.
+        // A fetch returns only the batches that are ready together, so several fetches may be needed.
         let mut batches = 0;
         while batches < 3 {
             let answer =
@@ -87,7 +87,7 @@ async fn large_records_are_read_whole_by_every_call_although_there_is_memory_for
     node.stop().await;
 }
 
-/// Sends all of a request before it reads, as many libraries do, and returns the answer.
+/// Sends the whole request before reading, as many libraries do, and returns the response.
 async fn exchange(address: SocketAddr, request: Vec<u8>) -> (String, Value) {
     let exchange = move || {
         let mut socket = TcpStream::connect(address).unwrap();

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// What people take from this repository with names of metrics in it.
+/// Files in this repository that refer to metrics by name.
 const READERS: [&str; 2] = ["deploy/grafana/hstream.json", "deploy/helm/hstream/alerts.yaml"];
 
 async fn scrape(address: SocketAddr) -> String {
@@ -19,13 +19,13 @@ async fn scrape(address: SocketAddr) -> String {
     body
 }
 
-/// The value of a sample, written as it stands there.
+/// Returns the value of a sample, given its exact name and labels.
 fn value(text: &str, sample: &str) -> f64 {
     let found = text.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
     found.unwrap_or_else(|| panic!("{sample} is in\n{text}")).parse().unwrap()
 }
 
-/// Names of the families, and of the samples that can be asked for.
+/// Returns the metric family names and the sample names that can be queried.
 fn names(text: &str) -> (BTreeSet<String>, BTreeSet<String>) {
     let (mut families, mut samples) = (BTreeSet::new(), BTreeSet::new());
     for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
@@ -39,7 +39,7 @@ fn names(text: &str) -> (BTreeSet<String>, BTreeSet<String>) {
     (families, samples)
 }
 
-/// Every name of a metric in a file of this repository.
+/// Returns all metric names in a file of this repository.
 fn named_in(path: &str) -> BTreeSet<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

@@ -23,7 +23,7 @@ async fn status(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> u1
     ask(address, Method::GET, path, headers, "").await.status.as_u16()
 }
 
-/// On a free port of loopback.
+/// Returns a configuration that serves HTTP on a free loopback port.
 pub fn with_http(data_dir: &Path) -> NodeConfig {
     let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
     let http = Some(HttpListen { address, is_optional: false });
@@ -42,7 +42,7 @@ async fn probes_need_no_token_and_everything_else_does() {
     for path in ["/", "/metrics", "/v1/streams"] {
         let refused = ask(address, Method::GET, path, &[], "").await;
         assert_eq!(refused.status, 401, "{path}");
-        // A browser asks its user then.
+        // This header makes a browser prompt for credentials.
         assert!(refused.headers["www-authenticate"].to_str().unwrap().starts_with("Basic "));
         assert_eq!(status(address, path, &[("authorization", "Basic d3Jvbmc=")]).await, 401);
         for token in ["Basic c2VjcmV0", "Bearer c2VjcmV0"] {

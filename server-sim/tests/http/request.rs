@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// What came back.
+/// A complete HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: StatusCode,
@@ -17,7 +17,7 @@ pub struct Answer {
     pub body: String,
 }
 
-/// The whole answer to a request.
+/// Sends a request and reads the whole response.
 pub async fn ask(
     address: SocketAddr,
     method: Method,
@@ -54,11 +54,11 @@ async fn begin(
     sender.send_request(request).await.unwrap().map(Body::new)
 }
 
-/// An answer that comes little by little. Its client goes when this is dropped.
+/// A streaming response. Dropping it disconnects the client.
 pub struct Blocks(BoxStream<'static, String>);
 
 impl Blocks {
-    /// Waits for the head of the answer.
+    /// Sends a request and waits for the response headers.
     pub async fn of(address: SocketAddr, method: Method, path: &str, body: &str) -> Blocks {
         let answer =
             timeout(DEADLINE, begin(address, method, path, &[], body)).await.expect("a head in time");
@@ -68,7 +68,7 @@ impl Blocks {
         Blocks(blocks.map(|block| String::from_utf8(block.unwrap().to_vec()).unwrap()).boxed())
     }
 
-    /// What was sent together; `None` at the end.
+    /// Returns the next block of the body, or `None` at the end.
     pub async fn next(&mut self) -> Option<String> {
         timeout(DEADLINE, self.0.next()).await.expect("a block in time")
     }

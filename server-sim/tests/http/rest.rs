@@ -40,7 +40,7 @@ impl Port {
         (status, body["code"].as_u64().unwrap(), body["message"].as_str().unwrap().to_owned())
     }
 
-    /// What the lines of a read hold, as it ends.
+    /// Reads an NDJSON response to its end and returns the parsed lines.
     async fn lines(self, path: &str) -> Vec<Value> {
         let answer = ask(self.0, Method::GET, path, &[LINES], "").await;
         assert_eq!(answer.status, 200, "{path}: {}", answer.body);
@@ -225,7 +225,7 @@ async fn lines_are_stored_as_they_come_up_to_the_one_that_is_wrong() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s", "shard_count": 2})).await;
-    // More than batches hold, so several follow each other.
+    // The data exceeds one batch, so the server appends several in sequence.
     let line = |n: usize| {
         json!({"key": (n % 7).to_string(), "data": format!("{n} {}", "x".repeat(400))}).to_string()
     };
@@ -247,7 +247,7 @@ async fn lines_are_stored_as_they_come_up_to_the_one_that_is_wrong() {
     let stored = port.get("/v1/streams/s/records?key=").await;
     assert_eq!(data(&stored["records"]), ["a", "b"]);
 
-    // Larger than a record may be.
+    // The second line exceeds the record size limit.
     let large = format!("{{\"data\":\"a\"}}\n{{\"data\":\"{}\"}}", "y".repeat(2 << 20));
     let (status, refused) = port.ask(Method::POST, "/v1/streams/s/records", &[NDJSON], &large).await;
     assert_eq!((status, &refused["code"], &refused["line"]), (400, &json!(207), &json!(2)), "{refused}");
@@ -265,7 +265,7 @@ async fn reads_go_page_by_page_and_tell_what_is_missing() {
         |numbers: std::ops::Range<i32>| json!(numbers.map(|n| json!({"data": n})).collect::<Vec<_>>());
     port.post("/v1/streams/s/records", records(0..5)).await;
     port.post("/v1/streams/s/records", records(5..8)).await;
-    // An empty page says where to go on, and nothing is passed over.
+    // An empty page still returns a `next` position, and resuming there skips no records.
     let (mut from, mut read) = (empty["next"].as_str().unwrap().to_owned(), Vec::new());
     for expected in [3, 3, 2, 0] {
         let page = port.get(&format!("/v1/streams/s/records?from={from}&limit=3")).await;
@@ -280,7 +280,7 @@ async fn reads_go_page_by_page_and_tell_what_is_missing() {
     );
     assert_eq!(port.get("/v1/streams/s/records?from=2100-01-01").await["records"], json!([]));
     let first = &ids(&port.get("/v1/streams/s/records").await["records"])[0].clone();
-    // Ends inside the batches of the two appends.
+    // The range bounds fall inside the batches of the two appends.
     let all = ids(&port.get("/v1/streams/s/records").await["records"]);
     for (first, last) in [(0, 0), (1, 3), (3, 6), (2, 7), (6, 5)] {
         let page = port.get(&format!("/v1/streams/s/records?from={}&until={}", all[first], all[last])).await;
@@ -293,7 +293,7 @@ async fn reads_go_page_by_page_and_tell_what_is_missing() {
     let tail = &port.get(&format!("/v1/streams/s/shards/{shard}")).await["tail"];
     assert_eq!(tail.as_str(), Some(&*all[7]), "the newest record is the last of its batch");
 
-    // What is not older stays, however often it is trimmed.
+    // Repeated trims keep the records that are newer than the trim time.
     for _ in 0..3 {
         port.post("/v1/streams/s/trim", json!({"before": "-7d"})).await;
         port.post("/v1/streams/s/trim", json!({"before": "-7d", "shard": shard})).await;
@@ -341,7 +341,7 @@ async fn what_is_fetched_and_not_acknowledged_comes_again() {
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s"})).await;
     let subscription = json!({"subscription_id": "b", "stream_name": "s", "ack_timeout_seconds": 1, "offset": "EARLIEST",
-        // What a fetch has taken is in its client's hands, and not lost with the connection.
+        // Fetched records stay with the client and are not redelivered when the connection closes.
         "redeliver_on_disconnect": true});
     port.post("/v1/subscriptions", subscription).await;
     let fetch = async |limit: u32, wait_ms: u32| {
@@ -349,7 +349,7 @@ async fn what_is_fetched_and_not_acknowledged_comes_again() {
     };
     let ack = async |body: Value| port.post("/v1/subscriptions/b/ack", body).await["acknowledged"].clone();
     assert_eq!(fetch(5, 0).await["records"], json!([]));
-    // One batch: it is cut to what a fetch asks for.
+    // The server splits a single batch to honour the fetch limit.
     port.post("/v1/streams/s/records", json!((0..10).map(|n| json!({"data": n})).collect::<Vec<_>>())).await;
     let one = fetch(3, 5000).await;
     assert_eq!(data(&one["records"]), [0, 1, 2]);
@@ -371,7 +371,7 @@ async fn what_is_fetched_and_not_acknowledged_comes_again() {
     assert_eq!(offsets[&shard].as_str().unwrap(), ids(&one["records"])[0].split('-').nth(1).unwrap());
     assert_eq!(port.get("/v1/subscriptions/b/consumers").await, json!([]), "nothing stays between requests");
 
-    // Another subscription of the same name.
+    // Recreate the subscription under the same name.
     assert_eq!(port.ask(Method::DELETE, "/v1/subscriptions/b", &[], "").await.0, 200);
     port.post("/v1/subscriptions", json!({"subscription_id": "b", "stream_name": "s"})).await;
     let old = json!({"lease": again["lease"]}).to_string();
@@ -440,7 +440,7 @@ async fn any_node_of_a_cluster_answers_for_what_another_one_serves() {
     .await;
     other.post("/v1/streams/s/records", json!((0..8).map(|n| json!({"data": n})).collect::<Vec<_>>())).await;
     let mut owners = std::collections::BTreeSet::new();
-    // Until each node has served one.
+    // Create subscriptions until each node has served one.
     for n in 0.. {
         let id = format!("b{n}");
         one.post(
@@ -497,7 +497,7 @@ async fn the_document_describes_every_call() {
     }
     assert!(paths.contains_key("/v1/subscriptions/{subscription}/fetch"));
     let references = document.to_string();
-    // Python and others do not know it, and check names before they send them.
+    // Generated clients check names against these patterns, and Python and others do not support Unicode classes.
     assert!(!references.contains(r"\p{"), "a pattern has a class of Unicode");
     for name in references.split("#/components/schemas/").skip(1).map(|rest| rest.split('"').next().unwrap())
     {

@@ -4,7 +4,7 @@ mod queries;
 
 use std::process::Command;
 
-/// What the manual does not show: free ports, and a server that ends with the test.
+/// Setup that the manual omits: it picks free ports and stops the server when the test ends.
 const PRELUDE: &str = r#"
 set -eu -o pipefail
 hstream-server() { exec "$BINARY" "$@" --port 0 --http-port 0 > server.log 2>&1; }
@@ -39,7 +39,7 @@ fn examples_of_the_http_manual_work_one_after_another() {
     for expected in [r#""stored":10000"#, r#""data":{"id":1,"price":9.5}"#] {
         assert!(told.contains(expected), "{expected} in {told}");
     }
-    // A fetch takes what is there: at least one record of the thousands, and at most the ten that were asked for.
+    // A fetch returns the available records: at least one, and at most the ten requested.
     let acknowledged = told.split_once(r#""acknowledged":"#).expect("records are acknowledged").1;
     let acknowledged: usize = acknowledged.split('}').next().unwrap().parse().unwrap();
     assert!((1..=10).contains(&acknowledged), "{acknowledged} in {told}");

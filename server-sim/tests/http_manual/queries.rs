@@ -19,7 +19,7 @@ struct Server {
 }
 
 impl Server {
-    /// With a stream `rides`.
+    /// Starts a server with a stream `rides`.
     async fn start() -> Server {
         let binary = env!("CARGO_BIN_EXE_hstream-server").into();
         let dir = tempfile::tempdir().unwrap();
@@ -242,7 +242,7 @@ async fn metrics_and_console_tell_how_far_queries_are_and_what_they_dropped() {
     let last = format!("/console/records/{}", shown["reasons"][0]["last"].as_str().unwrap());
     assert_eq!(server.get(&last).await["text"], "no ride");
 
-    // What a query writes into can go, which ends it.
+    // Deleting a query's output stream aborts the query.
     server.done(Method::DELETE, "/v1/streams/late?force=true", "").await;
     server.ride(&[500]).await;
     server.wait_for("/v1/queries/late", json!({"status": "ABORTED"})).await;

@@ -29,7 +29,7 @@ async fn succeeds(command: &str, folder: &Path, store: &str) -> String {
     text
 }
 
-/// Two nodes that know the queries of the tests.
+/// Starts two nodes with the test query engine.
 async fn cluster(store: &str, folder: &Path) -> (TestCluster, Client) {
     let (sql, store) = (Some(Arc::new(Numbering) as _), Some(JetStreamOptions::new(store.parse().unwrap())));
     let data_dir = folder.join("nodes");
@@ -51,7 +51,7 @@ async fn read(client: &Client, stream: &str) -> Vec<String> {
     texts
 }
 
-/// Rows are `LETTER NUMBER`, of each letter in order. The numbers that are there of one.
+/// Returns the numbers of the rows with this letter. Rows have the form `LETTER NUMBER` and are ordered per letter.
 fn numbers(rows: &[String], letter: &str) -> Vec<usize> {
     rows.iter().filter_map(|row| row.strip_prefix(letter)?.parse().ok()).collect()
 }
@@ -66,7 +66,7 @@ async fn a_cluster_that_was_backed_up_under_load_goes_on_in_new_servers() {
     let earliest = SubscriptionOptions::new().offset(StartFrom::Earliest);
     client.create_subscription("sub", "rows", earliest).await.unwrap();
 
-    // Producers of letters of their own, and a consumer, until the backup is there.
+    // Run one producer per letter and a consumer until the backup completes.
     let (ends, appended) = (Arc::new(AtomicBool::new(false)), [0; 3].map(|_| Arc::new(AtomicUsize::new(0))));
     let producing = ["a", "b", "c"].into_iter().zip(&appended).map(|(letter, appended)| {
         let (client, ends, appended) = (client.clone(), ends.clone(), appended.clone());
@@ -118,7 +118,7 @@ async fn a_cluster_that_was_backed_up_under_load_goes_on_in_new_servers() {
     }
     assert!(restored.len() <= all.len());
 
-    // The subscription goes on behind where it was when the backup began, and leaves nothing out.
+    // The subscription resumes from its position at the start of the backup and skips nothing.
     let consumer = client.consumer("sub").start().await.unwrap();
     let producer = client.producer("rows").build().await.unwrap();
     let mut rows = restored;
@@ -142,7 +142,7 @@ async fn a_cluster_that_was_backed_up_under_load_goes_on_in_new_servers() {
         assert_eq!(received, (last - received.len()..last).collect::<Vec<_>>(), "{letter}");
     }
 
-    // Each row has one result, and each result has one.
+    // In both chained queries, each input has exactly one result.
     for (from, into) in [("rows", "numbered"), ("numbered", "again")] {
         let from = if from == "rows" { rows.clone() } else { read(&client, from).await };
         let results = eventually("all results are there", DEADLINE, async || {

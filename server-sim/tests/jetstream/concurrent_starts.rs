@@ -15,7 +15,7 @@ async fn ask(client: &async_nats::Client, verb: &str, request: &Value) -> Value 
     serde_json::from_slice(&answer.payload).unwrap()
 }
 
-/// Answers for the servers what they say of a stream: first, so often, that there is none.
+/// Answers stream info requests in place of NATS. The first `missing` replies for each stream are "not found".
 async fn answer(client: async_nats::Client, missing: usize) {
     let mut left = BTreeMap::from(STREAMS.map(|stream| (stream.to_owned(), missing)));
     let mut asked = subscribe(&client, "info.*").await;
@@ -32,7 +32,7 @@ async fn answer(client: async_nats::Client, missing: usize) {
     }
 }
 
-/// The name of a stream is taken from the moment that another node asks for it, and for a while the servers do not find it.
+/// A stream name is taken as soon as another node requests it, but NATS reports the stream as missing for a while.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_another_node_is_making_is_waited_for() {
     let mappings = STREAMS.map(|stream| format!("\"$JS.API.STREAM.INFO.{stream}\": \"info.{stream}\""));
@@ -46,7 +46,7 @@ async fn a_stream_that_another_node_is_making_is_waited_for() {
     JetStreamStore::open(options.clone()).await.unwrap().close().await;
     honest.abort();
     let _ = honest.await;
-    // What was made is not what this node would make, so that the servers say that the name is taken.
+    // The existing streams must differ from this node's configuration, so that NATS reports the names as taken.
     for stream in STREAMS {
         let streams = ask(&client, "STREAM.LIST", &json!({})).await;
         let found =

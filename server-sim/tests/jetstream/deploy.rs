@@ -8,7 +8,7 @@ use std::process::Command;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/jetstream/cluster.sh");
 
-/// What the script has started, ended with the test.
+/// The processes that the script started. They stop when the test ends.
 struct Deployment {
     folder: PathBuf,
     nats: u16,
@@ -27,7 +27,7 @@ impl Deployment {
         Deployment { folder: folder.to_owned(), nats, nodes }
     }
 
-    /// Runs the script; what it printed.
+    /// Runs the script and returns its output.
     fn run(&self, command: &str) -> Result<String, String> {
         let output = Command::new(SCRIPT)
             .arg(command)
@@ -103,7 +103,7 @@ async fn the_example_survives_the_loss_of_a_peer_and_a_node_and_keeps_its_data_o
     assert_eq!(deployment.start(), url, "what does not run is started again");
     deployment.run("status").unwrap();
     let read = payloads(&read_all(&mut connect(one).await, shard).await);
-    // An attempt whose answer was lost may be stored, too: it had no stamp.
+    // The appends have no producer stamp, so an attempt whose response was lost may be stored too.
     assert_eq!(read[..2], ["through one", "through two"]);
     assert!(read.len() > 2 && read[2..].iter().all(|payload| payload == "without them"), "{read:?}");
 
@@ -115,7 +115,7 @@ async fn the_example_survives_the_loss_of_a_peer_and_a_node_and_keeps_its_data_o
     assert!(!deployment.folder.exists(), "nothing is left");
 }
 
-/// Every flag and setting of the containers is one that the binaries take.
+/// The binaries must accept every flag and setting of the containers.
 #[test]
 fn the_compose_file_gives_flags_that_the_server_takes_and_a_configuration_that_nats_takes() {
     let folder = Path::new(SCRIPT).parent().unwrap();
@@ -148,7 +148,7 @@ fn the_compose_file_gives_flags_that_the_server_takes_and_a_configuration_that_n
     assert_eq!((nodes, services.len()), (3, 6));
 }
 
-/// What the example promises about acknowledged records rests on this line.
+/// The example's durability guarantee for acknowledged records depends on this setting.
 #[test]
 fn the_example_syncs_before_it_acknowledges() {
     let config = std::fs::read_to_string(Path::new(SCRIPT).with_file_name("nats.conf")).unwrap();

@@ -14,7 +14,7 @@ fn options(nats: &Nats, dir: &Path) -> ServerOptions {
     ServerOptions { binary, store, ..ServerOptions::new(dir) }
 }
 
-/// Appends until it works again; how many attempts were refused.
+/// Retries an append until it succeeds and returns the number of failed attempts.
 async fn until_it_works(client: &mut Client, shard: u64, payload: &str) -> usize {
     let mut refused = 0;
     let deadline = tokio::time::Instant::now() + DEADLINE * 3;
@@ -28,7 +28,7 @@ async fn until_it_works(client: &mut Client, shard: u64, payload: &str) -> usize
     }
 }
 
-/// Whether a batch may be in the log although its append was refused, as the refusal says.
+/// Returns whether the error says that the failed append may have been stored.
 fn may_be_stored(refused: &Status) -> bool {
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     let text = refused.message();
@@ -37,7 +37,7 @@ fn may_be_stored(refused: &Status) -> bool {
     says[0]
 }
 
-/// A shard with the record "0", and a consumer of it whose subscription is "sub".
+/// Creates a shard with the record "0" and attaches a consumer to its subscription "sub".
 async fn consumed(client: &mut Client) -> (u64, consumer::Consumer) {
     client.create_stream(one_copy("s", 1)).await.unwrap();
     let shard = shards(client, "s").await[0];
@@ -70,7 +70,7 @@ async fn without_the_store_appends_are_unavailable_and_with_it_everything_goes_o
         async move { client.append(append_request(shard, batch(vec![record("", &payload)]))).await }
     });
     let outcomes = tokio::time::timeout(DEADLINE, futures::future::join_all(attempts)).await;
-    // Until the node has noticed the loss it takes some of them for sent, and they may be sent when the store is back.
+    // Until the node detects the outage, it treats some appends as sent. These may be stored when the store returns.
     let open: Vec<bool> = outcomes
         .expect("every append ends in time")
         .into_iter()
@@ -99,7 +99,7 @@ async fn a_store_that_stands_still_refuses_appends_in_time_and_stores_none_twice
     let shard = create(&mut client, "s", 1).await[0];
     client.append(stamped(shard, 0, 0, "0")).await.unwrap();
     nats.pause(0).unwrap();
-    // As published Java clients wait, which try again if they hear UNAVAILABLE and only then.
+    // Use the timeout of upstream Java clients, which retry only on UNAVAILABLE.
     let patience = Duration::from_secs(5);
     let mut appended = stamped(shard, 0, 1, "1");
     let mut created = tonic::Request::new(stream("t", 1));
@@ -119,7 +119,7 @@ async fn a_store_that_stands_still_refuses_appends_in_time_and_stores_none_twice
     assert_eq!(payloads(&read_all(&mut client, shard).await), ["0", "1", "2", "3"]);
 }
 
-/// Puts the records of an older copy into a newer one, whose metadata stay.
+/// Copies the records of an older snapshot into a newer one and keeps the newer metadata.
 fn with_older_log(newer: &Path, older: &Path) {
     let streams = |copy: &Path| copy.join("jetstream/$G/streams");
     let found = std::fs::read_dir(streams(newer)).unwrap().map(|entry| entry.unwrap());
@@ -179,7 +179,7 @@ async fn a_consumer_goes_on_where_it_was_when_the_store_comes_back() {
     nats.restart(0).unwrap();
     nats.ready().await.unwrap();
     until_it_works(&mut client, shard, "1").await;
-    // What it was attached to may have ended with the store; then it attaches again, as clients do.
+    // The outage may have ended the consumer's call. In that case, reattach as clients do.
     let deadline = tokio::time::Instant::now() + DEADLINE * 3;
     loop {
         assert!(tokio::time::Instant::now() < deadline, "the record comes");
@@ -218,7 +218,7 @@ async fn a_node_that_was_killed_and_starts_again_does_not_wait_for_its_own_lease
     let (_, mut consumer) = consumed(&mut client).await;
     consumer.next().await;
     server.kill().unwrap();
-    // At another port, so that nothing but the process itself says who it is.
+    // Restart on another port, so that the address cannot identify the node.
     let server = ServerProcess::start(&options).unwrap();
     let client = connect(server.port()).await;
     let attached = tokio::time::timeout(DEADLINE, consumer::Consumer::attach(&client, "sub", "c"));

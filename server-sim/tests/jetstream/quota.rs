@@ -35,9 +35,9 @@ async fn appends_are_refused_while_leases_and_trims_have_room_and_go_on_after_a_
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
     assert!(refused.message().contains("trim or delete"), "{refused:?}");
     assert!(stored > LIMIT * 3 / 4, "an account of {LIMIT} bytes was full with {stored}");
-    // What was refused was not stored.
+    // Rejected appends were not stored.
     assert_eq!(read_all(&mut node.client, shard).await.len(), stored / RECORD);
-    // Everything but appends goes on, small things as well as trims.
+    // Everything except appends still works, including small metadata writes and trims.
     for n in 0..20 {
         create(&mut node.client, &format!("s{n}"), 1).await;
     }

@@ -10,7 +10,7 @@ use hstreamdb_proto::metadata::REPLICATION_CHOSEN;
 use std::time::Duration;
 use tonic::Request;
 
-/// A stream whose creator wants one copy and no more.
+/// Builds a request for a stream with an explicit replication factor of 1.
 pub fn one_copy(name: &str, shard_count: u32) -> Request<Stream> {
     let mut request = Request::new(stream(name, shard_count));
     request.metadata_mut().insert(REPLICATION_CHOSEN, "1".parse().unwrap());
@@ -50,7 +50,7 @@ async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_na
     }
     let peer = nats.leader_of("a_log_r1_0").unwrap();
     nats.kill(peer).unwrap();
-    // Others lead what it has led.
+    // Wait until other peers take over the killed peer's leadership.
     nats.ready().await.unwrap();
 
     client.create_stream(one_copy("new", 8)).await.unwrap();
@@ -59,7 +59,7 @@ async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_na
     }
     let server = format!("NATS server peer-{peer}");
     let expected = [
-        // Which one it was is known if the node has looked since the lane was created.
+        // The node can name the server only if it has checked since the lane was created.
         "Records of single cannot be reached: their only copy is on".to_owned(),
         format!("Records of many and usual lack copies: {server} does not answer"),
     ];

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Why a store does not open; in one line, without a secret, and soon if trying again changes nothing.
+/// Returns the error from opening a store, and asserts that its message is one line without the secret.
 async fn refusal(options: JetStreamOptions) -> (OpenError, String) {
     let error = JetStreamStore::open(options).await.unwrap_err();
     let text = error.to_string();
@@ -59,7 +59,7 @@ async fn messages_that_are_too_small_for_the_largest_batch() {
     for part in ["max_payload", "1048576 bytes", "`max_payload: 2MB`", "--max-record-size 1044480"] {
         assert!(text.contains(part), "{text}");
     }
-    // What it advises works.
+    // The value that the error message suggests works.
     let mut options = impatient(&small);
     options.max_batch_bytes = 1_044_480;
     JetStreamStore::open(options).await.unwrap();
@@ -136,14 +136,14 @@ async fn tls_with_authorities_of_ones_own() {
         options
     };
     JetStreamStore::open(trusting(&authority.path("ca.pem"))).await.unwrap();
-    // The server asks for TLS, whatever the address says.
+    // The server requires TLS regardless of the URL scheme.
     let mut options = trusting(&authority.path("ca.pem"));
     options.url = plain.parse().unwrap();
     JetStreamStore::open(options).await.unwrap();
-    // Of an authority that nobody here trusts.
+    // The certificate comes from an untrusted authority.
     assert!(tls_refusal(impatient(&nats)).await.contains("UnknownIssuer"));
     assert!(tls_refusal(trusting(&Authority::new().path("ca.pem"))).await.contains("--store-tls-ca-path"));
-    // Files that are none.
+    // Invalid and missing certificate files.
     let nothing = authority.path("nothing.pem");
     std::fs::write(&nothing, "nothing").unwrap();
     for (path, says) in [(nothing, "it is not a PEM file"), (authority.path("missing.pem"), "No such file")] {
@@ -180,7 +180,7 @@ async fn tls_that_the_server_does_not_speak() {
     assert!(text.contains("TLS") || text.contains("tls"), "{text}");
 }
 
-/// Says that it is a server of this version.
+/// Starts a mock NATS server that reports this version.
 async fn server_of(version: &str) -> u16 {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -225,7 +225,7 @@ async fn more_copies_than_a_lone_server_can_have() {
 
 #[tokio::test]
 async fn a_lone_server_with_a_leaf_node_beside_it_keeps_one_copy() {
-    // It calls itself a cluster then.
+    // With a leaf node configured, the server reports itself as a cluster.
     let further = "leafnodes { remotes: [{ url: \"nats-leaf://127.0.0.1:1\" }] }".to_owned();
     let nats = Nats::start(NatsOptions { further, ..NatsOptions::default() }).unwrap();
     let options = impatient(&nats);

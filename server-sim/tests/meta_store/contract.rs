@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout;
 
-/// Each on the embedded engine and on a NATS server.
+/// Runs each test on the embedded engine and on a NATS server.
 macro_rules! contract {
     ($($name:ident)*) => {
         mod embedded {
@@ -107,7 +107,7 @@ async fn a_key_that_comes_back_has_a_version_it_never_had(engine: Engine) {
             panic!("no removal")
         };
         assert!(removal > version);
-        // The version of a removal is none that a value had.
+        // The version of a deletion never matches an expected version.
         assert_eq!(meta.put("k", value("b"), Expect::Version(removal)).await, conflict("k"));
         assert_eq!(meta.delete("k", Expect::Version(removal)).await, conflict("k"));
         last = removal;
@@ -182,7 +182,7 @@ async fn a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_version
         writer.delete("a/1", Expect::Version(first)).await.unwrap();
         writer.delete("a/absent", Expect::Any).await.unwrap();
         let last = writer.put("a/1", value("z"), Expect::Absent).await.unwrap();
-        // A change that another one overtook before it was told may be missing; none comes out of order.
+        // The watch may skip a change that was overwritten before delivery, but never reorders changes.
         let mut seen = Vec::new();
         while seen.last().map(|seen: &MetaChange| seen.version) != Some(last) {
             let Some(WatchEvent::Change(change)) = next(&mut watch).await else { panic!("no change") };
@@ -194,7 +194,7 @@ async fn a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_version
         assert_eq!(watch.try_next(), None);
         assert_eq!(next(&mut others).await, change("b", Some("y"), b));
         assert_eq!(others.try_next(), None);
-        // Versions in a watch are those of a read.
+        // Watches and reads report the same versions.
         assert_eq!(meta.get("a/1").await.unwrap().unwrap().version, last);
     }
 }
@@ -238,7 +238,7 @@ async fn values_are_written_only_under_the_version_of_the_guard(engine: Engine) 
     let values = |text: &str| vec![("a".to_owned(), value(text)), ("b".to_owned(), value(text))];
     let guard = |version| Some(Guard { key: "owner".into(), version });
     meta.put_many(values("1"), guard(held)).await.unwrap();
-    // Guarding is not writing.
+    // A guarded write does not change the guard key's version.
     meta.put_many(values("2"), guard(held)).await.unwrap();
     other.put_many(values("3"), guard(held)).await.unwrap();
     assert_eq!(value_of(&meta, "a").await, Some(value("3")));
@@ -258,7 +258,7 @@ async fn values_are_written_only_under_the_version_of_the_guard(engine: Engine) 
     );
     let absent = Some(Guard { key: "nobody".into(), version: now });
     assert_eq!(meta.put_many(values("6"), absent).await, conflict("nobody"));
-    // What was written under a guard can be written by compare-and-set, and the other way round.
+    // Guarded writes and compare-and-set writes can alternate on the same key.
     let version = meta.get("a").await.unwrap().unwrap().version;
     let version = meta.put("a", value("7"), Expect::Version(version)).await.unwrap();
     other.put_many(values("8"), guard(now)).await.unwrap();
@@ -319,7 +319,7 @@ async fn of_many_who_write_one_version_one_wins(engine: Engine) {
     }
 }
 
-/// Adds one to a number.
+/// Increments the counter at `key`.
 async fn count_one(meta: &Arc<dyn MetaStore>, key: &str) {
     loop {
         let found = meta.get(key).await.unwrap();

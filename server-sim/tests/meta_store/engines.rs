@@ -9,10 +9,10 @@ use hstream_testkit::nats::Nats;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Nothing here takes that long.
+/// Timeout for each test step.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// What a store is built on.
+/// The storage engine under test.
 pub enum Engine {
     Embedded(EmbeddedStore),
     JetStream { name: String, store: JetStreamStore },
@@ -26,12 +26,12 @@ pub fn change(key: &str, text: Option<&str>, version: u64) -> Option<WatchEvent>
     Some(WatchEvent::Change(MetaChange { key: key.into(), value: text.map(value), version }))
 }
 
-/// A name that no other test has.
+/// Returns a unique namespace.
 pub fn namespace() -> String {
     format!("t-{:016x}", rand::random::<u64>())
 }
 
-/// A lone server that all tests share.
+/// Returns the standalone NATS server that all tests share.
 pub fn nats() -> &'static Nats {
     Nats::shared().unwrap()
 }
@@ -46,7 +46,7 @@ pub async fn open(nats: &Nats, name: &str) -> JetStreamStore {
     JetStreamStore::open(options(nats, name)).await.unwrap()
 }
 
-/// Everything there is but what a log keeps there for itself.
+/// Lists all entries except the log's internal ones.
 pub async fn all(meta: &Arc<dyn MetaStore>) -> Vec<(String, Versioned)> {
     let all = meta.list("").await.unwrap();
     all.into_iter().filter(|(key, _)| !key.starts_with("log/")).collect()
@@ -70,7 +70,7 @@ impl Engine {
         }
     }
 
-    /// The metadata as another node has them: elsewhere a process of its own.
+    /// Returns the metadata store as another node sees it. In production, that node is a separate process.
     pub async fn another(&self) -> Arc<dyn MetaStore> {
         match self {
             Engine::Embedded(store) => store.meta(),

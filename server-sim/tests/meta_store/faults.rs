@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A node whose network can be broken, and one with a good network.
+/// Two nodes: one behind a faulty link and one with a reliable connection.
 struct Pair {
     name: String,
     link: Arc<Link>,
@@ -54,23 +54,23 @@ fn unreachable<T: std::fmt::Debug>(result: Result<T, StoreError>) -> String {
     text
 }
 
-/// Breaks connections at random moments until it is told to stop.
+/// Spawns a task that breaks connections at random moments until it is aborted.
 fn saboteur(link: Arc<Link>, mut rng: StdRng) -> tokio::task::JoinHandle<()> {
     tokio::spawn(async move {
         loop {
-            // In the middle of an answer, or of a request.
+            // Cut in the middle of a response or a request.
             let way = if rng.random_bool(0.7) { Way::ToClient } else { Way::ToServer };
             let after = rng.random_range(0..1200);
             link.set(way, Flow { ends_after: Some((after, Ending::Reset)), ..Flow::default() });
             tokio::time::sleep(Duration::from_millis(rng.random_range(1..40))).await;
             link.resume();
-            // On a busy machine a node needs most of it to connect again.
+            // On a busy machine, a node needs most of this time to reconnect.
             tokio::time::sleep(Duration::from_millis(rng.random_range(1..200))).await;
         }
     })
 }
 
-/// A lease that is not renewed in time is lost, whatever else a node sends and gets.
+/// A late renewal loses the lease, so other traffic must not delay renewals.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_renewal_does_not_wait_behind_records() {
     const SHARDS: u64 = 16;
@@ -99,7 +99,7 @@ async fn a_renewal_does_not_wait_behind_records() {
             .filter(|()| far.shards().len() == SHARDS as usize)
     })
     .await;
-    // What follows takes seconds each way.
+    // At this bandwidth, the following traffic takes seconds in each direction.
     for way in [Way::ToClient, Way::ToServer] {
         pair.link.set(way, Flow { bytes_per_second: Some(5 << 20), ..Flow::default() });
     }
@@ -121,7 +121,7 @@ async fn a_renewal_does_not_wait_behind_records() {
     }
 }
 
-/// The servers keep the last change of a key only. What was replaced before a slow node got it never comes to that.
+/// NATS keeps only the latest change of a key, so a slow node never receives a value that was overwritten first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_read_is_old_on_a_node_that_gets_changes_late() {
     let pair = Pair::start(DEADLINE).await;
@@ -131,7 +131,7 @@ async fn no_read_is_old_on_a_node_that_gets_changes_late() {
     for round in 0..6 {
         let burst = async {
             for n in round * 10 + 1..=(round + 1) * 10 {
-                // More than the link carries.
+                // Exceed the link's bandwidth.
                 let bulk = (0..8).map(|at| (format!("bulk{at}"), Bytes::from(vec![0; 60 << 10]))).collect();
                 pair.near.put_many(bulk, None).await.unwrap();
                 pair.near.put("n", value(&n.to_string()), Expect::Any).await.unwrap();
@@ -157,7 +157,7 @@ async fn what_becomes_of_a_write_is_found_out_or_left_open_and_never_told_wrong(
     println!("seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let saboteur = saboteur(pair.link.clone(), StdRng::seed_from_u64(seed ^ 1));
-    // Nobody else writes this key, so that a conflict could only be with an own write.
+    // This key has one writer, so a conflict could only come from the node's own write.
     let mut held: Option<Versioned> = None;
     let (mut open, mut done) = (0, 0);
     for n in 0..400 {
@@ -183,7 +183,7 @@ async fn what_becomes_of_a_write_is_found_out_or_left_open_and_never_told_wrong(
                     let written = found.as_ref().map(|found| &found.value) == next.as_ref();
                     assert!(written || found == held, "{found:?}");
                 }
-                // A copy under way may still land; what is expected afterwards shuts it out.
+                // A duplicate of the write may still be in flight. Changing the version fences it off.
                 let version = pair.near.put("k", value("settled"), Expect::Any).await.unwrap();
                 Some(Versioned { value: value("settled"), version })
             }
@@ -205,7 +205,7 @@ async fn of_writes_that_were_overtaken_it_is_found_out_whether_they_came_first()
     let seed = rand::random();
     println!("seed {seed}");
     let saboteur = saboteur(pair.link.clone(), StdRng::seed_from_u64(seed));
-    // Two nodes count; every number that was answered is there once, and no number was both refused and written.
+    // Two nodes increment a counter. Each acknowledged increment applies exactly once, and no rejected increment applies.
     let (mut sure, mut open) = (0, 0);
     let (near, stop) = (pair.near.clone(), Arc::new(AtomicBool::new(false)));
     let stopped = stop.clone();
@@ -248,10 +248,10 @@ fn next_of(found: Option<&Versioned>) -> Bytes {
     value(&(count + 1).to_string())
 }
 
-/// A server that stood still while another one came to lead refuses by what it has, and the new leader stores the same message.
+/// A frozen former leader rejects a write based on stale state, while the new leader stores the same message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_was_stored_is_no_conflict_because_who_led_before_says_so() {
-    // Whoever has to sync answers later than the other one.
+    // Syncing makes the new leader reply later than the former leader.
     let options_of = NatsOptions { sync_interval: Some("always".into()), ..NatsOptions::for_nodes() };
     let nats = Nats::start(options_of).unwrap();
     let name = namespace();
@@ -316,13 +316,13 @@ async fn what_was_not_sent_while_the_connection_was_down_is_not_sent_later() {
     let pair = Pair::start(Duration::from_millis(300)).await;
     pair.link.refuse();
     pair.link.cut(Ending::Reset);
-    // Until the client has noticed.
+    // Wait until the client has detected the disconnect.
     eventually("a loss that is noticed", DEADLINE, || async {
         let text = unreachable(pair.far.put("k", value("late"), Expect::Absent).await);
         text.ends_with("nothing was changed").then_some(())
     })
     .await;
-    // Of "k" it may be unknown: a copy was under way when the connection broke.
+    // The outcome for "k" may be unknown, because a write was in flight when the connection broke.
     for n in 0..20 {
         let key = format!("late/{n}");
         let text = unreachable(pair.far.put(&key, value("late"), Expect::Any).await);
@@ -352,7 +352,7 @@ async fn changes_made_while_a_node_was_cut_off_come_to_its_watches_and_copies() 
     near.delete("k/removed", Expect::Any).await.unwrap();
     near.delete("k/back", Expect::Any).await.unwrap();
     near.put("k/back", value("after"), Expect::Absent).await.unwrap();
-    // As if it had been removed so long ago that even the servers have forgotten it.
+    // Simulate a deletion so old that NATS has dropped its tombstone.
     near.delete("k/purged", Expect::Any).await.unwrap();
     let subject = format!("$KV.{0}_meta.k/purged", pair.name);
     let purge = format!("$JS.API.STREAM.PURGE.KV_{}_meta", pair.name);
@@ -360,7 +360,7 @@ async fn changes_made_while_a_node_was_cut_off_come_to_its_watches_and_copies() 
     assert!(std::str::from_utf8(&answer.payload).unwrap().contains("\"success\":true"), "{answer:?}");
     assert!(copy.read().contains_key("k/removed"), "it cannot know yet");
     pair.link.resume();
-    // Without anybody asking: by what comes through the watch alone.
+    // The changes must arrive through the watch alone, without any read.
     let mut seen = BTreeMap::new();
     while seen.len() < 5 {
         match tokio::time::timeout(DEADLINE, watch.next()).await.expect("changes come") {
@@ -382,7 +382,7 @@ async fn changes_made_while_a_node_was_cut_off_come_to_its_watches_and_copies() 
     })
     .await;
     assert_eq!(pair.far.list("k/").await.unwrap(), near.list("k/").await.unwrap());
-    // A key that was purged can be made again.
+    // A purged key can be created again.
     pair.far.put("k/purged", value("again"), Expect::Absent).await.unwrap();
 }
 
@@ -404,7 +404,7 @@ async fn a_damaged_value_is_never_served_and_what_tools_write_is() {
     let found = pair.far.get("k").await.unwrap().unwrap();
     assert_eq!(found.value, value("by hand"));
     pair.far.put("k", value("again"), Expect::Version(found.version)).await.unwrap();
-    // What is no key of ours is nobody's business.
+    // The store ignores keys that are not in its own format.
     client.request(subject("no=key"), "x".into()).await.unwrap();
     assert_eq!(all(&pair.near).await.len(), 1);
 }
@@ -478,8 +478,8 @@ async fn a_node_that_knows_more_than_the_servers_says_so_and_a_new_one_goes_on()
     new.put("k", value("new"), Expect::Version(kept.version)).await.unwrap();
 }
 
-/// The servers know a message that comes twice by the one they have, and of a key they have only the last one. So after a restart
-/// the copy would undo the next write, if the guard were still the same.
+/// NATS detects a duplicate by comparing it with stored messages, and keeps only the last message per key. After a restart, the
+/// duplicate would therefore undo the next write if the guard were unchanged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_a_guarded_write_that_was_sent_twice_it_is_said_that_it_may_come_again() {
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
@@ -497,7 +497,7 @@ async fn of_a_guarded_write_that_was_sent_twice_it_is_said_that_it_may_come_agai
 
     let client = async_nats::connect(nats.urls()).await.unwrap();
     let mut sent = subscribe(&client, format!("$KV.{name}_meta.checkpoint")).await;
-    // The answer is on its way when the connection ends.
+    // The response is in flight when the connection ends.
     link.set(Way::ToClient, Flow { latency: Duration::from_secs(1), ..Flow::default() });
     let writing = tokio::spawn({
         let (meta, values, guard) = (meta.clone(), checkpoint("2"), guard(held));

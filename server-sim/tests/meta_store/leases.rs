@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Longer than a busy machine keeps a node from renewing it.
+/// Lease duration, long enough for timely renewal on a busy machine.
 const LEASE: Duration = Duration::from_secs(3);
 
-/// A node with an engine of its own.
+/// A node with its own storage engine.
 struct Node {
     store: JetStreamStore,
     link: FaultLink,
@@ -94,13 +94,13 @@ async fn an_owner_that_was_away_stops_by_itself_and_writes_nothing_afterwards() 
     assert!(began.elapsed() < DEADLINE);
     assert_eq!(checkpoint(&two.store.meta()).await, "one");
     two.checkpoint(&second, "two").await.unwrap();
-    // What it sent may arrive late, and it may not know yet: past the link.
+    // Bypass the link to simulate a delayed write from a node that does not yet know that it lost its lease.
     let late = one.store.meta().put_many(vec![("checkpoint".to_owned(), value("late"))], first.guard()).await;
     assert!(matches!(late, Err(StoreError::Conflict { .. })), "{late:?}");
     one.link.heal();
     assert!(matches!(one.checkpoint(&first, "late").await, Err(StoreError::Conflict { .. })));
     assert_eq!(checkpoint(&one.store.meta()).await, "two");
-    // It serves again, and not that.
+    // The node gets a new session, but its old claim stays invalid.
     let session = &one.session;
     eventually("another session", DEADLINE, || async { session.term().is_valid().then_some(()) }).await;
     assert!(!first.is_valid() && second.is_valid());
@@ -162,7 +162,7 @@ async fn a_lease_that_another_process_takes_ends_the_first_one() {
     let name = namespace();
     let one = Node::open(&name, 1).await;
     let term = one.session.term();
-    // At the same address, so that it is taken for a restart.
+    // Use the same address, so that this counts as a restart.
     let again = Node::open(&name, 1).await;
     eventually("the end of the first session", DEADLINE, || async { (!term.is_valid()).then_some(()) }).await;
     assert!(again.session.term().is_valid());

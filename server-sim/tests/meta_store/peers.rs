@@ -17,7 +17,7 @@ fn bucket(name: &str) -> String {
     format!("KV_{name}_meta")
 }
 
-/// A node that knows one peer at its start.
+/// Opens a store whose URL names only one peer.
 async fn at(nats: &Nats, name: &str, peer: usize) -> JetStreamStore {
     let mut options = options(nats, name);
     options.url = format!("nats://127.0.0.1:{}/{name}", nats.port(peer)).parse().unwrap();
@@ -28,20 +28,20 @@ fn count_in(found: Option<&Versioned>) -> u64 {
     found.map_or(0, |found| std::str::from_utf8(&found.value).unwrap().parse().unwrap())
 }
 
-/// What several nodes did to one number.
+/// Outcomes of several nodes' increments of one counter.
 #[derive(Default)]
 struct Tally {
-    /// Answered.
+    /// Number of acknowledged increments.
     sure: AtomicU64,
-    /// Of which nobody knows.
+    /// Number of increments with an unknown outcome.
     open: AtomicU64,
-    /// The highest number that was answered.
+    /// The highest acknowledged value.
     highest: AtomicU64,
     stop: AtomicBool,
 }
 
 impl Tally {
-    /// Adds one again and again; never reads less than what was answered before the read began.
+    /// Increments the counter until stopped. Asserts that each read reflects all previously acknowledged writes.
     async fn count(&self, meta: Arc<dyn MetaStore>) {
         while !self.stop.load(Ordering::SeqCst) {
             let least = self.highest.load(Ordering::SeqCst);
@@ -67,7 +67,7 @@ impl Tally {
         self.sure.load(Ordering::SeqCst)
     }
 
-    /// Until so many more were answered.
+    /// Waits for `more` further acknowledged increments.
     async fn go_on(&self, more: u64) {
         let until = self.sure() + more;
         eventually("more answers", DEADLINE, || async { (self.sure() >= until).then_some(()) }).await;
@@ -94,7 +94,7 @@ async fn no_read_is_old_and_no_write_is_lost_while_leaders_change() {
     let mut gaps = Vec::new();
     for kill in [false, true] {
         let leader = nats.leader_of(&bucket(&name)).unwrap();
-        // One that stands still goes on as the leader it was for a while once it wakes up.
+        // A frozen leader still acts as leader for a while after it resumes.
         if kill {
             nats.kill(leader).unwrap()
         } else {
@@ -160,7 +160,7 @@ async fn everything_goes_on_when_all_peers_were_away_and_nothing_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_have_three_copies_in_a_cluster_and_as_many_as_asked_for() {
     let nats = peers();
-    // Of the metadata and of what the log keeps of producers.
+    // Returns the replica counts of the metadata and of the log's producer state.
     let replicas = async |name: &str| {
         let client = async_nats::connect(nats.urls()).await.unwrap();
         let context = async_nats::jetstream::new(client);
@@ -181,7 +181,7 @@ async fn metadata_have_three_copies_in_a_cluster_and_as_many_as_asked_for() {
     store.meta().put("k", value("v"), Expect::Absent).await.unwrap();
     assert_eq!(replicas(&name).await, (1, 1));
     store.close().await;
-    // More than there were.
+    // Reopening with more replicas raises the replica count.
     let store = open(&nats, &name).await;
     assert_eq!(replicas(&name).await, (3, 3));
     assert_eq!(store.meta().get("k").await.unwrap().unwrap().value, value("v"));

@@ -24,7 +24,7 @@ fn start(folder: &Path, port: u16) -> ServerProcess {
     ServerProcess::start(&options).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-/// All results in a stream, in their order.
+/// Returns all results in a stream, in order.
 async fn results(client: &Client, stream: &str) -> Vec<Row> {
     let reader = client.stream_reader(stream).until(Offset::Latest).open().await.unwrap();
     let mut rows = Vec::new();
@@ -39,7 +39,7 @@ async fn results(client: &Client, stream: &str) -> Vec<Row> {
     rows
 }
 
-/// Waits for so many further results. Rows are appended meanwhile, so a look at all results would take longer each time.
+/// Waits for `count` new results. Reads from the tail, because rereading the growing stream would get slower each time.
 async fn new_results(client: &Client, stream: &str, count: usize) {
     let reader = client.stream_reader(stream).from(Offset::Latest).open().await.unwrap();
     let mut seen = 0;
@@ -109,7 +109,7 @@ async fn results_and_views_are_exact_although_the_server_is_killed_again_and_aga
     server.stop().unwrap();
 }
 
-/// What published shells and their tests send, and what they look at in the answers.
+/// Sends the statements of the upstream shells and their tests, and checks the response fields that they use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_statements_of_published_tests_give_what_these_expect() {
     let folder = TempDir::new().unwrap();
@@ -120,7 +120,7 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
     for stream in ["s1", "s4", "s5", "sink", "mixed"] {
         run(&format!("CREATE STREAM {stream};")).await;
     }
-    // Sums by group: a part of 1, 3, 6 and then 4 as the last one.
+    // The first group emits some of the sums 1, 3 and 6. The second group emits 4 last.
     client
         .create_query("sums", "INSERT INTO sink SELECT SUM(a) AS result FROM s1 GROUP BY b;")
         .await
@@ -137,7 +137,7 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
     let sums: Vec<u64> = sums.iter().map(|row| row["result"].as_u64().unwrap()).collect();
     assert!(sums.contains(&6) && sums.iter().all(|sum| [1, 3, 6, 4].contains(sum)), "{sums:?}");
 
-    // An unnamed column is called as it was written, and read by that name.
+    // An unnamed column takes its expression text as its name.
     run("INSERT INTO s5 SELECT SUM(a), COUNT(*) AS result, b FROM s4 GROUP BY b;").await;
     let mut rows = client.query("SELECT \"SUM(a)\", result AS cnt, b FROM s5 EMIT CHANGES;").await.unwrap();
     for _ in 0..4 {
@@ -148,7 +148,7 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
     }
     rows.close().await.unwrap();
 
-    // Records that are no objects are passed over.
+    // Records that are not JSON objects are skipped.
     let mut rows = client.query("SELECT * FROM mixed EMIT CHANGES;").await.unwrap();
     run("INSERT INTO mixed VALUES CAST ('aaa' AS BYTEA);").await;
     run("INSERT INTO mixed VALUES CAST ('{\"a\": 1}' AS JSONB);").await;
@@ -159,7 +159,7 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
     }
     rows.close().await.unwrap();
 
-    // All members of the group, and the sum.
+    // The view returns all grouping columns and the sum.
     run("CREATE VIEW v AS SELECT key2, key3, SUM(key1) FROM s1 GROUP BY key2, key3;").await;
     run("INSERT INTO s1 (key1, key2, key3) VALUES (4, 'hello_00000000000000000000', TRUE);").await;
     run("INSERT INTO s1 (key1, key2, key3) VALUES (5, 'hello_00000000000000000000', FALSE);").await;

@@ -25,7 +25,7 @@ async fn append(client: &Client, stream: &str, numbers: Range<u64>) {
     producer.append_many(batch).await.unwrap().await.into_result().unwrap();
 }
 
-/// The next rows are exactly these numbers.
+/// Asserts that the next rows are exactly these numbers.
 async fn expect(rows: &mut Rows, numbers: Range<u64>) {
     for n in numbers {
         let row = timeout(TIMEOUT, rows.next()).await.unwrap_or_else(|_| panic!("row {n} does not come"));
@@ -84,8 +84,8 @@ async fn closing_the_client_removes_queries_that_were_dropped_or_cancelled_while
     drop(open);
 }
 
-/// The server trims received rows every two seconds. In every second round that happens before the kill, so the restarted query must
-/// not take its trimmed results for unwritten.
+/// The server trims received rows every two seconds. In every second round, the trim precedes the kill. The restarted query must not
+/// treat the trimmed results as unwritten.
 async fn rows_continue_through_kills(store: Store) {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let options = ServerOptions {
@@ -106,7 +106,7 @@ async fn rows_continue_through_kills(store: Store) {
         append(&client, "orders", first..first + 50).await;
         expect(&mut rows, first..first + 50).await;
         if round % 2 == 0 {
-            // No row may come in this time, and the trim happens in it.
+            // Wait for the trim. No row may arrive meanwhile.
             assert!(timeout(Duration::from_millis(2500), rows.next()).await.is_err());
         } else {
             append(&client, "orders", first + 50..first + 75).await;
@@ -160,7 +160,7 @@ async fn rows_continue_and_the_query_is_removed_whichever_node_fails() {
     cluster.shutdown().await;
 }
 
-/// Five minutes long, so only part of `make test-all`.
+/// Takes five minutes, so it runs only in `make test-all`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_and_unread_queries_outlast_their_expiry_time_and_a_restart() {
     if !sample::some_or_all(false, true) {
@@ -175,13 +175,13 @@ async fn idle_and_unread_queries_outlast_their_expiry_time_and_a_restart() {
     let reader = client.stream_reader("quiet").open().await.unwrap();
     let mut idle = client.query("SELECT n FROM quiet").await.unwrap();
     let mut unread = client.query("SELECT n FROM busy").await.unwrap();
-    // More batches than the client receives ahead, so that it stops reading its connection.
+    // Append more batches than the client prefetches, so that it stops reading its connection.
     let mut witness = client.query("SELECT n FROM busy").await.unwrap();
     for n in 0..150 {
         append(&client, "busy", n..n + 1).await;
         expect(&mut witness, n..n + 1).await;
     }
-    // Longer than a client tries to reconnect: time without rows must not count as an outage.
+    // Wait longer than the client's reconnect timeout: idle time must not count as an outage.
     assert!(timeout(Duration::from_secs(65), idle.next()).await.is_err());
     server.kill().unwrap();
     let _server = crate::start(folder.path(), port.number());

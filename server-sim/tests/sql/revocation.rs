@@ -12,7 +12,7 @@ use tokio::time::timeout;
 const GRANTED: &str = "read:orders,copy manage:orders,copy,totals write:copy";
 const WITHOUT_ORDERS: &str = "read:copy manage:orders,copy,totals write:copy";
 
-/// Everything that reads `orders` without an end, started with one token.
+/// Every kind of unbounded read of `orders`, started with the same token.
 struct Readers {
     reader: Reader,
     consumer: Consumer,
@@ -34,7 +34,7 @@ impl Readers {
         }
     }
 
-    /// Each receives the order with this number next.
+    /// Asserts that each reader receives order `n` next.
     async fn receive(&mut self, n: u64) {
         let expected = json!({"n": n});
         let consumed = timeout(TIMEOUT, self.consumer.next_batch()).await.unwrap().unwrap().unwrap();
@@ -52,7 +52,7 @@ impl Readers {
         }
     }
 
-    /// The errors with which the client's calls end, and the ends of the HTTP responses.
+    /// Returns the final errors of the client calls and the remainders of the HTTP responses.
     async fn ends(mut self) -> ([Error; 3], [String; 2]) {
         let errors = [
             timeout(TIMEOUT, self.reader.next_batch()).await.unwrap().unwrap_err(),
@@ -94,7 +94,7 @@ async fn tasks_reach(server: &Server, admin: &Client, orders: usize) {
     assert_eq!(admin.execute_view_query("SELECT * FROM totals;").await.unwrap().len(), orders);
 }
 
-/// Waits until both queries and the sink give this reason.
+/// Waits until both queries and the sink report this reason.
 async fn tasks_say(admin: &Client, reason: &str) {
     eventually(&format!("the tasks say {reason:?}"), TIMEOUT, async || {
         let queries = Value::from(admin.execute_query("SHOW QUERIES;").await.unwrap()).to_string();
@@ -138,7 +138,7 @@ async fn work_stops_with_its_reason_when_the_right_goes_and_tasks_continue_when_
     }
     tasks_say(&admin, reason).await;
     append(&admin, 2).await;
-    // A new query of the administrator has seen the order by now, and so would the stopped ones.
+    // Once a new administrator query has seen the order, the stopped tasks would have seen it too if they were running.
     let mut witness = admin.query("SELECT n FROM orders WHERE n = 2 WITH (START = EARLIEST)").await.unwrap();
     timeout(TIMEOUT, witness.next()).await.unwrap().unwrap().unwrap();
     assert_eq!(written(&server, &admin).await, (1, 1));

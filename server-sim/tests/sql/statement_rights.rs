@@ -51,7 +51,7 @@ kinds! {
 }
 
 const RIGHTS: [&str; 4] = ["describe", "read", "write", "manage"];
-/// All names in the cases. `#` becomes the number of the attempt, so that attempts do not meet.
+/// All names in the cases. A number replaces `#`, so that attempts do not collide.
 const NAMES: [&str; 5] = ["src#", "other#", "out#", "wrong#", "crm#_*"];
 
 const SRC: &str = "CREATE STREAM src#;";
@@ -62,7 +62,7 @@ const QUERY: &str = "CREATE STREAM out# AS SELECT * FROM src#;";
 const VIEW: &str = "CREATE VIEW out# AS SELECT a, COUNT(*) AS n FROM src# GROUP BY a;";
 const VIEW_WITH_DEAD_LETTERS: &str =
     "CREATE VIEW out# AS SELECT a, COUNT(*) AS n FROM src# GROUP BY a WITH (DEAD_LETTER_STREAM = wrong#);";
-/// Stands for the statement that creates the sink `out#` of `src#`; it has a path in it.
+/// Placeholder for the statement that creates the sink `out#` of `src#`, which contains a run-time path.
 const SINK: &str = "sink";
 const PAUSE: &str = "PAUSE QUERY out#;";
 const TERMINATE: &str = "TERMINATE QUERY out#;";
@@ -71,10 +71,10 @@ const OF_QUERY: &[&str] = &["read:src#", "write:out#", "manage:out#"];
 const OF_SINK: &[&str] = &["read:src#", "manage:src#"];
 
 struct Case {
-    /// What an administrator has done before.
+    /// Statements that an administrator runs first.
     setup: &'static [&'static str],
     sql: &'static str,
-    /// The rights that the statement takes. Each is necessary, and together they suffice.
+    /// The rights that the statement requires. Each is necessary, and together they suffice.
     takes: &'static [&'static str],
 }
 
@@ -91,7 +91,7 @@ fn cases() -> Vec<Case> {
             "SELECT * FROM src# EMIT CHANGES WITH (DEAD_LETTER_STREAM = wrong#);",
             &["read:src#", "write:wrong#"],
         ),
-        // It looks at no stream.
+        // EXPLAIN accesses no stream.
         case(&[], "EXPLAIN SELECT * FROM src#;", &[]),
         // Queries.
         case(&[SRC], QUERY, OF_QUERY),
@@ -141,7 +141,7 @@ const SHOW_VIEWS: &str = "SHOW VIEWS;";
 /// One run of a statement with a token.
 struct Attempt<'a> {
     case: &'a Case,
-    /// Replaces `#`. Refused attempts share the names of the next allowed one.
+    /// The number that replaces `#`. Refused attempts share the names of the next allowed attempt.
     scene: usize,
     rights: Vec<String>,
     is_allowed: bool,
@@ -154,7 +154,8 @@ fn covers(granted: &str, needed: &str) -> bool {
     names == name && (granted == needed || needed == "describe")
 }
 
-/// For each case: each right alone for all streams, all rights but a needed one, and exactly the needed ones.
+/// Builds the attempts for each case: each single right on all streams, all rights except a required one, and exactly the required
+/// rights.
 fn attempts(cases: &[Case]) -> Vec<Attempt<'_>> {
     let everything = || NAMES.iter().flat_map(|name| RIGHTS.map(|right| format!("{right}:{name}")));
     let (mut attempts, mut scene) = (Vec::new(), 0);
@@ -191,7 +192,7 @@ fn text(server: &Server, sql: &str, scene: usize) -> String {
     }
 }
 
-/// Runs a statement; false if it is refused, or if it is a list without the names of the scene.
+/// Runs a statement. Returns false if it is refused or if it returns a list without this scene's names.
 async fn is_served(client: &Client, sql: &str, scene: usize) -> bool {
     let outcome = match sql.contains("EMIT CHANGES") {
         true => match client.query(sql).await {
@@ -263,7 +264,7 @@ async fn the_reason_for_a_dropped_row_is_shown_only_to_readers_of_its_stream() {
         "CREATE STREAM src;",
         "CREATE VIEW v AS SELECT a, SUM(CAST (b AS INTEGER)) AS n FROM src GROUP BY a;",
         "INSERT INTO src (a, b) VALUES (1, 'confidential');",
-        // It waits for the row.
+        // This read waits until the view contains the row.
         "SELECT * FROM v;",
     ] {
         admin.execute_query(sql).await.unwrap();

@@ -21,7 +21,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts it with these lines in the token file.
+    /// Starts the server with these lines in the token file.
     pub fn start(tokens: &str) -> Server {
         let (folder, http) = (TempDir::new().unwrap(), Port::keep());
         write_tokens(&folder, tokens);
@@ -89,7 +89,7 @@ impl Body {
         tokio::time::timeout(TIMEOUT, self.0.next_line()).await.expect("a line in time").unwrap()
     }
 
-    /// Everything up to the end of the response.
+    /// Reads the rest of the response.
     pub async fn rest(&mut self) -> String {
         let mut rest = String::new();
         while let Some(line) = self.line().await {

@@ -24,7 +24,7 @@ impl Consumer {
         Self::attach_with(client, id, name, MetadataMap::new()).await.map(|(consumer, _)| consumer)
     }
 
-    /// Attaches with metadata; returns those of the response, too.
+    /// Attaches with request metadata and also returns the response metadata.
     pub async fn attach_with(
         client: &Client,
         id: &str,
@@ -51,8 +51,8 @@ impl<R: Stream<Item = Result<StreamingFetchResponse, Status>> + Unpin> Consumer<
         self.next().await.record_ids[0]
     }
 
-    /// What was not acknowledged of a batch, when it comes again. All of it comes once more before that if the
-    /// acknowledgements were on their way for longer than the ack timeout.
+    /// Waits for the redelivery of a batch's unacknowledged records. Skips redeliveries of the whole batch, which occur if the
+    /// acknowledgements arrive after the ack timeout.
     pub async fn rest_of(&mut self, whole: &[RecordId]) -> ReceivedRecord {
         let begun = Instant::now();
         loop {
@@ -63,7 +63,7 @@ impl<R: Stream<Item = Result<StreamingFetchResponse, Status>> + Unpin> Consumer<
         }
     }
 
-    /// Nothing comes for a moment.
+    /// Asserts that no message arrives for a short time.
     pub async fn silent(&mut self) {
         let moment = tokio::time::timeout(Duration::from_millis(150), self.responses.next()).await;
         assert!(moment.is_err(), "{moment:?}");
@@ -73,25 +73,25 @@ impl<R: Stream<Item = Result<StreamingFetchResponse, Status>> + Unpin> Consumer<
         self.requests.as_ref().unwrap().send(fetch_request("", "", ack_ids)).await.unwrap();
     }
 
-    /// Next batch, acknowledged; its payloads.
+    /// Receives and acknowledges the next batch, and returns its payloads.
     pub async fn take(&mut self) -> Vec<String> {
         let received = self.next().await;
         self.ack(received.record_ids.clone()).await;
         payloads(&[received])
     }
 
-    /// Closes this side; the server has to end the call with OK.
+    /// Half-closes the call and asserts that the server ends it with OK.
     pub async fn finish(self) {
         self.close().await.unwrap();
     }
 
-    /// Closes this side; how the server ends the call.
+    /// Half-closes the call and returns its final status.
     pub async fn close(mut self) -> Result<(), Status> {
         self.requests = None;
         self.end().await
     }
 
-    /// How the server ends the call.
+    /// Waits for the call to end and returns its final status.
     pub async fn end(&mut self) -> Result<(), Status> {
         tokio::time::timeout(DEADLINE, async {
             loop {

@@ -27,12 +27,12 @@ pub async fn unsubscribe(client: &mut Client, id: &str, force: bool) -> Result<(
     client.delete_subscription(request).await.map(|_| ())
 }
 
-/// Attaches a consumer that nothing stands against.
+/// Attaches a consumer and panics on failure.
 pub async fn attach(client: &Client, id: &str, name: &str) -> Consumer {
     Consumer::attach(client, id, name).await.expect("the call opens")
 }
 
-/// How a fetch is refused.
+/// Starts a fetch that must fail and returns its status.
 pub async fn refused(client: &Client, id: &str, name: &str) -> Status {
     let requests = tokio_stream::iter([fetch_request(id, name, vec![])]);
     match client.clone().streaming_fetch(requests).await {

@@ -20,7 +20,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 pub type Client = HStreamApiClient<Channel>;
 
-/// No call of a test takes longer, unless the server hangs.
+/// Timeout for each call. Only a hung server should exceed it.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
 pub struct TestNode {
@@ -40,7 +40,7 @@ impl TestNode {
         TestNode { node, client }
     }
 
-    /// A call that the published protocol does not have.
+    /// Makes a call that is not part of the upstream protocol.
     pub async fn extension<Q, A>(&self, path: &'static str, request: Q) -> Result<Streaming<A>, Status>
     where
         Q: prost::Message + 'static,
@@ -63,18 +63,17 @@ impl TestNode {
     }
 }
 
-/// Starts a node on the store that the tests run on (`HSTREAM_TEST_STORE`); every node of a test begins here, unless the
-/// test is about the embedded store itself. Such tests are in modules called `embedded` and are left out where the others run
-/// on another store.
+/// Starts a node on the store that `HSTREAM_TEST_STORE` selects. All tests start nodes this way, except tests of the embedded store
+/// itself. Those are in modules named `embedded` and are skipped on other stores.
 pub async fn start_node(config: NodeConfig) -> Result<Node, StartError> {
     Node::start(on_chosen_store(config)).await
 }
 
-/// The same node on the store that the tests run on.
+/// Adapts a node configuration to the configured test store.
 pub fn on_chosen_store(mut config: NodeConfig) -> NodeConfig {
-    // No test cuts the power of this machine.
+    // Tests do not simulate power loss on the real disk, so syncing is unnecessary.
     config.sync = false;
-    // A test that names a store means that one.
+    // Keep a store that the test set explicitly.
     if config.store.is_none() {
         let url = Store::Chosen.url(&config.data_dir).unwrap_or_else(|error| panic!("{error:#}"));
         config.store = url.map(|url| JetStreamOptions::new(url.parse().expect("an address")));
@@ -133,7 +132,7 @@ pub fn append_request(shard_id: u64, records: BatchedRecord) -> AppendRequest {
     AppendRequest { stream_name: "any".into(), shard_id, records: Some(records) }
 }
 
-/// One record with a producer's stamp.
+/// Builds an append request for one record with a producer stamp.
 pub fn stamped(shard: u64, epoch: u32, sequence: u64, payload: &str) -> Request<AppendRequest> {
     let mut request = Request::new(append_request(shard, batch(vec![record("", payload)])));
     let keys = request.metadata_mut();
@@ -165,7 +164,7 @@ pub fn payloads(received: &[ReceivedRecord]) -> Vec<String> {
         .collect()
 }
 
-/// Everything a shard holds now.
+/// Reads a shard up to its current tail.
 pub async fn read_all(client: &mut Client, shard: u64) -> Vec<ReceivedRecord> {
     let request = ReadShardStreamRequest {
         reader_id: "r".into(),
@@ -184,7 +183,7 @@ pub async fn read_all(client: &mut Client, shard: u64) -> Vec<ReceivedRecord> {
     received
 }
 
-/// Asks until it holds.
+/// Polls until the condition holds.
 pub async fn poll(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + DEADLINE;
     while !holds().await {
@@ -193,7 +192,7 @@ pub async fn poll(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// What a refused call says: status, and code, class and detail if there is a JSON body.
+/// Returns a failed call's status, plus the error code, class and detail if it has a JSON body.
 pub fn refusal<T: std::fmt::Debug>(
     outcome: Result<T, Status>,
 ) -> (Code, Option<(i32, String, serde_json::Value)>) {

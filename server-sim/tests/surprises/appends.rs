@@ -24,7 +24,7 @@ async fn surprise_03_append_never_looks_at_the_streams_name_and_an_unknown_shard
 
     let outcome = client.append(append_request(1, batch(vec![record("", "x")]))).await.unwrap_err();
     assert_eq!((outcome.code(), ErrorBody::parse(outcome.message())), (Code::Unavailable, None));
-    // What is wrong with the batch is said first: that is final, an unknown shard is tried again for long.
+    // An invalid batch is reported first, because that error is final. Clients retry an unknown shard for a long time.
     let empty = AppendRequest { records: None, ..append_request(1, batch(vec![])) };
     let (code, body) = refusal(client.append(empty).await);
     assert_eq!((code, body.unwrap().0), (Code::InvalidArgument, 206));
@@ -61,7 +61,7 @@ async fn surprise_05_the_default_key_is_the_empty_string_hashed_like_any_other()
     let client = &mut node.client;
     assert_eq!(key_hash(""), 281_949_768_489_412_648_962_353_822_266_799_178_366);
     let shards = create(client, "s", 16).await;
-    // By ascending range it is the fourteenth of sixteen, neither the first nor by turns.
+    // The empty key hashes to the fourteenth of sixteen ranges. It is not sent to the first shard or round-robin.
     let records = vec![record("", "keyless"), record("other", "no")];
     client.append(append_request(shards[13], batch(records))).await.unwrap();
     let request = ReadStreamByKeyRequest {

@@ -139,7 +139,7 @@ async fn surprise_34_is_fixed_tokens_protect_every_listener_and_every_kind_of_ca
             assert_eq!(refused.code(), Code::Unauthenticated, "{token:?}");
         }
         client.describe_cluster(with(Some("Basic aHN0cmVhbTpoc3RyZWFt"))).await.unwrap();
-        // Calls that stream are no way round.
+        // Streaming calls do not bypass authentication.
         assert_eq!(fetch::refused(&client, "any", "any").await.code(), Code::Unauthenticated);
         let read = client.read_stream(ReadStreamRequest::default()).await.unwrap_err();
         assert_eq!(read.code(), Code::Unauthenticated);

@@ -54,7 +54,7 @@ async fn surprise_02_missing_views_have_the_code_of_queries_and_existing_consume
         timeout: 0,
     };
     client.create_shard_reader(reader.clone()).await.unwrap();
-    // Said before anything else that is wrong with the request but its names.
+    // This error takes precedence over all others except invalid names.
     for again in [reader.clone(), CreateShardReaderRequest { shard_id: 1, ..reader }] {
         let (code, body) = refusal(client.create_shard_reader(again).await);
         let (number, class, extra) = body.unwrap();

@@ -4,18 +4,18 @@ use crate::support::*;
 use hstreamdb_proto::api::*;
 use tonic::{Code, Status};
 
-/// Batches in the shard; each has a time of its own.
+/// Number of batches in the shard. Each has a distinct timestamp.
 const BATCHES: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Position {
     Absent,
-    /// The offset is there, but says nothing.
+    /// The offset is present but has no value.
     Empty,
     Earliest,
     Latest,
     Record(usize),
-    /// The time of a batch, or one before all, or one after all.
+    /// The timestamp of a batch. `Before` and `After` are times before and after all batches.
     Time(usize),
     Before,
     After,
@@ -37,7 +37,7 @@ impl Filled {
     async fn fill(client: &mut Client, shard: u64) -> Filled {
         let mut filled = Filled { ids: Vec::new(), times: Vec::new() };
         while filled.ids.len() < BATCHES {
-            // A batch that shares its millisecond with the one before is trimmed away, and all is tried again.
+            // If two batches share a millisecond, trim the shard and start again.
             let id = append(client, shard, &filled.ids.len().to_string()).await;
             let received = read_all(client, shard).await;
             let time = received.last().unwrap().record.as_ref().unwrap().publish_time.unwrap();
@@ -96,7 +96,7 @@ impl Filled {
         Some(StreamOffset { offset })
     }
 
-    /// Number of the first batch to read, as published servers resolve a start; 901 for another shard.
+    /// Resolves a start to a batch index as upstream servers do. Returns error 901 for a record of another shard.
     fn start(&self, place: Position) -> Result<usize, i32> {
         Ok(match place {
             Absent | Empty | Earliest | Before => 0,
@@ -106,17 +106,17 @@ impl Filled {
         })
     }
 
-    /// How many batches lie before the end; 901 for an end before the start.
+    /// Returns the payloads between `from` and `until`, or error 901 if the offsets conflict.
     fn selected(&self, from: Position, until: Position) -> Result<Vec<String>, i32> {
         let start = self.start(from)?;
         let oldest = matches!(from, Absent | Empty | Earliest);
         let (nominal, end) = match until {
             Absent | Empty | Latest | After => (BATCHES - 1, BATCHES),
-            // Before the first record there is: nothing, and a conflict with every start but the oldest.
+            // This end precedes the first record. It selects nothing and conflicts with every start except the oldest.
             Earliest if oldest => (0, 0),
             Earliest => return Err(901),
             Record(number) | Time(number) => (number, number + 1),
-            // Resolves to the first batch, whose time is past it.
+            // This end resolves to the first batch, which is too late to be selected.
             Before => (0, 0),
             Elsewhere => return Err(901),
         };
@@ -168,7 +168,7 @@ async fn every_start_with_every_end_selects_what_published_servers_select() {
             let case = format!("from {from:?} until {until:?}");
             let follows = matches!(until, Absent | Empty);
             let wanted = expected.as_ref().map_or(0, Vec::len) as u64;
-            // A read that follows the tail is ended by its number of batches; one that would get none is not made.
+            // Only the batch limit ends a read that follows the tail, so skip such a read if it would return nothing.
             if !follows || wanted > 0 {
                 let request = ReadShardStreamRequest {
                     shard_id: shard,
@@ -180,7 +180,7 @@ async fn every_start_with_every_end_selects_what_published_servers_select() {
                 let got = collected(client.read_shard_stream(request).await).await;
                 assert_eq!(code(got), expected, "{case}");
             }
-            // By key the end is never absent: it is the tail.
+            // A read by key always has an end, which defaults to the tail.
             let request = ReadStreamByKeyRequest {
                 stream_name: "s".into(),
                 from: filled.of_shard(from),

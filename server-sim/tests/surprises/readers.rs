@@ -40,7 +40,7 @@ async fn surprise_36_is_fixed_positions_survive_a_restart() {
     assert_eq!(poll(&mut node.client, "a", 2).await, ["2", "3"]);
     assert_eq!(poll(&mut node.client, "b", 2).await, ["5"]);
     assert_eq!(poll(&mut node.client, "idle", 1).await, ["0"]);
-    // A new reader under an old name is a new reader, also after a restart.
+    // A recreated reader does not inherit the old position, even after a restart.
     let delete = DeleteShardReaderRequest { reader_id: "a".into() };
     node.client.delete_shard_reader(delete).await.unwrap();
     node.client.create_shard_reader(reader(shard, "a", 0)).await.unwrap();
@@ -101,7 +101,7 @@ async fn readers_are_checked_in_the_published_order_and_echoed() {
         let (got, body) = refusal(client.create_shard_reader(request).await);
         assert_eq!((got, body.unwrap().0), (status, code));
     }
-    // The stream's name is not held against the shard.
+    // The server does not check the stream name against the shard.
     let request = CreateShardReaderRequest { stream_name: "none".into(), ..reader(shard, "free", 0) };
     client.create_shard_reader(request).await.unwrap();
     let mut listed =
@@ -125,7 +125,7 @@ async fn a_reader_whose_shard_is_gone_says_so() {
             client.read_shard(ReadShardRequest { reader_id: "waits".into(), max_records: 1 }).await
         })
     };
-    // Until the poll is being served: a second one of the same reader has to wait behind it.
+    // Let the poll start. A second poll of the same reader must queue behind it.
     tokio::task::yield_now().await;
     let delete = DeleteStreamRequest { stream_name: "s".into(), ..Default::default() };
     client.delete_stream(delete).await.unwrap();
@@ -135,7 +135,7 @@ async fn a_reader_whose_shard_is_gone_says_so() {
     let late = client.read_shard(request).await.unwrap_err();
     assert_eq!(late.code(), Code::NotFound);
     assert_eq!(ErrorBody::parse(late.message()).unwrap().message, "ShardNotFound");
-    // It can still be deleted.
+    // The reader can still be deleted.
     let delete = DeleteShardReaderRequest { reader_id: "late".into() };
     client.delete_shard_reader(delete).await.unwrap();
     node.stop().await;

@@ -34,7 +34,7 @@ fn by_key(key: &str, read_record_count: u64) -> ReadStreamByKeyRequest {
     }
 }
 
-/// Two records per batch: a batch is not a record.
+/// Appends a batch of two records, so that tests can tell batches from records.
 async fn append_pair(client: &mut Client, shard: u64, number: usize) -> Vec<RecordId> {
     let records = vec![record("", &format!("{number}a")), record("", &format!("{number}b"))];
     client.append(append_request(shard, batch(records))).await.unwrap().into_inner().record_ids
@@ -98,7 +98,7 @@ async fn surprise_09_record_offsets_select_whole_batches() {
     for number in 0..3 {
         ids.push(append_pair(client, shard, number).await);
     }
-    // The second record as start, the first as end, and an index no batch has.
+    // Cases include a start at a second record, an end at a first record, and an out-of-range index.
     let far = RecordId { batch_index: u32::MAX, ..ids[2][0] };
     for (from, until, expected) in [
         (ids[1][1], ids[2][0], ["1a", "1b", "2a", "2b"].as_slice()),
@@ -118,7 +118,7 @@ async fn surprise_09_record_offsets_select_whole_batches() {
         }
         assert_eq!(received, expected);
     }
-    // The whole batch goes, whichever of its records is named.
+    // Trimming by shard removes the whole batch, whichever record is named.
     let trim = TrimShardRequest {
         shard_id: shard,
         trim_point: at_record(RecordId { shard_id: 7, ..ids[0][0] }),
@@ -126,7 +126,7 @@ async fn surprise_09_record_offsets_select_whole_batches() {
     };
     client.trim_shard(trim).await.unwrap();
     assert_eq!(payloads(&read_all(client, shard).await), ["1a", "1b", "2a", "2b"]);
-    // And the whole batch stays.
+    // Trimming by record ids keeps the whole batch.
     let trim = TrimShardsRequest { stream_name: "s".into(), record_ids: vec![ids[2][1].to_string()] };
     let points = client.trim_shards(trim).await.unwrap().into_inner().trim_points;
     assert_eq!(points, [(shard, ids[2][1].to_string())].into());
@@ -149,7 +149,7 @@ async fn surprise_11_until_latest_is_a_snapshot_and_no_until_follows_except_by_k
     let mut single = client.read_single_shard_stream(single).await.unwrap().into_inner();
     let stream = ReadStreamRequest { stream_name: "s".into(), ..Default::default() };
     let mut stream = client.read_stream(stream).await.unwrap().into_inner();
-    // Credit for more than there will be.
+    // Grant more credit than there will be records.
     let (requests, receiver) = mpsc::channel(1);
     requests.send(by_key("", 100)).await.unwrap();
     let mut keyed = client.read_stream_by_key(ReceiverStream::new(receiver)).await.unwrap().into_inner();
@@ -176,7 +176,7 @@ async fn surprise_12_from_latest_until_latest_is_a_conflict_and_of_a_stream_an_e
     let client = &mut node.client;
     let shard = create(client, "s", 1).await[0];
     let latest = special(SpecialOffset::Latest);
-    // With and without anything stored.
+    // Test both an empty and a non-empty shard.
     for _ in 0..2 {
         let request =
             ReadShardStreamRequest { shard_id: shard, from: latest, until: latest, ..Default::default() };
@@ -223,15 +223,15 @@ async fn surprise_13_reads_by_key_end_by_themselves_and_take_a_credit_of_nothing
     requests.send(by_key("", 2)).await.unwrap();
     let message = next(&mut answer).await.unwrap();
     assert_eq!((message.record_ids.len(), message.received_records.len()), (2, 2));
-    // The third waits for credit; the surplus of a batch is not lost.
+    // The third record waits for credit. The rest of a batch is not lost.
     silent(&mut answer).await;
     requests.send(by_key("", 1)).await.unwrap();
     let message = next(&mut answer).await.unwrap();
     assert_eq!(message.record_ids.iter().map(|id| id.batch_index).collect::<Vec<_>>(), [2]);
-    // All credit is used, nothing is left: the server ends without being asked.
+    // No credit and no records remain, so the server ends the call.
     assert_eq!(next(&mut answer).await, None);
 
-    // The other way round: the client has enough while there is more.
+    // Conversely, the client stops while records remain.
     let (requests, receiver) = mpsc::channel(4);
     requests.send(by_key("k", 1)).await.unwrap();
     let mut answer = client.read_stream_by_key(ReceiverStream::new(receiver)).await.unwrap().into_inner();
@@ -251,7 +251,7 @@ async fn surprise_38_a_start_time_is_exact() {
         let time = received.record.as_ref().unwrap().publish_time.as_ref().unwrap();
         time.seconds * 1000 + i64::from(time.nanos) / 1_000_000
     };
-    // Until the clock of the appends has moved several times.
+    // Append until the append time has advanced several times.
     let all = loop {
         append(client, shard, "x").await;
         let all = read_all(client, shard).await;

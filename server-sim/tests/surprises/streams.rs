@@ -17,7 +17,7 @@ async fn surprise_06_hash_ranges_are_floored_and_listed_in_text_order() {
     let text = |key: u128| key.to_string();
     for (count, width, order) in [
         (1, u128::MAX, vec![0]),
-        // One less than 2^127: the boundary is not where the top bit changes.
+        // The boundary is 2^127 - 1, not the point where the top bit changes.
         (2, 170_141_183_460_469_231_731_687_303_715_884_105_727, vec![0, 1]),
         (3, 113_427_455_640_312_821_154_458_202_477_256_070_485, vec![0, 1, 2]),
         (4, u128::MAX / 4, vec![0, 2, 3, 1]),
@@ -89,7 +89,7 @@ async fn surprise_15_streams_deleted_by_force_survive_for_their_subscriptions() 
     let delete = DeleteStreamRequest { stream_name: "s".into(), force: true, ..Default::default() };
     client.delete_stream(delete).await.unwrap();
 
-    // Lists show a word for all of them, the subscription itself the name the stream has inside.
+    // Lists show a placeholder for any deleted stream. GetSubscription shows the stream's internal archive name.
     let request = ListSubscriptionsWithPrefixRequest { prefix: "sub".into() };
     let listed = client.list_subscriptions_with_prefix(request).await.unwrap().into_inner().subscription;
     assert_eq!(listed[0].stream_name, "__deleted_stream__");
@@ -100,7 +100,7 @@ async fn surprise_15_streams_deleted_by_force_survive_for_their_subscriptions() 
     assert!(name.starts_with("__archive__s_"), "{name}");
     assert!(client.list_streams(ListStreamsRequest {}).await.unwrap().into_inner().streams.is_empty());
 
-    // New subscriptions are refused, stale producers too, the old subscription goes on where it was.
+    // New subscriptions and stale producers are rejected. The existing subscription resumes from its position.
     let refused = client.create_subscription(fetch::subscription("more", "s", 60)).await;
     let (code, body) = refusal(refused);
     assert_eq!((code, body.unwrap().0), (Code::FailedPrecondition, 302));
@@ -108,7 +108,7 @@ async fn surprise_15_streams_deleted_by_force_survive_for_their_subscriptions() 
     let mut after = attach(client, "sub", "after").await;
     assert_eq!(payloads(&[after.next().await]), ["second"]);
     after.finish().await;
-    // Better than the original: its data goes with its last subscription.
+    // Unlike upstream, the server deletes the data with the last subscription.
     unsubscribe(client, "sub", false).await.unwrap();
     let tail = GetTailRecordIdRequest { stream_name: "s".into(), shard_id: shard };
     assert_eq!(refusal(client.get_tail_record_id(tail).await).0, Code::NotFound);
@@ -131,10 +131,10 @@ async fn surprise_16_is_fixed_a_subscription_is_bound_to_a_stream_and_not_to_its
     for shard in &new {
         append(client, *shard, "new").await;
     }
-    // Neither adopted nor ended: a record is not acknowledged.
+    // The subscription does not switch to the new stream. It stays open because one record is unacknowledged.
     consumer.silent().await;
     consumer.finish().await;
-    // The new stream is not what it reads: deleting it needs no force.
+    // The new stream has no subscription, so deleting it needs no force.
     client.delete_stream(DeleteStreamRequest { force: false, ..delete }).await.unwrap();
     node.stop().await;
 }
@@ -190,7 +190,7 @@ async fn surprise_37_nothing_has_a_default_on_the_server() {
         let (status, body) = refusal(client.create_stream(request).await);
         assert_eq!((status, body.unwrap().0), (Code::InvalidArgument, code));
     }
-    // 0 seconds of retention is "for ever", not a default; what Java and Go send comes back as sent.
+    // A retention of 0 seconds means unlimited, not a default. The Java and Go defaults are returned unchanged.
     for backlog_duration in [0, 86_400, 604_800] {
         let name = format!("s{backlog_duration}");
         let request = Stream { replication_factor: 3, backlog_duration, ..stream(&name, 1) };

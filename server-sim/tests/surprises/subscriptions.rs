@@ -21,8 +21,7 @@ async fn surprise_17_is_fixed_the_first_delivery_does_not_wait_for_a_tick() {
     let shard = create(client, "s", 1).await[0];
     append(client, shard, "x").await;
     let mut fastest = Duration::MAX;
-    // The original hands out shards once a second. The best of many attempts says nothing about how busy the
-    // machine is.
+    // The upstream server assigns shards once a second. Take the fastest of several attempts to exclude the effect of machine load.
     for number in 0..10 {
         let id = format!("sub{number}");
         subscribe(client, &id, "s").await;
@@ -50,11 +49,11 @@ async fn surprise_17_consumers_beyond_the_shards_idle_and_leaving_is_no_reason_t
     wait_for_consumers(client, "sub", &["idle", "owner"]).await;
     idle.silent().await;
     owner.finish().await;
-    // It owns the shard now, but what the other one received comes again only after the ack timeout.
+    // This consumer now owns the shard, but the other consumer's records are redelivered only after the ack timeout.
     append(client, shard, "fresh").await;
     assert_eq!(idle.take().await, ["fresh"]);
     idle.silent().await;
-    // An acknowledgement counts whoever sends it.
+    // Any consumer can acknowledge a record.
     idle.ack(held.record_ids.clone()).await;
     idle.finish().await;
     let got = client.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.unwrap();
@@ -84,7 +83,7 @@ async fn surprise_18_is_fixed_the_window_is_never_overshot() {
             received.extend(consumer.next().await.record_ids);
         }
         consumer.silent().await;
-        // One record less in flight is room for one of the next batch.
+        // Acknowledging one record makes room for one record of the next batch.
         consumer.ack(vec![received[0]]).await;
         received.extend(consumer.next().await.record_ids);
         consumer.silent().await;
@@ -167,7 +166,7 @@ async fn surprise_21_the_first_message_is_not_answered_half_close_is_ok_and_forc
     subscribe(client, "sub", "s").await;
     let mut consumer = attach(client, "sub", "c").await;
     consumer.silent().await;
-    // An empty list of acknowledgements is no message to answer, either.
+    // The server does not respond to an empty list of acknowledgements either.
     consumer.ack(vec![]).await;
     consumer.silent().await;
     consumer.finish().await;
@@ -180,12 +179,12 @@ async fn surprise_21_the_first_message_is_not_answered_half_close_is_ok_and_forc
     let (code, body) = refusal(consumer.end().await);
     let (number, class, _) = body.unwrap();
     assert_eq!((code, number, class.as_str()), (Code::Aborted, 0, "SubscriptionIsDeleting"));
-    // Promptly and more than once.
+    // Every attempt is rejected promptly.
     for _ in 0..2 {
         let (code, body) = refusal(Err::<(), _>(refused(client, "sub", "c").await));
         assert_eq!((code, body.unwrap().0), (Code::NotFound, 300));
     }
-    // Closed before it said what it wants.
+    // The client closes the call before its first request.
     let (requests, receiver) = tokio::sync::mpsc::channel(1);
     drop(requests);
     let outcome = client.streaming_fetch(ReceiverStream::<StreamingFetchRequest>::new(receiver)).await;
@@ -241,7 +240,7 @@ async fn surprise_40_is_fixed_acknowledgements_of_foreign_shards_are_ignored() {
         .await;
     append(client, shard, "b").await;
     assert_eq!(consumer.take().await, ["b"]);
-    // Whatever the later messages call the subscription and the consumer.
+    // The server ignores the subscription and consumer names in later messages.
     consumer.ack(received.record_ids).await;
     consumer.finish().await;
     let late =

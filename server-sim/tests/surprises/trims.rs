@@ -33,7 +33,7 @@ async fn surprise_10_trims_by_offset_take_their_point_and_trims_by_ids_leave_it(
     let earliest = format!("{shard}-0-0");
     let points = client.trim_shards(trim(vec![earliest.clone()])).await.unwrap().into_inner().trim_points;
     assert!(points.is_empty());
-    // Of several the smallest.
+    // With several ids for one shard, the smallest is used.
     let record_ids = vec![ids[3].to_string(), earliest, ids[1].to_string()];
     let points = client.trim_shards(trim(record_ids)).await.unwrap().into_inner().trim_points;
     assert_eq!(points, [(shard, ids[1].to_string())].into());
@@ -89,7 +89,7 @@ async fn trims_are_checked_in_the_published_order_and_refused_ones_trim_nothing(
     for (stream_name, trim_point, status, code) in [
         ("1", None, Code::InvalidArgument, 204),
         ("none", None, Code::InvalidArgument, 208),
-        // The original crashes on this one.
+        // The upstream server crashes on this request.
         ("s", Some(StreamOffset { offset: None }), Code::InvalidArgument, 208),
         ("none", point, Code::NotFound, 200),
     ] {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// The older server, if there is one and it has SQL or lacks it as wanted.
+/// Returns the older server binary, if it is configured and its SQL support matches `wanted`.
 async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
     let (old, dir) = (old_server()?, tempfile::tempdir().unwrap());
     let options =
@@ -23,7 +23,7 @@ async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
     (has_sql == wanted).then_some(old)
 }
 
-/// Nodes of a release without queries would let clients trim what a query has written down.
+/// Nodes of a release without queries would let clients trim a query's persisted state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_are_created_once_all_nodes_have_them() {
     let Some(old) = old_server_where_sql_is(false).await else { return };
@@ -169,7 +169,7 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     poll("the paused query catches up", async || numbers_in(&admin, "later").await.into_iter().eq(0..50))
         .await;
 
-    // The way back, with a push query in the directory that the earlier release does not know.
+    // Downgrade while the data directory contains a push query, which the earlier release does not support.
     let _hidden = reader.query("SELECT n FROM rides").await.unwrap();
     let listed = admin.list_queries().await.unwrap().len();
     server.stop().unwrap();
@@ -216,7 +216,7 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
         tokio::task::block_in_place(|| seats[at].replace(&release));
         until_all_run(&seats).await;
 
-        // The client creates a stream for a push query as long as an earlier node is there.
+        // The client creates a stream for a push query while any node runs the earlier release.
         let mut rows = client.query("SELECT n FROM rides").await.unwrap();
         poll("the streams are those of the push queries", async || {
             let streams = client.list_streams().await.unwrap();

@@ -403,7 +403,7 @@ mod tests {
         let flow = FlowControl::new(10, 10);
         let held = flow.try_acquire(10, 1).unwrap();
         {
-            // Has its bytes and waits for records.
+            // This append has acquired its bytes and waits for record capacity.
             let mut waiting = pin!(flow.acquire(1, 9));
             assert!(poll!(&mut waiting).is_pending());
         }
@@ -450,7 +450,7 @@ mod tests {
         Try(usize, usize),
         /// Cancels the waiting append at this index.
         GiveUp(usize),
-        /// Cuts a part off a permit.
+        /// Splits a permit.
         Split(usize, usize, usize),
         /// Moves a part of one permit into another.
         Move(usize, usize, usize, usize),
@@ -508,7 +508,7 @@ mod tests {
                     }
                     Step::Move(to, of, records, bytes) if to < permits.len() && of < permits.len() && to != of => {
                         let mut giver = permits.swap_remove(of);
-                        // The last one took the giver's place.
+                        // The removal moved the last permit to the giver's index.
                         let to = if to == permits.len() { of } else { to };
                         permits[to].absorb(&mut giver, records, bytes);
                         permits.push(giver);

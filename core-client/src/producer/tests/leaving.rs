@@ -66,7 +66,7 @@ async fn an_idle_shard_sends_a_call_whole_and_full_batches_never_wait() {
     let settings = ProducerSettings { batch_max_records: 10, ..ProducerSettings::default() };
     let producer = producer(&model, settings);
     let mut sent = 0;
-    // What is left of the second call waits for the answers to the first.
+    // The remainder of the second call waits for the responses to the first.
     for (records, batches) in [(25, 3), (15, 1), (5, 1), (3, 0)] {
         drop(producer.append_many(numbered(records)).await.unwrap());
         sleep(Duration::from_millis(1)).await;

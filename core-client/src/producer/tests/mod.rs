@@ -50,7 +50,7 @@ async fn append_numbered(producer: &Producer, count: usize, seed: u64, poison: b
     told
 }
 
-/// Checks receipts against what the server holds.
+/// Checks receipts against the stored records.
 fn check(model: &Model, told: &[CallOutcome], ordered: bool, context: &str) {
     let shards = model.shards.lock().unwrap();
     let mut stored: HashMap<usize, Vec<RecordId>> = HashMap::new();
@@ -155,7 +155,7 @@ async fn a_refused_batch_fails_alone_and_the_order_of_the_others_is_kept() {
 #[tokio::test(start_paused = true)]
 async fn batches_that_run_out_of_time_are_told_apart_from_those_that_are_certainly_not_stored() {
     for seed in 0..30 {
-        // Heavy losses and little time: many batches give up.
+        // With heavy loss and a short timeout, many batches fail.
         let faults = Faults {
             connect_fails: 20,
             request_lost: 30,
@@ -270,7 +270,7 @@ async fn close_gives_up_in_time_and_says_what_may_be_stored() {
     let shards: Vec<_> =
         report.shards.iter().map(|shard| (shard.shard_id, shard.may_be_stored, shard.not_stored)).collect();
     assert_eq!(shards, [(1, 2, 3)]);
-    // They were already reported, so closing the client succeeds.
+    // The failures were already reported, so closing the client succeeds.
     crate::cluster::Closable::close(&**producer.shared(), Duration::from_secs(1)).await.unwrap();
     let mut kinds = Vec::new();
     for receipt in receipts {

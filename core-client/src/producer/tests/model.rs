@@ -43,7 +43,7 @@ pub struct Faults {
     pub late: u32,
     pub hangs: u32,
     pub slow: u32,
-    /// The same on the way back.
+    /// The response is delayed.
     pub slow_answer: u32,
 }
 
@@ -64,15 +64,15 @@ pub struct Model {
     pub metrics: Metrics,
     /// Fails every call as if no connection could be made.
     pub down: AtomicBool,
-    /// Admits no append.
+    /// Rejects every append as overloaded.
     pub crowded: AtomicBool,
-    /// Answers so many appends as a node that does not know the shard yet.
+    /// Number of appends to reject as if the node did not know the shard yet.
     pub ignorant: AtomicU32,
-    /// Answers so many questions about shards as a node that still knows the stream that was there before.
+    /// Number of shard lookups to answer with the shards of the previous stream of this name.
     pub outdated: AtomicU32,
-    /// Appends that came.
+    /// Number of appends received.
     pub appends: AtomicU32,
-    /// How often the shards were asked for.
+    /// Number of shard lookups received.
     pub lookups: AtomicU32,
 }
 
@@ -97,7 +97,7 @@ impl Model {
         self.random.lock().unwrap().random_range(0..100)
     }
 
-    /// What the server does with a request that reaches it.
+    /// Handles a request that reaches the server.
     fn store(&self, request: &AppendRequest, stamp: Option<SequenceStamp>) -> Result<AppendAck> {
         let refuse = |code, class: &str| {
             let body = format!(r#"{{"error":0,"message":"{class}","extra":null}}"#);
@@ -116,7 +116,7 @@ impl Model {
         };
         if let Some(stamp) = stamp.filter(|_| self.honours_stamps) {
             if !log.producers.contains_key(&stamp.producer) && stamp.sequence > 0 {
-                // Nothing of this producer was ever stored here, or it is forgotten.
+                // The shard has never seen this producer, or has evicted it.
                 return refuse(Code::FailedPrecondition, producer_error::EXPIRED);
             }
             let (epoch, stored) = log.producers.entry(stamp.producer).or_default();

@@ -25,7 +25,7 @@ struct Seen {
     parts: Vec<(u64, Range<usize>)>,
 }
 
-/// Settings that write down every report.
+/// Returns settings that record every report.
 fn watched(settings: ProducerSettings) -> (ProducerSettings, Arc<Mutex<Vec<Seen>>>) {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let to = seen.clone();
@@ -60,12 +60,12 @@ async fn every_batch_is_reported_once_with_its_shard_size_and_ids() {
     let seen = std::mem::take(&mut *seen.lock().unwrap());
     assert_eq!(seen.iter().map(|batch| batch.records).collect::<Vec<_>>(), [4, 4, 2, 1]);
     assert!(seen.iter().all(|batch| batch.shard_id == 1));
-    // A header of 2 + 2 bytes and a payload of 2 + 1 in an envelope of 2.
+    // Each record has a header of 2 + 2 bytes, a payload of 2 + 1 and an envelope of 2.
     assert_eq!(seen[0].bytes, 4 * 9);
     let told: Vec<RecordId> = seen.iter().filter_map(|batch| batch.result.clone().ok()).flatten().collect();
     assert_eq!(told, ids);
     assert_eq!(seen[3].result, Err(ErrorKind::InvalidArgument));
-    // Which records they were, also of the one that failed.
+    // Reports identify their records, including those of the failed batch.
     let parts: Vec<_> = seen.iter().flat_map(|batch| batch.parts.clone()).collect();
     assert_eq!(parts, [(3, 0..4), (3, 4..8), (3, 8..10), (0, 0..1)]);
 }
@@ -109,7 +109,7 @@ async fn a_callback_that_panics_or_uses_the_producer_harms_nobody() {
     let own = slot.clone();
     let on_batch = OnBatch(Arc::new(move |_| {
         let producer = own.lock().unwrap().clone();
-        // Would not return if a lock were held.
+        // This would deadlock if the callback ran under a lock.
         assert!(producer.is_some_and(|producer| producer.pending().records < 100));
         if counted.fetch_add(1, SeqCst) == 0 {
             panic!("in user code");
@@ -129,7 +129,7 @@ async fn flushing_a_key_or_a_shard_sends_that_shard_only() {
     let settings =
         ProducerSettings { batch_max_age: Some(Duration::from_secs(3600)), ..ProducerSettings::default() };
     let producer = producer(&model, settings);
-    // Shards 1, 2, 3 of three.
+    // These keys map to shards 1, 2 and 3.
     let [low, middle, high] = ["a", "hello", ""];
     let mut receipts = Vec::new();
     for key in [low, middle, high, middle] {
@@ -140,7 +140,7 @@ async fn flushing_a_key_or_a_shard_sends_that_shard_only() {
     assert!(started.elapsed() < Duration::from_secs(1), "it does not wait for the others");
     receipts.remove(0).await.unwrap();
     assert_eq!(producer.pending().records, 3);
-    // The same by its id.
+    // Flush a shard by its id.
     producer.flush_shard(3).await.unwrap();
     receipts.remove(1).await.unwrap();
     assert_eq!(producer.pending().records, 2);

@@ -44,7 +44,7 @@ fn numbered(numbers: Range<usize>) -> RecordBatch {
     batch
 }
 
-/// Outcomes of posts, each of which comes once and not inside the call.
+/// Collects the outcomes of posts. Each must arrive exactly once, and not from inside the call.
 #[derive(Clone, Default)]
 struct Outcomes {
     told: Arc<Mutex<Vec<Option<AppendOutcome>>>>,
@@ -86,7 +86,7 @@ fn payloads(model: &Model) -> Vec<String> {
     model.shards.lock().unwrap()[&1].records.iter().map(|(payload, _)| payload.clone()).collect()
 }
 
-/// An append that its caller awaits, from the first poll on.
+/// Starts an append that is awaited from its first poll.
 async fn begin(producer: &Producer, batch: RecordBatch) -> JoinHandle<Option<AppendOutcome>> {
     let producer = producer.clone();
     let mut append: BoxFuture<'static, _> = async move { producer.append_many(batch).await }.boxed();
@@ -133,7 +133,7 @@ async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once(
                     posts.push((place, records, posted));
                 }
                 9 => {
-                    // Mostly more than flow control admits at once.
+                    // Usually more than flow control admits at once.
                     let records = next..next + 30;
                     next = records.end;
                     let (place, posted) = outcomes.post(&producer, numbered(records.clone()));
@@ -147,7 +147,7 @@ async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once(
                 14 if !posts.is_empty() => posts[random.random_range(0..posts.len())].2.cancel(),
                 15 if !appends.is_empty() => appends[random.random_range(0..appends.len())].1.abort(),
                 16 => {
-                    // Its error is that of any batch.
+                    // Ignore the result: a flush reports the error of any batch.
                     let _ = producer.flush().await;
                     for (place, records, _) in &posts {
                         assert!(
@@ -176,7 +176,7 @@ async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once(
             told.push(CallOutcome { first: records.start, outcome });
         }
         for (first, append) in appends {
-            // Aborted ones may have been accepted, or not.
+            // An aborted append may or may not have been accepted.
             if let Ok(Some(outcome)) = append.await {
                 told.push(CallOutcome { first, outcome });
             }
@@ -195,7 +195,7 @@ async fn no_kind_of_append_overtakes_another() {
     let outcomes = Outcomes::default();
     let mut appends = Vec::new();
     for number in 0..30 {
-        // Runs of posts between the others. Records without bytes need no room in bytes.
+        // Interleave runs of posts with other appends. Empty records need no byte capacity.
         match number % 5 {
             0 => appends.push(begin(&producer, numbered(number..number + 1)).await),
             _ => drop(outcomes.post(&producer, numbered(number..number + 1))),
@@ -330,7 +330,7 @@ async fn what_is_left_out_of_an_accepted_call_is_told_to_those_who_hear_of_batch
         let mut told = std::mem::take(&mut *told.lock().unwrap());
         told.sort_by_key(|((_, positions), _)| positions.start);
         assert_eq!(told, [((7, 0..2), true), ((7, 2..3), false)]);
-        // The caller of a call that is refused as a whole knows it.
+        // A call that is rejected as a whole reports the error to its caller.
         let refused = producer.post([Record::raw(vec![0; 101])].iter().collect(), Box::new(|_| {}));
         assert!(refused.wait().await.is_err());
         producer.flush().await.unwrap();
@@ -340,7 +340,7 @@ async fn what_is_left_out_of_an_accepted_call_is_told_to_those_who_hear_of_batch
 #[tokio::test(start_paused = true)]
 async fn a_post_can_be_taken_back_while_shards_are_asked_for() {
     let model = Model::new(1, 2, Faults::default(), true);
-    // No shard takes the upper half of the hashes.
+    // No shard covers the upper half of the hash range.
     let half = ShardMap::new([(1, 0..=u128::MAX / 2)]).unwrap();
     let settings = ProducerSettings { flow_control_records: 1, ..small_batches() };
     let producer = producer_with_map(&model, settings, half);
@@ -416,7 +416,7 @@ async fn close_waits_for_posts_within_its_time_and_reports_the_rest() {
     }
     let mut close = pin!(producer_in_time.close(Duration::from_secs(30)));
     assert!(poll!(&mut close).is_pending());
-    // The second one is more than flow control admits at once.
+    // The second post exceeds the flow control limit.
     let late = [20..21, 20..30].map(|numbers| outcomes.post(&producer_in_time, numbered(numbers)));
     for (_, posted) in &late {
         assert_eq!(posted.accepted().unwrap().unwrap_err().kind(), ErrorKind::Closed);

@@ -97,7 +97,7 @@ async fn many_shards_that_are_gone_cost_few_questions() {
     assert_eq!(producer.pending().records, 0);
 }
 
-/// No shard takes the upper half of the hashes, where the empty key is.
+/// Returns a map that does not cover the upper half of the hash range, which contains the empty key.
 fn half() -> ShardMap {
     ShardMap::new([(1, 0..=u128::MAX / 2)]).unwrap()
 }

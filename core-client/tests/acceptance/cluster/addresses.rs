@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// A real node at an address, which clients are told under a name.
+/// Starts a real node that listens on `ip` and advertises the host name `advertised`.
 async fn node_at(ip: IpAddr, port: u16, advertised: &str) -> (Node, tempfile::TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let config = NodeConfig {
@@ -48,14 +48,15 @@ async fn p12_a_name_whose_address_changed_is_found() {
     let client = soon(client).await.unwrap();
     soon(client.create_stream("first", StreamOptions::new())).await.unwrap();
 
-    // The name moves while the old node is still there: the connection stays, until it is told to look again.
+    // The name resolves to a new address while the old node is up. The client keeps its connection until told to resolve
+    // again.
     let (second, _two) = node_at(loopback(2), port, "db.test").await;
     last.store(2, Ordering::SeqCst);
     assert_eq!(soon(client.list_streams()).await.unwrap().len(), 1);
     soon(client.reconnect()).await.unwrap();
     assert_eq!(soon(client.list_streams()).await.unwrap().len(), 0);
 
-    // And it moves back because the node is gone: nobody has to tell.
+    // The name moves back and the node stops. The client resolves it again on its own.
     last.store(1, Ordering::SeqCst);
     second.shutdown(Duration::from_secs(2)).await;
     assert_eq!(soon(client.list_streams()).await.unwrap()[0].name, "first");
@@ -107,7 +108,7 @@ async fn p12_ipv6_literals_work_in_the_url_among_the_nodes_and_in_the_mapping() 
     let client = soon(Client::connect(&format!("hstream://[::1]:{port}"))).await.unwrap();
     assert_eq!(client.nodes()[0].address.to_string(), format!("[::1]:{port}"));
     soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
-    // The owner is named as `::1`, too.
+    // The owner's advertised address is also `::1`.
     let producer = soon(client.producer("s").build()).await.unwrap();
     soon(soon(producer.append(Record::raw("x"))).await.unwrap()).await.unwrap();
 
@@ -120,7 +121,7 @@ async fn p12_ipv6_literals_work_in_the_url_among_the_nodes_and_in_the_mapping() 
     assert_eq!(mapped.nodes()[0].address.to_string(), relay.address().to_string());
 }
 
-/// What the cluster calls its node cannot be reached from here, whoever is asked: only the mapping leads there.
+/// The node's advertised address is reachable only through the host mapping.
 #[tokio::test]
 async fn p12_host_mapping_applies_to_owners_and_to_consumers_and_readers() {
     let (node, _directory) = node_at(loopback(1), 0, "node-1.invalid").await;
@@ -169,7 +170,7 @@ async fn p12_several_connections_per_node_are_used_in_turn_and_replaced_when_the
         panic!("the client is gone");
     });
     gone.await;
-    // They broke while nobody used them, so no call fails.
+    // The connections broke while idle, so no call fails.
     for _ in 0..9 {
         soon(client.echo("x")).await.unwrap();
     }

@@ -119,14 +119,14 @@ fn some_node(client: &Client) -> NodeAddress {
     client.nodes().into_iter().next().unwrap().address
 }
 
-/// Some calls whose repetition would do something else, so that what is open about them must be said.
+/// A sample of non-idempotent calls, whose errors must report an unknown outcome.
 const ONCE: [&str; 5] =
     ["admin_command", "admin_command_at", "create_stream", "create_subscription", "execute_query"];
-/// Some that change nothing.
+/// A sample of read-only calls.
 const READS: [&str; 6] =
     ["describe_cluster", "echo", "list_streams", "lookup_shard", "subscription_exists", "get_stats"];
 
-/// Whether kind and predicates of an error are one story.
+/// Checks that an error's kind and predicates are consistent.
 fn check(name: &str, error: &Error, told: &str) {
     let (retryable, applied) = (error.is_retryable(), error.may_have_been_applied());
     match error.kind() {
@@ -148,7 +148,7 @@ fn check(name: &str, error: &Error, told: &str) {
 fn in_a_hurry(relay: &Relay) -> ClientBuilder {
     Client::builder()
         .url(format!("hstream://{}", relay.address()))
-        // The node is known by its own address, too.
+        // The client also knows the node by its advertised address.
         .host_mapping("127.0.0.1", relay.address().to_string())
         .request_timeout(Duration::from_millis(300))
         .unwrap()
@@ -193,7 +193,7 @@ fn p07_no_call_is_missing_here() {
             }
         }
     }
-    // They make and end the client.
+    // These methods create and close the client.
     for other in ["connect", "close"] {
         there.remove(other);
     }
@@ -209,12 +209,12 @@ async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
         let client = soon(in_a_hurry(&relay).connect()).await.unwrap();
         relay.set(network);
         for (name, error) in run_all(&client).await {
-            // A server may take long for these; the total time is all they have here.
+            // These calls may be slow on the server, so only the total timeout limits them.
             let patient = name.ends_with("_connector") && name != "get_connector"
                 || ["connector_spec", "alter_connector_config"].contains(&name);
             check(name, &error, if patient { " within " } else { " within 300ms" });
         }
-        // Of a call for the owner nothing was sent, because nobody said who that is.
+        // The owner lookup failed, so the call itself was never sent.
         let error = soon(client.delete_subscription("c", true)).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert!(!error.may_have_been_applied(), "{error:?}");
@@ -247,7 +247,7 @@ async fn p07_all_tries_together_have_a_deadline() {
     relay.set(Network::Silent);
     let error = soon(client.list_streams()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
-    // 300 ms each leave room for six whole ones and a part; a thousand would outlast anybody's patience.
+    // The total timeout allows six full attempts of 300 ms and part of a seventh.
     assert!((2..=7).contains(&error.tries()), "{error}");
     relay.go_down().await;
     let error = soon(client.list_streams()).await.unwrap_err();
@@ -276,7 +276,7 @@ async fn p07_the_time_that_a_caller_gives_is_that_of_all_steps_of_its_call() {
     let reader = [("reader_id".to_owned(), "r".into())];
     let error = soon(client.call_within(limit, "delete_shard_reader", reader)).await.unwrap_err();
     assert!(error.may_have_been_applied(), "{error}");
-    // Its three tries had a second each once.
+    // The limit applies to the whole call, not to each of its three attempts.
     assert!(started.elapsed() < limit * 5 / 2, "{:?}", started.elapsed());
     assert_eq!(
         client.metrics().get("node_suspects"),
@@ -307,7 +307,7 @@ async fn p07_nodes_are_asked_for_no_longer_than_the_caller_wants() {
 #[tokio::test]
 async fn p07_a_call_that_is_dropped_is_reset_on_the_wire() {
     let peer = WirePeer::start(|_| Reply::Silence).await;
-    // No deadline of either side may be what ends it.
+    // Neither side's deadline may end the call.
     let long = Duration::from_secs(600);
     let client =
         Client::builder().url(format!("hstream://{}", peer.address())).request_timeout(long).unwrap();
@@ -352,11 +352,12 @@ async fn p07_the_server_is_told_the_deadline_of_each_try() {
         .unwrap();
     let client = soon(client.connect()).await.unwrap();
     soon(client.echo("x")).await.unwrap();
-    // A quarter of a second more than the client's own, which decides.
+    // The header is 250 ms longer than the client's timeout, so the client times out first.
     assert_eq!(peer.seen("Echo")[0].headers["grpc-timeout"], "7250m");
 }
 
-/// The server knows how long the program of a connector may take, and says why it was refused; a client that gives up earlier misses that.
+/// The server enforces the timeout of a connector's program and reports why it failed. A client that timed out first would
+/// miss the reason.
 #[tokio::test]
 async fn p07_calls_that_wait_for_a_program_leave_its_time_to_the_server() {
     let address = Arc::new(OnceLock::<SocketAddr>::new());

@@ -10,7 +10,7 @@ use hstreamdb_proto::api;
 use std::{net::SocketAddr, time::Duration};
 use tokio::net::TcpListener;
 
-/// A client that does nothing by itself unless something fails.
+/// Configures a client that makes no background calls unless something fails.
 fn quiet(url: impl Into<String>) -> ClientBuilder {
     Client::builder()
         .url(url)
@@ -20,7 +20,7 @@ fn quiet(url: impl Into<String>) -> ClientBuilder {
         .unwrap()
 }
 
-/// The same where nodes say nothing.
+/// Like `quiet`, for tests with unresponsive nodes.
 fn impatient(url: impl Into<String>) -> ClientBuilder {
     quiet(url).request_timeout(Duration::from_millis(500)).unwrap()
 }
@@ -53,14 +53,15 @@ async fn p12_bootstrap_addresses_are_kept_when_the_cluster_names_others() {
     script.running(&[&other]);
     let client = soon(quiet(url(&[known.address()])).connect()).await.unwrap();
     assert!(client.nodes().iter().all(|node| is_at(&node.address, &other)));
-    // What the cluster says is wrong or out of reach; what the user said is not.
+    // The discovered address is unreachable, but the configured one works.
     other.relay.go_down().await;
     for _ in 0..20 {
         soon(client.list_streams()).await.unwrap();
     }
     let nodes = soon(client.refresh_nodes()).await.unwrap();
     assert_eq!(nodes.len(), 1);
-    // The other way round: the first address fails, the discovered one serves, and the first one is used when it is back.
+    // The reverse: the configured address fails and the discovered one works. The configured one is used again once it
+    // recovers.
     other.relay.come_back().await;
     known.relay.go_down().await;
     soon(client.list_streams()).await.unwrap();
@@ -89,7 +90,7 @@ async fn p12_the_list_is_refreshed_in_the_background_and_never_on_the_way_of_a_c
         _ => None,
     });
     assert!(is_at(&added.await.address, &two));
-    // From now on a refresh takes ten minutes; a call that waited for it would, too.
+    // Refreshes now take ten minutes, so a call must not wait for one.
     script.silent_about_the_cluster(true);
     let asked = one.calls("DescribeCluster");
     eventually("a refresh", WAIT_TIMEOUT, || async { (one.calls("DescribeCluster") > asked).then_some(()) })
@@ -106,7 +107,7 @@ async fn p12_nodes_that_do_not_run_are_left_alone_when_others_fail() {
         [Member::start(1, &script).await, Member::start(2, &script).await, Member::start(3, &script).await];
     let states = [api::NodeState::Running, api::NodeState::Starting, api::NodeState::Running];
     script.nodes(&[(&members[0], states[0]), (&members[1], states[1]), (&members[2], states[2])]);
-    // Whom a client tries next is a matter of chance, so there are many.
+    // A client picks its next node at random, so use many clients.
     let clients = join_all((0..30).map(|_| quiet(url(&[members[0].address()])).connect()));
     let clients: Vec<Client> = soon(clients).await.into_iter().map(Result::unwrap).collect();
     members[0].relay.go_down().await;
@@ -114,7 +115,7 @@ async fn p12_nodes_that_do_not_run_are_left_alone_when_others_fail() {
         answer.unwrap();
     }
     assert_eq!(members[1].calls("Echo"), 0);
-    // On a slow machine some clients also ask whether the node is still there.
+    // On a slow machine some clients also send liveness probes.
     assert!(members[2].calls("Echo") >= 30);
 }
 
@@ -164,7 +165,7 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
             Network::Well => one.relay.go_down().await,
             silent => one.relay.set(silent),
         }
-        // It moves on to the other one.
+        // The client fails over to the other node.
         soon(client.echo("x")).await.unwrap();
         let suspect = until(&mut events, |event| match event {
             ClientEvent::NodeSuspect { address, error } => Some((address.clone(), error.clone())),
@@ -187,7 +188,7 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
         });
         assert!(is_at(&trusted.await, &one));
         assert_eq!(client.metrics().get("calls"), calls, "no call found it out");
-        // Back to it, for the second round.
+        // Move the client back to the first node for the second round.
         two.relay.go_down().await;
         soon(client.echo("x")).await.unwrap();
         two.relay.come_back().await;
@@ -214,14 +215,14 @@ async fn p12_a_suspicion_that_the_cluster_confirms_ends_the_probing() {
         _ => None,
     })
     .await;
-    // A failure makes the list be asked for again, long before its time.
+    // A failure triggers an early refresh of the node list.
     script.nodes(&[(&two, api::NodeState::Running), (&one, api::NodeState::Dead)]);
     until(&mut events, |event| match event {
         ClientEvent::NodeRemoved(node) => is_at(&node.address, &one).then_some(()),
         _ => None,
     })
     .await;
-    // The cluster is believed, so nothing is left to find out when the node is back: no trust has to be won again.
+    // The client follows the node state that the cluster reports, so it has no suspicion to clear when the node returns.
     one.relay.come_back().await;
     script.running(&[&two, &one]);
     soon(client.refresh_nodes()).await.unwrap();
@@ -229,7 +230,7 @@ async fn p12_a_suspicion_that_the_cluster_confirms_ends_the_probing() {
     assert_eq!(client.metrics().get("node_trusts"), Some(0));
 }
 
-/// Nodes that accept connections and never say anything.
+/// Creates listeners that accept connections and never respond.
 async fn silent_nodes(count: usize) -> (Vec<TcpListener>, Vec<SocketAddr>) {
     let mut listeners = Vec::new();
     for _ in 0..count {
@@ -246,11 +247,11 @@ async fn p12_connecting_waits_for_no_dead_node_however_many_there_are() {
     script.running(&[&node]);
     let (_listeners, mut addresses) = silent_nodes(40).await;
     addresses.push(node.address());
-    // One after another, or sixteen at a time, they would take longer than there is time.
+    // Trying the addresses sequentially, or sixteen at a time, would exceed the timeout.
     let client = impatient(url(&addresses)).connect_timeout(Duration::from_secs(15)).unwrap();
     let client = soon(client.connect()).await.unwrap();
     soon(client.echo("x")).await.unwrap();
-    // What was begun with the others is not kept.
+    // The client drops its connection attempts to the other addresses.
     assert!(client.metrics().get("connects") >= Some(1));
     let nodes = client.nodes();
     assert_eq!(nodes.len(), 1);
@@ -269,7 +270,7 @@ async fn p12_callers_of_one_dead_node_learn_of_it_together() {
     for result in soon(join_all(calls)).await {
         assert_eq!(result.unwrap_err().kind(), ErrorKind::Unavailable);
     }
-    // One attempt for all, where each had made its own after the one before it. A probe may have added one.
+    // All calls share one connection attempt. A probe may have added another.
     let probes = client.metrics().get("node_probes").unwrap();
     assert!(client.metrics().get("connect_failures").unwrap() <= 1 + probes);
 }
@@ -280,7 +281,7 @@ async fn p12_clients_that_were_given_one_address_spread_over_the_cluster() {
     let members =
         [Member::start(1, &script).await, Member::start(2, &script).await, Member::start(3, &script).await];
     script.running(&[&members[0], &members[1], &members[2]]);
-    // With 40 clients one in ten million runs leaves a node out.
+    // With 40 clients, the chance that a node gets none is one in ten million.
     let clients = join_all((0..40).map(|_| quiet(url(&[members[0].address()])).connect()));
     let clients: Vec<Client> = soon(clients).await.into_iter().map(Result::unwrap).collect();
     eventually("calls at every node", WAIT_TIMEOUT, || async {
@@ -329,7 +330,7 @@ async fn p12_connections_are_told_when_they_come_and_go() {
     assert_eq!(until(&mut events, &mut connection).await, (false, true, 0));
     soon(client.echo("x")).await.unwrap();
     assert_eq!(until(&mut events, &mut connection).await, (true, true, 1));
-    // Nobody answers there, so there is no connection to tell of.
+    // The node does not respond, so there is no connection to report.
     node.relay.set(Network::Silent);
     node.relay.cut();
     assert_eq!(until(&mut events, &mut connection).await, (false, true, 0));

@@ -4,14 +4,14 @@ use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::RpcProxy;
 use hstreamdb::{Client, ErrorKind, StreamOptions};
 
-/// What an error must say.
+/// The expected classification of an error.
 struct Row {
     status: i32,
-    /// The server's words: a body with this code, or plain text.
+    /// The code in the error body, or `None` for a plain-text message.
     code: Option<i32>,
     kind: ErrorKind,
     retryable: bool,
-    /// Of a call that may do something only once.
+    /// Whether a non-idempotent call may have been applied.
     applied: bool,
 }
 
@@ -21,7 +21,7 @@ const fn row(status: i32, code: Option<i32>, kind: ErrorKind, retryable: bool, a
 
 /// Every (status, code) that servers send.
 const TABLE: &[Row] = &[
-    // Unavailable: the store in plain text (it may have written), the node with a body (it has not).
+    // Unavailable: plain text comes from the store, which may have written. A body comes from the node, which has not.
     row(14, None, ErrorKind::OutcomeUnknown, false, true),
     row(14, Some(0), ErrorKind::Unavailable, true, false),
     // Not found: final.
@@ -40,7 +40,7 @@ const TABLE: &[Row] = &[
     row(6, Some(501), ErrorKind::AlreadyExists, false, false),
     row(6, Some(601), ErrorKind::AlreadyExists, false, false),
     row(6, Some(0), ErrorKind::AlreadyExists, false, false),
-    // Failed precondition: only 800 is a matter of the node.
+    // Failed precondition: only code 800 depends on the node that was called.
     row(9, Some(800), ErrorKind::Routing, true, false),
     row(9, Some(202), ErrorKind::FailedPrecondition, false, false),
     row(9, Some(302), ErrorKind::FailedPrecondition, false, false),
@@ -80,7 +80,7 @@ const TABLE: &[Row] = &[
     row(2, None, ErrorKind::Internal, false, true),
     row(4, None, ErrorKind::OutcomeUnknown, false, true),
     row(12, None, ErrorKind::Unimplemented, false, false),
-    // What is no status at all.
+    // Not a valid gRPC status.
     row(99, None, ErrorKind::Internal, false, true),
 ];
 
@@ -110,7 +110,7 @@ async fn p10_every_status_and_code_becomes_its_error() {
         assert_eq!(error.node(), Some(&*format!("127.0.0.1:{}", proxy.port())), "{name}");
         assert_eq!((error.operation(), error.resource(), error.tries()), ("create stream", Some("s"), 1));
     }
-    // A node that refuses is well.
+    // An error response does not make the node suspect.
     assert_eq!(client.metrics().get("node_suspects"), Some(0));
 }
 

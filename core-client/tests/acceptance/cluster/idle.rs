@@ -11,11 +11,10 @@ use hstreamdb_proto::api;
 use prost::Message as _;
 use std::{sync::atomic::Ordering, time::Duration};
 
-/// Twice the pause that servers of the original want between pings.
+/// Twice the minimum ping interval of upstream servers.
 const IDLE: Duration = Duration::from_secs(600);
 
-/// A client with an idle connection of its own, a second one for a consumer, and nothing to do for `IDLE`; tells how
-/// often it pinged.
+/// Leaves a client with two connections, one of them a consumer's, idle for `IDLE`. Returns the number of pings sent.
 async fn pings_while_idle(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -> u64 {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -24,7 +23,7 @@ async fn pings_while_idle(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -
     let builder = Client::builder()
         .url(format!("hstream://{}", relay.address()))
         .host_mapping(node.address().to_string(), relay.address().to_string())
-        // What it does by itself would be no idleness.
+        // Periodic discovery would keep the connection active.
         .discovery_interval(Duration::from_secs(86_400))
         .unwrap();
     let client = soon(change(builder).connect()).await.unwrap();
@@ -37,17 +36,17 @@ async fn pings_while_idle(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -
     assert_eq!(relay.frames().connections.load(Ordering::SeqCst), 2);
     let before = relay.frames().pings.load(Ordering::SeqCst);
 
-    // Time passes for the client and the node, not for the network.
+    // Advance the clock of the client and the node. The network runs in real time.
     tokio::time::pause();
     for _ in 0..IDLE.as_secs() {
         tokio::time::advance(Duration::from_secs(1)).await;
-        // What is due is written and read.
+        // Let pending I/O complete.
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
     }
     tokio::time::resume();
-    // Whatever was sent before this has arrived with it.
+    // A round trip ensures that all earlier frames have arrived.
     soon(client.list_streams()).await.unwrap();
     let pings = relay.frames().pings.load(Ordering::SeqCst) - before;
     drop(consumer);

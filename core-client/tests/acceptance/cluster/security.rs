@@ -24,13 +24,13 @@ use std::{
 };
 use tonic::transport::{Certificate, Identity, ServerTlsConfig};
 
-/// An authority and what it signed, as files.
+/// The files of a certificate authority and of the certificates that it signed.
 struct Authority {
     directory: tempfile::TempDir,
 }
 
 impl Authority {
-    /// Signs a certificate `server` for the names and a certificate `client`; `other` is signed by nobody.
+    /// Signs a `server` certificate for `names` and a `client` certificate. The authority does not sign `other`.
     fn signing(names: &[&str]) -> Authority {
         let directory = tempfile::tempdir().unwrap();
         let mut parameters = rcgen::CertificateParams::new(Vec::new()).unwrap();
@@ -61,7 +61,7 @@ impl Authority {
         std::fs::read_to_string(self.path(name)).unwrap()
     }
 
-    /// TLS of a gateway that asks for client certificates.
+    /// Returns the TLS configuration of a gateway that requires client certificates.
     fn gateway(&self) -> ServerTlsConfig {
         ServerTlsConfig::new()
             .identity(Identity::from_pem(self.text("server.pem"), self.text("server.key")))
@@ -69,7 +69,7 @@ impl Authority {
     }
 }
 
-/// A real node that speaks TLS to those who show a certificate.
+/// Starts a real node with mutual TLS.
 async fn tls_node(authority: &Authority, ip: &str, data: &Path) -> Node {
     tls_node_at(authority, ip, 0, data).await
 }
@@ -128,13 +128,13 @@ async fn p12_a_client_certificate_from_files_opens_a_real_node_for_everything() 
     assert_eq!(nameless.kind(), ErrorKind::Unavailable, "{nameless}");
     let stranger = builder().identity_path(authority.path("other.pem"), authority.path("other.key")).unwrap();
     assert!(soon(stranger.connect()).await.is_err());
-    // Certificate and key of two: told before anything is sent.
+    // A mismatched certificate and key are reported before anything is sent.
     let mixed = builder().identity_path(authority.path("client.pem"), authority.path("other.key")).unwrap();
     let error = soon(mixed.connect()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
 }
 
-/// An operator has a new authority sign everything, replaces the files on both sides and restarts the server.
+/// An operator reissues all certificates from a new authority, replaces the files on both sides and restarts the server.
 #[tokio::test]
 async fn p12_a_client_goes_on_with_renewed_certificates() {
     let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -162,7 +162,7 @@ async fn p12_a_client_goes_on_with_renewed_certificates() {
     assert_eq!(soon(consumer.next_batch()).await.unwrap().unwrap().len(), 1);
 
     let renewed = Authority::signing(&["127.0.0.1"]);
-    // In the middle of the renewal the key is of the former certificate.
+    // Midway through the renewal, the key still belongs to the old certificate.
     install(&renewed, &["ca.pem", "client.pem"]);
     soon(node.shutdown(Duration::from_secs(2))).await;
     let node = tls_node_at(&renewed, "127.0.0.1", port.number(), data.path()).await;
@@ -171,7 +171,7 @@ async fn p12_a_client_goes_on_with_renewed_certificates() {
     install(&renewed, &["client.key"]);
 
     soon(client.append("s", Record::raw("after"))).await.unwrap();
-    // What was not acknowledged comes again.
+    // Unacknowledged records are redelivered.
     let delivered = async {
         while consumer.next_batch().await.unwrap().unwrap().decoded().unwrap()[0].payload != "after" {}
     };
@@ -256,7 +256,7 @@ async fn p12_callers_of_a_node_that_hangs_in_its_handshake_learn_of_it_together(
     member.relay.set(Network::Silent);
     member.relay.cut();
     soon(async { while !matches!(events.next().await, Some(ClientEvent::Disconnected { .. })) {} }).await;
-    // One after another they would need longer than there is time.
+    // Run sequentially, these calls would exceed the timeout.
     for result in soon(join_all((0..20).map(|_| client.echo("x")))).await {
         let error = result.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -264,7 +264,7 @@ async fn p12_callers_of_a_node_that_hangs_in_its_handshake_learn_of_it_together(
     }
 }
 
-/// A real node that takes the token `good`.
+/// Starts a real node that accepts the token `good`.
 async fn guarded(data: &Path) -> Node {
     let config = NodeConfig {
         port: 0,
@@ -275,7 +275,7 @@ async fn guarded(data: &Path) -> Node {
     Node::start(config).await.unwrap()
 }
 
-/// A client whose provider answers by the number of the asking, from 1.
+/// Configures a client whose token provider responds according to the request number, starting at 1.
 fn asking(
     node: &Node,
     answer: impl Fn(u32) -> Result<AuthToken, Error> + Send + Sync + 'static,
@@ -318,7 +318,7 @@ async fn p12_a_token_is_asked_for_once_and_once_more_when_it_is_refused() {
     assert_eq!(asked.load(Ordering::SeqCst), 2);
 }
 
-/// Every token ends at once, and every other one is bad: each call is refused once, on whatever connection.
+/// Tokens expire immediately and every second one is invalid, so each call is rejected once on any connection.
 #[tokio::test]
 async fn p12_refused_tokens_are_replaced_on_every_connection_and_for_every_call() {
     let data = tempfile::tempdir().unwrap();

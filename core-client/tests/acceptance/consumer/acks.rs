@@ -17,7 +17,7 @@ async fn p05_acks_survive_a_killed_server() {
     producer.flush().await.unwrap();
     let consumer = client.consumer("sub").start().await.unwrap();
     let ids = receive(&consumer, 40).await;
-    // All but the first batch, so that no checkpoint can tell the next server of them: half of it sent, half not.
+    // Acknowledge all but the first batch, so that no checkpoint covers the acknowledgements. Flush only half of them.
     consumer.ack(&ids[2..20]).unwrap();
     soon(consumer.flush_acks()).await.unwrap();
     process.kill();
@@ -29,7 +29,7 @@ async fn p05_acks_survive_a_killed_server() {
     consumer.ack_batch(&again).unwrap();
     assert!(soon(consumer.stop(GRACE)).await.unwrap().clean);
 
-    // Of the checkpoint alone: the next server knows nothing else.
+    // After another restart the server knows only the checkpoint, which must cover every record.
     process.kill_and_start_again();
     let marker = producer.append(hstreamdb::Record::raw("marker")).await.unwrap();
     producer.flush().await.unwrap();
@@ -37,7 +37,7 @@ async fn p05_acks_survive_a_killed_server() {
     assert_eq!(receive(&next, 1).await, [marker.await.unwrap()]);
 }
 
-/// A server that was started again passes over acknowledgements of what it has not delivered yet.
+/// A restarted server ignores acknowledgements of records that it has not delivered yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p05_acks_survive_a_stop_right_after_a_reconnect() {
     let mut node = TestNode::start().await;
@@ -65,7 +65,7 @@ async fn p05_acks_survive_a_stop_right_after_a_reconnect() {
     assert_eq!(receive(&next, 1).await, marker);
 }
 
-/// With the server's confirmations and without anything beyond the published protocol.
+/// Runs both with server confirmations and with only the upstream protocol.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p05_acks_that_never_arrived_are_sent_again() {
     for broken in [Fault::None, Fault::Published] {
@@ -109,7 +109,7 @@ async fn p05_acks_for_a_deleted_subscription_are_not_for_the_next_of_its_name() 
         let ids = node.append_batches("s", shard, 5, 2).await;
         let (proxy, client) = through_proxy(&node, broken).await;
         let events = Events::default();
-        // The acknowledgements are still with us when the subscription goes.
+        // The acknowledgements are still buffered when the subscription is deleted.
         let builder =
             client.consumer("sub").ack_max_records(1_000_000).ack_max_age(Duration::from_secs(3600));
         let consumer = builder.on_event(events.listener()).start().await.unwrap();
@@ -123,14 +123,14 @@ async fn p05_acks_for_a_deleted_subscription_are_not_for_the_next_of_its_name() 
         node.wire.delete_subscription(request).await.unwrap();
         node.subscription("sub", "s").await;
         proxy.answer("nothing", 0, "");
-        // All of it, and none of it as known.
+        // The new subscription delivers every record, and the client filters none as already acknowledged.
         assert_eq!(receive(&consumer, 10).await, ids, "{broken:?}");
         assert_eq!(events.count("subscription_replaced"), 1, "{broken:?}: {:?}", events.names());
         assert_eq!(consumer.stats().unsent_acks + consumer.stats().unconfirmed_acks, 0);
     }
 }
 
-/// The application may still hold batches of the subscription that is gone.
+/// The application may still hold batches of the deleted subscription.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p05_late_acks_for_a_deleted_subscription_are_not_for_the_next_of_its_name() {
     for broken in [Fault::None, Fault::Published] {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Forwards connections and counts what servers have sent.
+/// A proxy that counts the bytes that the server sends.
 struct Meter {
     address: SocketAddr,
     received: Arc<AtomicU64>,
@@ -59,7 +59,8 @@ async fn p18_a_slow_application_bounds_what_the_server_sends() {
     for _ in 0..BATCHES {
         node.append("s", shard, &[("k", vec![7; BATCH as usize])]).await;
     }
-    // The option, one batch, and as much again that HTTP/2 lets the server send ahead, but 64 KiB to 2 MiB.
+    // The bound is the prefetch size, one batch and the HTTP/2 window. The window is the prefetch size clamped to between 64
+    // KiB and 2 MiB.
     for (prefetch, window) in [(1 << 20, 1 << 20), (4 << 20, 2 << 20), (1, 64 << 10)] {
         let meter = Meter::start(node.address()).await;
         let mapped = (node.address().to_string(), meter.address.to_string());
@@ -68,7 +69,7 @@ async fn p18_a_slow_application_bounds_what_the_server_sends() {
         let id = format!("sub-{prefetch}");
         node.subscription(&id, "s").await;
         let consumer = client.consumer(&id).prefetch_bytes(prefetch).start().await.unwrap();
-        // What else is answered, and what HTTP/2 and gRPC put around.
+        // Allow for other responses and for HTTP/2 and gRPC framing.
         let slack = 100_000;
         let bound = prefetch as u64 + BATCH + window + slack;
         let mut taken = 0;
@@ -85,7 +86,7 @@ async fn p18_a_slow_application_bounds_what_the_server_sends() {
             let stats = consumer.stats();
             assert!(stats.buffered_bytes as u64 <= prefetch as u64 + BATCH + 1000, "{stats:?}");
         };
-        // Time for a server that nothing holds back to send all 30 MB.
+        // Long enough for a server without backpressure to send all 30 MB.
         for _ in 0..50 {
             check(0);
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -105,7 +106,7 @@ async fn p18_batches_are_a_stream_that_ends_with_the_consumer() {
     node.subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 5, 2).await;
     let consumer = node.client().await.consumer("sub").start().await.unwrap();
-    // Letting go of a stream that was polled loses nothing.
+    // Dropping a stream after polling it loses no records.
     let first = soon(consumer.batches().next()).await.unwrap().unwrap();
     let mut batches = consumer.batches();
     let mut seen = first.ids().to_vec();

@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use std::error::Error as _;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A handler that fails with this for records whose payload begins with `bad`, and notes every call.
+/// A handler that records every call and fails for payloads that start with `bad`.
 #[derive(Clone, Default)]
 struct Handler {
     calls: Arc<Mutex<Vec<(String, u32)>>>,
@@ -76,7 +76,7 @@ async fn p17_a_skipped_record_comes_again_and_holds_up_nobody() {
     run_until(&consumer, RunOptions::new(), &handler, 6).await;
     let calls: Vec<_> = handler.calls().into_iter().map(|(call, _)| call).collect();
     let mut first = calls.clone();
-    // On a busy machine one may come again before the last one has come at all.
+    // On a busy machine a redelivery may arrive before the last record's first delivery.
     first.retain({
         let mut seen = HashSet::new();
         move |call| seen.insert(call.clone())
@@ -115,7 +115,7 @@ async fn p17_a_failure_can_stop_the_consumer_and_is_its_error() {
     assert_eq!(tries, [1, 2, 3]);
     assert_eq!(handler.count("b"), 0, "nothing is begun after it");
     assert_eq!(consumer.state(), hstreamdb::ConsumerState::Closed);
-    // What went well before is acknowledged, the rest is not.
+    // Only the records handled before the failure are acknowledged.
     let next = client.consumer("sub").start().await.unwrap();
     assert_eq!(receive(&next, 2).await, ids[1..]);
 }
@@ -169,7 +169,7 @@ async fn p17_a_record_of_an_unexpected_kind_is_seen_or_a_failure() {
     assert!(text.contains(&json.to_string()) && text.contains("hrecord") && text.contains("raw"), "{text}");
     assert_eq!(handler.calls(), [("a".to_owned(), 1)]);
 
-    // Without an expectation the handler sees it.
+    // Without an expected record type, the handler receives the record.
     let consumer = client.consumer("sub").start().await.unwrap();
     let kinds = Arc::new(Mutex::new(Vec::new()));
     let run = tokio::spawn({
@@ -291,7 +291,7 @@ async fn p17_handlers_of_several_shards_run_together_and_keep_each_shards_order(
     assert!((2..=3).contains(&most), "{most} at a time");
 }
 
-/// Calls of a handler that does not return for `slow` before the gate is opened.
+/// A handler that records its calls and blocks on `slow` until the gate opens.
 async fn slow_handler(
     record: ReceivedRecord,
     calls: Arc<Mutex<Vec<String>>>,

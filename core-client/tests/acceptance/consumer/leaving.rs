@@ -14,7 +14,7 @@ async fn p04_stopping_waits_for_handlers_and_hands_their_acks_in() {
     let client = node.client().await;
     subscription(&client, "sub", 600).await;
     let ids = node.append_batches("s", shard, 6, 2).await;
-    // Neither number nor age sends an acknowledgement in time; stopping must.
+    // Neither the count nor the age limit is reached, so stopping must flush the acknowledgements.
     let builder = client.consumer("sub").ack_max_records(1_000_000).ack_max_age(Duration::from_secs(3600));
     let consumer = builder.start().await.unwrap();
     let gate = Arc::new(Semaphore::new(0));
@@ -53,7 +53,7 @@ async fn p04_stopping_waits_for_handlers_and_hands_their_acks_in() {
     assert_eq!((report.clean, report.unsent_acks, report.unfinished_handlers), (true, 0, 0));
     soon(run).await.unwrap().unwrap();
     assert_eq!(*handled.lock().unwrap(), ids[..4], "nothing is begun after the stop");
-    // Others get what was not begun, and nothing else.
+    // The next consumer gets exactly the records whose handling had not started.
     let next = client.consumer("sub").start().await.unwrap();
     assert_eq!(receive(&next, 8).await, ids[4..]);
 }
@@ -123,7 +123,7 @@ async fn p04_a_leave_is_clean_only_when_the_server_has_ended_the_call() {
     assert!(started.elapsed() >= Duration::from_millis(500) && started.elapsed() < Duration::from_secs(5));
 }
 
-/// What the server can do it says when it takes the call, which it has not done yet when the consumer begins to leave.
+/// The server announces its capabilities when it accepts the call. Here the consumer starts to leave before that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p04_a_stop_without_a_connection_leaves_the_rest_to_others_at_once() {
     let mut node = TestNode::start().await;
@@ -140,7 +140,7 @@ async fn p04_a_stop_without_a_connection_leaves_the_rest_to_others_at_once() {
         let consumer = consumer.clone();
         async move { consumer.stop(GRACE * 2).await.unwrap() }
     });
-    // It is asked to stop before there is anybody to hear of it.
+    // The consumer is asked to stop while the server is still down.
     tokio::task::yield_now().await;
     node.start_again().await;
     let report = soon(stop).await.unwrap();
@@ -159,7 +159,7 @@ async fn p04_records_that_come_all_the_time_do_not_hold_up_a_stop() {
     let events = Events::default();
     let consumer = client.consumer("sub").on_event(events.listener()).start().await.unwrap();
     assert_eq!(receive(&consumer, 3).await, ids);
-    // The first one holds the checkpoint back, so nothing tells that the others are safe.
+    // The first record holds back the checkpoint, so the checkpoint cannot confirm the others.
     consumer.ack(&ids[1..]).unwrap();
     soon(consumer.flush_acks()).await.unwrap();
     proxy.cut_connections();

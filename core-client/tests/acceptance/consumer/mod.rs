@@ -12,7 +12,7 @@ use hstreamdb::{Client, Consumer, ConsumerEvent, ConsumerState, RecordId, StartF
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// What stops and waits may take where nothing hangs.
+/// Timeout for stops and waits. Only a hang exceeds it.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// Receives `count` records without acknowledging them.
@@ -25,20 +25,20 @@ async fn receive(consumer: &Consumer, count: usize) -> Vec<RecordId> {
     ids
 }
 
-/// A client of the proxy, quick to try again.
+/// Connects a client with a short back-off.
 async fn client_of(url: &str) -> Client {
     let builder = Client::builder().url(url).set("retry_base_ms", 20).unwrap();
     builder.set("retry_max_ms", 200).unwrap().connect().await.unwrap()
 }
 
-/// A proxy in front of the node that is broken in this way, and a client of it.
+/// Starts a proxy with this fault in front of the node, and connects a client to it.
 async fn through_proxy(node: &TestNode, broken: Fault) -> (Arc<RpcProxy>, Client) {
     let proxy = RpcProxy::start_broken(node.address().port(), broken).await.unwrap();
     let client = client_of(&proxy.url()).await;
     (Arc::new(proxy), client)
 }
 
-/// A subscription whose open records go to the next consumer at once.
+/// Creates a subscription that redelivers unacknowledged records as soon as a consumer disconnects.
 async fn subscription(client: &Client, id: &str, ack_timeout_secs: u32) {
     let options = SubscriptionOptions::new()
         .offset(StartFrom::Earliest)
@@ -69,14 +69,14 @@ impl Events {
         self.names().iter().filter(|event| **event == name).count()
     }
 
-    /// Waits until there are so many of that name.
+    /// Waits for `count` events with this name.
     async fn reach(&self, name: &str, count: usize) {
         eventually(name, Duration::from_secs(20), || async { (self.count(name) >= count).then_some(()) })
             .await;
     }
 }
 
-/// A real server process on a directory of its own, and what its clients need to know.
+/// A server process with its own data directory.
 struct Process {
     server: Option<hstream_testkit::ServerProcess>,
     options: ServerOptions,
@@ -96,7 +96,7 @@ impl Process {
         self.server.as_ref().unwrap()
     }
 
-    /// SIGKILL, then the same again.
+    /// Kills the server with SIGKILL and restarts it.
     fn kill_and_start_again(&mut self) {
         self.kill();
         self.server = Some(hstream_testkit::ServerProcess::start(&self.options).unwrap());

@@ -33,7 +33,7 @@ async fn p06_a_consumer_comes_back_from_everything_that_is_not_final() {
     let invalid = body(ErrorCode::InternalError, "ConsumerInvalidError");
     let wrong = body(ErrorCode::WrongServer, "WrongServer");
     let nowhere = body(ErrorCode::InternalError, "NodesNotFound");
-    // A normal end by the server is the first: it looks like nothing at all.
+    // The first case is a clean end of the stream, which carries no error.
     for (method, status, message) in [
         ("StreamingFetch", OK, ""),
         ("StreamingFetch", UNAVAILABLE, "log not found"),
@@ -49,7 +49,7 @@ async fn p06_a_consumer_comes_back_from_everything_that_is_not_final() {
         let before = (events.count("connected"), events.count("reconnecting"));
         proxy.answer(method, status, message);
         proxy.cut_connections();
-        // The cut, and then one session that gets this answer.
+        // One reconnect for the cut, and one for the session that gets this response.
         events.reach("reconnecting", before.1 + 2).await;
         assert_ne!(consumer.state(), ConsumerState::Closed, "{method} {status}");
         proxy.answer("nothing", OK, "");
@@ -122,7 +122,7 @@ async fn p06_the_same_name_first_and_a_suffix_when_it_stays_taken() {
         let events = Events::default();
         let (record, remote) = (events.listener(), proxy.clone());
         let seen = events.clone();
-        // As a server that sees the old session die only then.
+        // Simulate a server that detects the end of the old session only after these rejections.
         let listener = move |event: &ConsumerEvent| {
             record(event);
             if seen.count("reconnecting") > refusals {
@@ -140,7 +140,7 @@ async fn p06_the_same_name_first_and_a_suffix_when_it_stays_taken() {
     }
 }
 
-/// The peer's kernel goes on answering, so nothing below gRPC notices.
+/// The peer's kernel still responds, so the layers below gRPC see no failure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p06_a_server_that_froze_is_noticed() {
     let process = Process::start();
@@ -167,7 +167,7 @@ async fn p06_a_server_that_froze_is_noticed() {
     assert_eq!(receive(&consumer, 1).await, [id]);
 }
 
-/// As behind a proxy that keeps our side of the call while the server's is gone.
+/// Simulates a proxy that keeps the client's side of the call open after the server's side has closed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p06_a_session_that_the_server_knows_nothing_of_is_noticed() {
     let mut node = TestNode::start().await;

@@ -6,7 +6,7 @@ use hstreamdb::{HRecord, PayloadKind};
 use hstreamdb_proto::api::{self, CompressionType};
 use prost::Message as _;
 
-/// The batches of the only shard as they are stored.
+/// Returns the stored batches of the shard.
 async fn batches(node: &mut TestNode, shard: u64) -> Vec<api::BatchedRecord> {
     let special = |offset: api::SpecialOffset| api::ShardOffset {
         offset: Some(api::shard_offset::Offset::SpecialOffset(offset as i32)),
@@ -26,7 +26,7 @@ async fn batches(node: &mut TestNode, shard: u64) -> Vec<api::BatchedRecord> {
     batches
 }
 
-/// Bytes that no compression shrinks.
+/// Generates incompressible bytes.
 fn noise(length: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(2).wrapping_add(1);
     let step = |state: &mut u64| {
@@ -46,7 +46,7 @@ async fn p09_batches_are_split_below_the_servers_limit() {
     for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {
         let producer = client.producer("s").compression(compression).batch_max_records(100_000);
         let producer = producer.batch_max_age(FOR_EVER).build().await.unwrap();
-        // 64 of these fill the default of 512 KiB with their payloads alone, and 128 the limit of the server.
+        // The payloads of 64 records fill the default batch size of 512 KiB, and those of 128 reach the server's limit.
         let payloads: Vec<_> = (0..200).map(|seed| noise(8192, seed)).collect();
         let mut batch = RecordBatch::default();
         payloads.iter().for_each(|payload| batch.push("key", payload));
@@ -56,7 +56,7 @@ async fn p09_batches_are_split_below_the_servers_limit() {
     }
     let batches = batches(&mut node, shard).await;
     let sizes: Vec<_> = batches.iter().map(|batch| batch.encoded_len()).collect();
-    // The time of the append, which the server adds, takes at most 18.
+    // The server adds the append time, which takes at most 18 bytes.
     assert!(sizes.iter().all(|size| *size <= 512 * 1024 + 18), "{sizes:?}");
     assert_eq!(batches.len(), 3 * 4, "each is as full as it can be: {sizes:?}");
 }
@@ -67,7 +67,7 @@ async fn p09_a_record_above_the_servers_limit_is_refused_here_and_alone() {
     node.stream("s", 1).await;
     let client = connect(&proxy.url()).await;
     let producer = client.producer("s").build().await.unwrap();
-    // An answer to an append would be this one.
+    // If the append were sent, it would fail with this error.
     proxy.answer("Append", tonic::Code::Internal as i32, "it was sent");
     let error = soon(producer.append(Record::raw(noise(1 << 20, 1)))).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::InvalidArgument, Some(207)), "{error}");
@@ -79,7 +79,7 @@ async fn p09_a_record_above_the_servers_limit_is_refused_here_and_alone() {
     let outcome = soon(producer.append_many(records.iter().collect()).await.unwrap()).await;
     assert!(outcome.ids[0].is_some() && outcome.ids[2].is_some(), "{outcome:?}");
     assert_eq!((outcome.errors[0].0.clone(), outcome.errors[0].1.code()), (1..2, Some(207)));
-    // The largest there can be goes through: what is around it takes 18 bytes.
+    // The largest possible record is accepted. Its framing takes 18 bytes.
     let fits = soon(producer.append(Record::raw(noise((1 << 20) - 18, 1)))).await.unwrap();
     soon(fits).await.unwrap();
 }
@@ -104,7 +104,7 @@ async fn p14_batches_are_written_so_that_every_client_can_read_them() {
     );
     let content = api::BatchHStreamRecords::decode(batches[0].payload.clone()).unwrap();
     let length = batches[0].payload.len();
-    // A JSON flag means a Struct to everybody.
+    // All clients read a payload with the JSON flag as a Struct.
     let record = &content.records[1];
     assert_eq!(record.header.as_ref().unwrap().flag, 0);
     assert_eq!(prost_types::Struct::decode(record.payload.clone()).unwrap().fields.len(), 1);
@@ -114,7 +114,7 @@ async fn p14_batches_are_written_so_that_every_client_can_read_them() {
     assert_eq!(trailer as usize, length, "the member ends with the length of the content");
     let zstd = &batches[2].payload;
     assert_eq!(zstd[..4], [0x28, 0xb5, 0x2f, 0xfd]);
-    // Single segment or a size field: either way the frame header says how long the content is.
+    // The frame header has the content size if the single-segment flag or the size flag is set.
     assert!(zstd[4] & 0x20 != 0 || zstd[4] >> 6 != 0, "a frame without a content size: {:x}", zstd[4]);
 }
 
@@ -147,7 +147,7 @@ async fn p14_batches_of_every_published_client_can_be_read() {
             assert_eq!(seen, records, "{by}");
             for record in got.iter().filter(|record| record.kind == PayloadKind::HRecord) {
                 match by {
-                    // No Struct: an error of this one record, with its bytes at hand.
+                    // The payload is not a Struct. Only this record fails to decode, and its bytes remain available.
                     "Erlang, none" => assert_eq!(record.to_json().unwrap_err().kind(), ErrorKind::Codec),
                     _ => assert_eq!(record.to_json().unwrap(), r#"{"a":1.5,"b":null}"#, "{by}"),
                 }
@@ -174,7 +174,7 @@ async fn p15_empty_and_unusual_records_come_back_as_they_went_in() {
     ];
     for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {
         let producer = client.producer("s").compression(compression).build().await.unwrap();
-        // Alone in its batch, and with others.
+        // Append each record in its own batch, then all in one batch.
         for record in &records {
             soon(producer.append(record.clone()).await.unwrap()).await.unwrap();
         }
@@ -198,7 +198,7 @@ async fn p15_empty_and_unusual_records_come_back_as_they_went_in() {
     assert_eq!(hrecord.to_json().unwrap(), json);
     let attributes = stored.values().flatten().find(|record| record.key == "attributes").unwrap();
     assert_eq!(attributes.attribute("naïve"), Some("ü\n"));
-    // An integer comes back with all its digits, or the record is refused.
+    // An integer either round-trips exactly or is rejected.
     let exact = r#"{"n":73314510714175488}"#;
     assert_eq!(HRecord::from_json(exact).unwrap().to_json(), exact);
     assert!(HRecord::from_json(r#"{"n":9007199254740993}"#).is_err());

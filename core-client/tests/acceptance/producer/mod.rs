@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-/// A pause between tries that no test waits for.
+/// A back-off longer than any test.
 const FOR_EVER: Duration = Duration::from_secs(86_400);
 
 async fn node_behind_proxy(broken: Fault) -> (TestNode, RpcProxy) {
@@ -55,14 +55,14 @@ fn numbers(records: &[ReceivedRecord]) -> Vec<usize> {
     records.iter().map(|record| std::str::from_utf8(&record.payload).unwrap().parse().unwrap()).collect()
 }
 
-/// A record per number, of one key.
+/// Returns one record per number, all with the same key.
 fn numbered(numbers: std::ops::Range<usize>, key: &str) -> RecordBatch {
     let mut batch = RecordBatch::default();
     numbers.for_each(|number| batch.push(key, number.to_string().as_bytes()));
     batch
 }
 
-/// Two keys of different shards of a stream with two.
+/// Returns a key for each shard of a two-shard stream.
 async fn keys_of_two_shards(client: &Client, stream: &str) -> [String; 2] {
     let map = soon(client.shard_map(stream)).await.unwrap();
     let ids: Vec<u64> = map.shard_ids().collect();
@@ -71,7 +71,7 @@ async fn keys_of_two_shards(client: &Client, stream: &str) -> [String; 2] {
     [key_of(ids[0]), key_of(ids[1])]
 }
 
-/// What an end of the producer left: kinds of the receipts, and outcomes by completion.
+/// Ends the producer with `end`, and checks that every receipt and completion resolves.
 async fn everything_resolves(proxy: &RpcProxy, end: impl AsyncFnOnce(Client, Producer)) {
     let client = connect(&proxy.url()).await;
     let producer =
@@ -94,7 +94,7 @@ async fn everything_resolves(proxy: &RpcProxy, end: impl AsyncFnOnce(Client, Pro
         let producer = producer.clone();
         async move { producer.flush().await }
     });
-    // The first batch is on its way by then.
+    // Wait until the first batch is in flight.
     eventually("sending", WAIT_TIMEOUT, || async { (proxy.late() == 1).then_some(()) }).await;
     end(client, producer).await;
     let mut kinds = Vec::new();
@@ -107,7 +107,7 @@ async fn everything_resolves(proxy: &RpcProxy, end: impl AsyncFnOnce(Client, Pro
     assert_eq!(outcome.errors[0].1.kind(), ErrorKind::Closed);
     eventually("the completions", WAIT_TIMEOUT, || async { (completions.load(SeqCst) == 10).then_some(()) })
         .await;
-    // Cancelled with its runtime, or told.
+    // The flush is either cancelled with its runtime or returns an error.
     assert!(!matches!(soon(flush).await, Ok(Ok(()))));
 }
 
@@ -144,7 +144,7 @@ async fn p01_receipts_resolve_once_when_the_runtime_dies() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (entered, alive) = tokio::sync::oneshot::channel::<()>();
     let inner = runtime.spawn(async move {
-        // The pipelines live on this runtime, the receipts are awaited from another.
+        // The pipelines run on this runtime, and another runtime awaits the receipts.
         let client = connect(&url).await;
         let producer =
             client.producer("s").batch_max_records(1).max_inflight_per_shard(1).build().await.unwrap();
@@ -195,12 +195,12 @@ async fn p01_lost_replies_are_ids_with_the_capability_and_unknown_outcomes_witho
         node.stream("s", 1).await;
         let client = connect(&proxy.url()).await;
         let producer = client.producer("s").batch_max_records(5).build().await.unwrap();
-        // A server that knows the producer lets what comes early wait; otherwise the lost replies could be refusals.
+        // A server that knows the producer queues out-of-order batches. Otherwise the lost responses could be rejections.
         soon(producer.append(Record::raw("0").with_key("first")).await.unwrap()).await.unwrap();
         proxy.set(Fault::LoseReplies(2));
         let outcome = soon(producer.append_many(numbered(0..50, "")).await.unwrap()).await;
         let stored = numbers(&stored(&client, "s").await.into_values().next().unwrap()[1..]);
-        // Also the batches whose replies were lost, and none of them twice.
+        // Every batch is stored exactly once, including those whose responses were lost.
         assert_eq!(stored, (0..50).collect::<Vec<_>>(), "{broken:?}");
         let unknown: Vec<_> = outcome
             .errors
@@ -232,7 +232,7 @@ async fn p02_a_shard_that_hangs_holds_up_itself_only_and_keeps_its_order() {
     let [slow, quick] = keys_of_two_shards(&client, "s").await;
     let producer = client.producer("s").batch_max_records(5).batch_max_age(Duration::ZERO);
     let producer = producer.request_timeout(WAIT_TIMEOUT * 10).build().await.unwrap();
-    // The first batch of the shard goes nowhere until its connection breaks.
+    // The shard's first batch hangs until its connection breaks.
     proxy.set(Fault::Hang);
     let mut hanging = soon(producer.append_many(numbered(0..5, &slow))).await.unwrap();
     eventually("sending", WAIT_TIMEOUT, || async { (proxy.late() == 1).then_some(()) }).await;
@@ -309,7 +309,7 @@ async fn p03_close_stops_the_intake_sends_the_rest_and_waits_for_it() {
     let report = soon(producer.close(WAIT_TIMEOUT)).await.unwrap();
     assert_eq!((report.acknowledged, report.failed, report.unresolved), (100, 0, 0), "{report}");
     for receipt in receipts.drain(..) {
-        // It is there already: the close has waited for it.
+        // The receipt is ready, because `close` waited for it.
         let outcome =
             futures::FutureExt::now_or_never(receipt).expect("the close did not wait for the receipt");
         outcome.into_result().unwrap();
@@ -361,7 +361,7 @@ async fn p08_flow_control_is_exact_fair_and_survives_those_who_give_up() {
     };
     let of = |bytes: usize| Record::raw(vec![b'x'; bytes]);
     let producer = build(WhenFull::Wait).await.unwrap();
-    // Larger than everything: at once, also with all of it free.
+    // A record larger than the flow control limit fails immediately, even if all capacity is free.
     let error = soon(producer.append(of(1001))).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidArgument);
     assert!(error.message().contains("flow_control_bytes"), "{error}");
@@ -375,7 +375,7 @@ async fn p08_flow_control_is_exact_fair_and_survives_those_who_give_up() {
     assert!(futures::poll!(&mut small).is_pending(), "it would fit, but others were first");
     assert_eq!(producer.try_append(of(50)).unwrap_err().kind(), ErrorKind::Overloaded);
     drop(large);
-    // Whoever gives up makes room for the next one.
+    // A cancelled append lets the next one proceed.
     let small = soon(small).await.unwrap();
     let mut many: Vec<_> = (0..10).map(|_| Box::pin(producer.append(of(200)))).collect();
     for waiting in &mut many {
@@ -391,7 +391,7 @@ async fn p08_flow_control_is_exact_fair_and_survives_those_who_give_up() {
     assert_eq!((producer.pending().records, producer.pending().bytes), (0, 0), "all room comes back");
     soon(producer.append(of(1000)).await.unwrap()).await.unwrap();
 
-    // One that has its bytes and waits for its record gives both back when it gives up.
+    // An append that has acquired bytes and waits for record capacity releases both when cancelled.
     let narrow = client.producer("s").flow_control_bytes(1000).flow_control_records(1);
     let narrow = narrow
         .batch_max_age(Duration::ZERO)
@@ -431,7 +431,7 @@ async fn p08_a_node_that_takes_fewer_calls_than_there_are_shards_gets_every_reco
     let producer = producer.build().await.unwrap();
     let mut count = 0;
     let until_refused = async {
-        // The node may have had a place for every call so far.
+        // Keep appending until the node rejects a call as overloaded.
         while client.metrics().get("append_retries") == Some(0) {
             let records = (count..count + 400).map(|n| Record::raw(n.to_string()).with_key(n.to_string()));
             let records: Vec<Record> = records.collect();
@@ -454,13 +454,13 @@ async fn p13_a_stream_that_is_deleted_or_made_again_is_noticed_at_the_first_appe
         let direct = node.client().await;
         create(&direct, "s", 1).await;
         let client = connect(&proxy.url()).await;
-        // Whoever tries again first waits until the test has failed.
+        // Any retry would back off for longer than the test's timeout.
         let producer = client.producer("s").batch_max_age(Duration::ZERO).retry_pauses(FOR_EVER, FOR_EVER);
         let producer = producer.build().await.unwrap();
         let old = soon(producer.append(Record::raw("0")).await.unwrap()).await.unwrap();
         soon(direct.delete_stream("s", DeleteStreamOptions::default())).await.unwrap();
         if broken == Fault::Published {
-            // The words of the published server's storage.
+            // The error message of the upstream server's storage.
             proxy.answer("Append", tonic::Code::Unavailable as i32, "NOTFOUND: log group not found");
         }
         let error = soon(producer.append(Record::raw("1")).await.unwrap()).await.unwrap_err();

@@ -66,7 +66,7 @@ impl State {
         Ok(api::ListConnectorsResponse { connectors: self.connectors.values().cloned().collect() })
     }
 
-    /// Out of the node's own memory, without a look at who owns it.
+    /// Responds from the node's local state, without checking ownership.
     pub fn get_connector(
         &mut self,
         node: usize,

@@ -28,7 +28,7 @@ use tonic::{
 };
 use tower::{Service, ServiceExt as _};
 
-/// A cluster of such nodes, ended on drop.
+/// A cluster of mock upstream nodes that stops on drop.
 pub struct Published {
     pub ports: Vec<u16>,
     state: Arc<Mutex<State>>,
@@ -42,17 +42,17 @@ impl Drop for Published {
 }
 
 impl Published {
-    /// So many nodes that know nothing of streams.
+    /// Starts nodes without a backend for streams.
     pub async fn start(nodes: usize) -> Published {
         Published::serve(vec![None; nodes]).await
     }
 
-    /// One node in front of the real one on this port.
+    /// Starts one node in front of the real node on `port`.
     pub async fn start_before(port: u16) -> Published {
         Published::start_before_each(&[port]).await
     }
 
-    /// One node in front of each of these.
+    /// Starts one node in front of each real node in `ports`.
     pub async fn start_before_each(ports: &[u16]) -> Published {
         Published::serve(ports.iter().copied().map(Some).collect()).await
     }
@@ -77,7 +77,7 @@ impl Published {
         Published { ports, state, tasks }
     }
 
-    /// A client that knows the first node and does not wait long between tries.
+    /// Connects a client with a short back-off to the first node.
     pub async fn client(&self) -> hstreamdb::Client {
         self.builder().connect().await.unwrap()
     }
@@ -94,7 +94,7 @@ impl Published {
         self.state.lock().unwrap()
     }
 
-    /// The nodes that were called by this name, in order.
+    /// Returns the nodes that received this call, in order.
     pub fn nodes_of(&self, call: &str) -> Vec<usize> {
         self.state().calls.iter().filter(|(_, name)| name == call).map(|(node, _)| *node).collect()
     }
@@ -192,7 +192,7 @@ impl Node {
         answer
     }
 
-    /// Creates the streams that queries fill, if streams are real.
+    /// Creates the result streams of queries, if there is a real backend.
     async fn create_results(&self) {
         let Some(backend) = &self.backend else { return };
         let created = self.state.lock().unwrap().result_streams.clone();
@@ -206,7 +206,7 @@ impl Node {
                 shard_count: 1,
                 ..Default::default()
             };
-            // It is there already, or the test will say what is missing.
+            // Ignore errors: either the stream exists, or the test fails later.
             let _ = HStreamApiClient::new(backend.clone()).create_stream(stream).await;
         }
     }
@@ -224,7 +224,7 @@ impl Node {
         let service = tower::service_fn(|request: Request<Q>| {
             let mut state = self.state.lock().unwrap();
             let mut answer = answer(&mut state, self.number, request.into_inner());
-            // What was done is done; only its answer is lost.
+            // The call takes effect, and only its response is lost.
             if let Some(left) = state.lost.get_mut(call).filter(|left| **left > 0) {
                 *left -= 1;
                 answer = Err(Status::unavailable("the connection broke"));

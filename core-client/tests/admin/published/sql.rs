@@ -18,7 +18,7 @@ fn row(name: &str, number: &str) -> Struct {
     }
 }
 
-/// The word after this one.
+/// Returns the word that follows `word`.
 fn word_after<'a>(sql: &'a str, word: &str) -> Option<&'a str> {
     sql.split_whitespace().skip_while(|next| *next != word).nth(1)
 }
@@ -27,7 +27,7 @@ fn no_query<T>(id: String) -> Answer<T> {
     refuse(Code::NotFound, ErrorCode::QueryNotFound, "QueryNotFound", id)
 }
 
-/// Published servers say "view not found" under the code of queries.
+/// Upstream servers report "view not found" with the error code for queries.
 fn no_view<T>(id: String) -> Answer<T> {
     refuse(Code::NotFound, ErrorCode::QueryNotFound, "ViewNotFound", id)
 }
@@ -190,7 +190,7 @@ impl State {
         Ok(())
     }
 
-    /// Only the node of the view's query has its content.
+    /// Only the node that owns the view's query has its content.
     fn select(&mut self, node: usize, sql: &str, prefix: &str) -> Answer<api::ExecuteViewQueryResponse> {
         let view = format!("{prefix}{}", word_after(sql, "FROM").unwrap_or_default());
         let here = |view: &api::View| self.owner(ResourceType::ResQuery, &view.query_name) == node;

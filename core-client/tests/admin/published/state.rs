@@ -14,16 +14,16 @@ pub type Answer<T> = Result<T, Status>;
 
 #[derive(Default)]
 pub struct State {
-    /// Result streams that were created once. One that a client has deleted does not come back.
+    /// Result streams created so far. A stream that a client has deleted is not recreated.
     pub result_streams: std::sync::Arc<tokio::sync::Mutex<std::collections::HashSet<String>>>,
     ports: Vec<u16>,
-    /// By kind and id; what is not here belongs to node 0.
+    /// Owners by resource type and id. The default owner is node 0.
     pub owners: HashMap<(i32, String), usize>,
     /// Node and name of every call, in order.
     pub calls: Vec<(usize, String)>,
-    /// How often the answer to a call is lost.
+    /// Number of responses to drop, by call name.
     pub lost: HashMap<String, u32>,
-    /// How long a call takes.
+    /// Response delays, by call name.
     pub delays: HashMap<String, Duration>,
     /// Nodes that refuse a call.
     pub refused: HashMap<String, Vec<usize>>,
@@ -35,7 +35,7 @@ pub struct State {
     pub connectors: BTreeMap<String, api::Connector>,
 }
 
-/// An error in the published form.
+/// Returns an error in the upstream format.
 pub fn refuse<T>(
     code: Code,
     error: ErrorCode,

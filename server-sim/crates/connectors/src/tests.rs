@@ -259,7 +259,7 @@ async fn a_deletion_that_a_stop_cut_short_is_finished_by_the_next_owner() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_that_a_check_has_used_up_is_replaced_even_if_the_check_fails() {
     let harness = Harness::new().await;
-    // Each check makes a new token; one with n = 2 fails.
+    // Each check issues a new token. The check with n = 2 fails.
     let check = r#"n=$(sed 's/.*"n":\([0-9]*\).*/\1/' "$config")
 say '{"type":"CONTROL","control":{"type":"CONNECTOR_CONFIG","emitted_at":1,"connectorConfig":{"config":{"token":"new '"$n"'"}}}}'
 if [ "$n" = 2 ]; then say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"n is hunter2"}}'
@@ -429,7 +429,7 @@ fn a_node_finds_its_connectors_while_others_are_changed() {
     assert!(outcome.is_ok(), "everything waits for everything");
 }
 
-/// A destination that writes at the end of its input, and takes as long as the test wants.
+/// A destination that writes at the end of its input, with a delay that the test controls.
 const SLOW_SINK: &str = r#"#!/bin/sh
 case $1 in
 spec) echo '{"type":"SPEC","spec":{"connectionSpecification":{},"supported_destination_sync_modes":["append"]}}';;

@@ -298,7 +298,7 @@ mod tests {
         vec(unit, 0..12)
     }
 
-    /// A number of these digits times a power of ten, with the point somewhere among them.
+    /// Formats `digits` times a power of ten, with the decimal point at a position chosen by `point`.
     fn number(digits: i64, power: i32, point: usize) -> String {
         let text = digits.unsigned_abs().to_string();
         let text = format!("{text:0>width$}", width = point + 1);

@@ -216,7 +216,7 @@ fn connections_to_postgres_are_encrypted() {
     let message = check("localhost", "verify-full", Some("nonsense".to_owned())).unwrap();
     assert!(message.starts_with("\"ca_certificate\" holds no certificate"), "{message}");
 
-    // `prefer` does use it.
+    // `prefer` uses TLS when it is available.
     let setup = Setup::new(postgres.config());
     let (mut child, input, _output) = setup.start(&catalog(json!({}), json!({})));
     let encrypted = || {

@@ -44,7 +44,7 @@ fn records_with_ids_are_there_once() {
     let data = |id: &str| format!(r#"{{"_hstream_record_id":"{id}"}}"#);
     let lines = |ids: &[&str]| ids.iter().map(|id| record(&data(id))).chain([state(1)]).collect::<Vec<_>>();
     setup.write_all(&catalog, &lines(&["7-9-0", "7-9-1", "8-1-0", "7-10-0"]));
-    // The answer was lost.
+    // Resend the records, as after a lost acknowledgement.
     setup.write_all(&catalog, &lines(&["7-9-1", "8-1-0", "7-10-0", "7-10-1", "8-1-1"]));
     let expected = ["7-9-0", "7-9-1", "8-1-0", "7-10-0", "7-10-1", "8-1-1"].map(data).join("\n");
     assert_eq!(fs::read_to_string(setup.file("users.jsonl")).unwrap(), expected + "\n");
@@ -109,7 +109,7 @@ fn streams_lead_to_no_other_folder() {
     );
 }
 
-/// A runtime removes the folder in which the program works.
+/// A runtime deletes the program's working directory after the run.
 #[test]
 fn a_relative_folder_is_refused_where_it_would_go_with_the_run() {
     let (mut setup, catalog) = files();
@@ -151,7 +151,7 @@ fn input_that_is_no_message_loses_nothing_silently() {
 /// Simulates a full disk, where a write succeeds only in part.
 #[test]
 fn a_disk_without_room_loses_and_doubles_nothing() {
-    // A state behind every tenth record.
+    // Emit a state after every tenth record.
     let lines = |states: usize| {
         let pad = "x".repeat(1000);
         let tens = (states..30).flat_map(|ten| {

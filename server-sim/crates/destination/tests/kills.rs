@@ -66,7 +66,7 @@ fn write_with_kills(setup: &Setup) -> usize {
             }
             next - from
         });
-        // Some die before their first state, the last run goes to the end.
+        // Some runs are killed before their first state. The last run completes.
         let die_after =
             (run < KILLS).then(|| (random.below(8), Duration::from_micros(random.below(20_000) as u64)));
         let mut states = 0;

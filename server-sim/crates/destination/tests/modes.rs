@@ -41,7 +41,7 @@ fn the_latest_stays(setup: &Setup, query: Query<'_>) {
         state(1),
     ];
     setup.write_all(&catalog, &lines);
-    // An older one comes again, in another run.
+    // Another run resends an older record.
     setup.write_all(&catalog, &[row(1, "a", "first"), row(2, "b", "newer"), row(3, "a", "new"), state(2)]);
     let rows = query("SELECT id, at, name FROM users ORDER BY id");
     assert_eq!(rows, [["1", "b", "second"], ["2", "b", "newer"], ["3", "a", "new"]]);
@@ -67,7 +67,7 @@ fn older_records_go_when_the_new_ones_are_there(setup: &Setup, query: Query<'_>)
     let (state, ended) = (|n| named(state(n)), |status| named(ended(status)));
     let rows = || query("SELECT n FROM replaced ORDER BY n").concat();
     setup.write_all(&stream(1), &[row(1), state(1), row(2), state(2), ended("COMPLETE")]);
-    // The same generation goes on.
+    // The same generation continues.
     setup.write_all(&stream(1), &[row(3), state(3), ended("COMPLETE")]);
     assert_eq!(rows(), ["1", "2", "3"]);
 
@@ -79,7 +79,7 @@ fn older_records_go_when_the_new_ones_are_there(setup: &Setup, query: Query<'_>)
     assert!(outcome.failure().0.contains("its older records stay"), "{}", outcome.text);
     assert_eq!(rows(), ["1", "2", "3"]);
 
-    // Until it is complete, others see the old records.
+    // Readers see the old records until the new generation is complete.
     let (mut child, mut input, output) = setup.start(&stream(2));
     for line in [row(5), state(5), row(6)] {
         writeln!(input, "{line}").unwrap();

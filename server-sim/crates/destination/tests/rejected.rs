@@ -45,7 +45,7 @@ fn records_that_do_not_fit_are_left_out(postgres: &Postgres) {
     let last = outcome.messages.last().unwrap();
     assert_eq!(last["type"], "STATE", "a state comes behind what it covers");
     assert_eq!(postgres.query("SELECT count(*), sum(age) FROM people"), [["996", "49488"]]);
-    // They come again after a kill and change nothing.
+    // Resending the records, as after a crash, changes nothing.
     let again = setup.write_all(&people, &lines);
     assert_eq!(again.rejected().len(), 4);
     assert_eq!(postgres.query("SELECT count(*) FROM people"), [["996"]]);

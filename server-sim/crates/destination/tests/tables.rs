@@ -236,7 +236,7 @@ fn a_transaction_may_be_large(postgres: &Postgres) {
     config["table"] = json!("large");
     let text = "x".repeat(1000);
     let line = |n| record(&format!(r#"{{"_hstream_record_id":"1-{n}-0","text":"{text}"}}"#));
-    // One in between comes twice.
+    // Ten of the records are sent twice.
     let mut lines: Vec<String> = (0..8000).chain(7990..8010).map(line).collect();
     lines.push(state(1));
     let catalog =
@@ -263,7 +263,7 @@ fn columns_of_sqlite() {
     let outcome = setup.write_all(&catalog(fields, json!({})), &lines);
     assert_eq!(outcome.states(), [state(1), state(2)]);
     let path = setup.file("a/people.db");
-    // SQLite takes `n` and `N` for one name; the fields have two columns all the same.
+    // SQLite column names are case-insensitive, but `n` and `N` still get separate columns.
     let columns =
         "SELECT name FROM pragma_table_info('users') WHERE name LIKE 'n%' AND name <> 'new' ORDER BY name";
     let columns = sqlite(&path, columns).concat();
@@ -277,7 +277,7 @@ fn columns_of_sqlite() {
     assert_eq!(sqlite(&path, &sql.replace("$n", &columns[1])), expected);
 }
 
-/// SQLite calls the number of a row `rowid`, `oid` and `_rowid_`, and adds no column of these names.
+/// In SQLite, `rowid`, `oid` and `_rowid_` are aliases of the row id.
 #[test]
 fn fields_that_are_called_like_row_numbers_of_sqlite() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "ord.db"}));

@@ -290,7 +290,7 @@ async fn windows_end_without_further_rows_also_if_one_step_does_not_end_all() {
     }
 }
 
-/// Changes a tenth of its states in each step. They take far more memory than journal, as groups do.
+/// Changes a tenth of its states in each step. Like groups, the states take far more space in memory than in the journal.
 #[derive(Clone, Default)]
 struct Groups {
     states: Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>,

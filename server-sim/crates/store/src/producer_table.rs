@@ -341,7 +341,7 @@ mod tests {
         ProducerStamp { id, epoch, sequence }
     }
 
-    /// Checks and, if told to store, records with lsn = 1000 + sequence.
+    /// Checks a stamp and, if it is accepted, records it with LSN 1000 + sequence.
     fn offer(table: &mut ProducerTable, stamp: ProducerStamp, now: u64) -> Result<StampOutcome, StampError> {
         let verdict = table.check(&stamp, &LIMITS, now)?;
         if verdict == StampOutcome::Store {
@@ -478,7 +478,7 @@ mod tests {
             for (step, (id, newer, back, pause, restarts)) in (1..).zip(steps) {
                 now += pause;
                 let (epoch, next, last_ms) = latest.get(&id).copied().unwrap_or((0, 0, 0));
-                // Mostly the next one, or one of those before it.
+                // Usually send the next sequence number or an earlier one.
                 let stamp = match (newer, back) {
                     (2, 0) => stamp(id, epoch + 1, 0),
                     (2, 1) => stamp(id, epoch, next + 1),

@@ -72,7 +72,7 @@ mod tests {
                 let mut headers = HeaderMap::new();
                 status(error).add_header(&mut headers).unwrap();
                 let message = headers.get("grpc-message").unwrap().as_bytes();
-                // Quotes are longer in the encoding of the library than in what is sent.
+                // The library percent-encodes quotes, but they are sent unescaped.
                 let quotes = message.windows(3).filter(|part| part == b"%22").count() * 2;
                 let length = message.len() - quotes;
                 assert!((1300..4500).contains(&length), "{text:?}: {length}");

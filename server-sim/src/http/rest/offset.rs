@@ -137,7 +137,7 @@ mod tests {
             let time = DateTime::<Utc>::from_timestamp_millis(ms).unwrap();
             for written in [time.to_rfc3339_opts(SecondsFormat::Millis, true), time.to_rfc3339()] {
                 prop_assert_eq!(Position::read(&written), Ok(Position::Time(ms)), "{}", written);
-                // In a query a plus sign that was not encoded is a space.
+                // An unencoded plus sign in a query string decodes to a space.
                 prop_assert_eq!(Position::read(&written.replace('+', " ")), Ok(Position::Time(ms)), "{}", written);
             }
         }

@@ -153,7 +153,7 @@ async fn with_auto_init_the_seeds_found_once_all_of_them_are_up() {
     let (one, members_of_one) = world.try_node(1, 3, |start| start.auto_init = true).await.unwrap();
     members_of_one.send_replace(members(1, &[2]));
     not_ready(&one).await;
-    // Another node beside the seeds is not the third seed.
+    // A node that is not a seed does not count as the third seed.
     members_of_one.send_replace(members(1, &[2, 9]));
     not_ready(&one).await;
     members_of_one.send_replace(members(1, &[2, 3]));
@@ -301,7 +301,7 @@ async fn what_a_node_is_among_the_seeds_follows_from_addresses() {
     assert_eq!(unknown, (Role::Joiner, false), "its name may lead here in a moment");
 }
 
-/// As on Debian, where `/etc/hosts` says so.
+/// Debian's `/etc/hosts` maps the host name to a loopback address.
 #[tokio::test]
 async fn a_seed_whose_own_name_leads_to_loopback_counts_as_up() {
     let world = World::new().await;

@@ -173,7 +173,7 @@ mod tests {
         let path = dir.path().join("key");
         std::fs::write(&path, format!("{HEX}\n")).unwrap();
         assert_eq!(GossipKey::from_file(&path).unwrap().each().collect::<Vec<_>>(), [BYTES]);
-        // As Windows saves it.
+        // UTF-16 with a byte order mark, as Windows saves it.
         let wide: Vec<u8> = format!("\u{feff}{HEX}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(&path, wide).unwrap();
         assert_eq!(GossipKey::from_file(&path).unwrap().each().collect::<Vec<_>>(), [BYTES]);

@@ -12,12 +12,12 @@ use tokio::net::TcpStream;
 const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// A connection between a node and the outside.
+/// A connection between a node and an external peer.
 struct Pair {
     net: Net,
     inside: Socket,
     outside: TcpStream,
-    /// Where the outside listens.
+    /// The external peer's listen address.
     peer: SocketAddr,
 }
 
@@ -214,7 +214,7 @@ async fn nobody_is_told_when_the_tasks_of_a_dead_node_are_dropped() {
         let ended = in_time(stream.read(&mut [0; 1])).await;
         assert!(matches!(&ended, Err(error) if error.kind() == ErrorKind::ConnectionReset), "{ended:?}");
     }
-    // A process that another test is starting may have a copy of the socket for datagrams for a moment.
+    // A child process of another test may briefly hold a copy of the UDP socket.
     let begun = std::time::Instant::now();
     while let Err(taken) = again.listen_both(at) {
         assert!(begun.elapsed() < DEADLINE, "the ports are free for the next run: {taken}");

@@ -32,11 +32,11 @@ mod tests {
         (1..=count).map(NodeId)
     }
 
-    /// Nodes of different releases must place alike.
+    /// Nodes of different releases must compute the same placement.
     #[test]
     fn the_hash_never_changes() {
         let placed = |key: &str, count| place(key, nodes(count)).map(|node| node.0);
-        // As the reference implementation has it.
+        // Values from the reference implementation.
         assert_eq!(xxh3_64(b""), 0x2d06_8005_38d3_94c2);
         assert_eq!(xxh3_64(b"\x01\0\0\0a"), 0xeeca_542e_bdc7_4773, "node 1, key \"a\"");
         let golden = [

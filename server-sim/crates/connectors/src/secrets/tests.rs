@@ -265,7 +265,7 @@ fn passwords_in_urls_are_masked_although_no_one_knows_them() {
 
 #[test]
 fn ordinary_words_are_left_though_short_secrets_look_like_them() {
-    // In base64 and hex these would be words and numbers of three or four letters.
+    // In base64 or hex, these secrets are short enough to match ordinary words and numbers.
     for secret in ["abc", "1234", "root"] {
         let text =
             "a line of YWJj 616263 313233 NA cm9v as programs write it, 2026-12-22T06:10:41 INFO [main] 0x7f";

@@ -108,7 +108,7 @@ mod tests {
             assert_eq!(has_mask(&masked(text)), text != expected, "{text}");
         }
         assert_eq!(passwords_of("db://me:my pw@host").collect::<Vec<_>>(), ["my pw"]);
-        // An error about an address, and not a password.
+        // An error message with an address contains no password.
         assert_eq!(passwords(b"https://host: refused for a@b", ends_in_text).count(), 0);
     }
 }

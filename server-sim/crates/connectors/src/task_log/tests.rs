@@ -51,7 +51,7 @@ async fn a_log_goes_on_after_a_restart() {
         log.line(Level::INFO, text);
         log.flush().await;
     }
-    // Killed while it wrote.
+    // Simulate a crash in the middle of a write.
     let path = dir.path().join("log/1.log");
     fs::write(&path, [&fs::read(&path).unwrap()[..], b"2026-12-20T1"].concat()).unwrap();
     let log = TaskLog::open(dir.path()).await.unwrap();

@@ -14,7 +14,7 @@ pub struct Setup {
     config: Value,
     /// The options before the command.
     pub arguments: Vec<String>,
-    /// Whether the program is told that a runtime has started it.
+    /// Whether the program is told that it runs under a runtime.
     pub under_a_runtime: bool,
     /// Whether the runtime accepts reports of rejected records.
     pub notes_rejected: bool,
@@ -91,7 +91,7 @@ impl Setup {
         outcome
     }
 
-    /// The message of a failed check, or none.
+    /// Runs `check` and returns its failure message, if any.
     pub fn check(&self) -> Option<String> {
         let mut child = self.command("check", None).spawn().unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
@@ -118,7 +118,7 @@ fn feed(
     lines: &[String],
 ) -> Outcome {
     let text = lines.join("\n");
-    // It may end early, with a failure.
+    // The program may fail before it has read all input.
     let writer =
         std::thread::spawn(move || input.write_all(text.as_bytes()).and_then(|()| input.write_all(b"\n")));
     let outcome = finish(child, output);
@@ -133,12 +133,12 @@ fn finish(mut child: Child, output: BufReader<ChildStdout>) -> Outcome {
 }
 
 impl Outcome {
-    /// The states that came back, as text.
+    /// Returns the echoed states as text.
     pub fn states(&self) -> Vec<&str> {
         self.text.lines().filter(|line| line.contains(r#""STATE""#)).collect()
     }
 
-    /// The records that were left out, by their ids.
+    /// Returns the ids of the rejected records.
     pub fn rejected(&self) -> Vec<&str> {
         let rejected = self.messages.iter().filter(|message| message["type"] == "REJECTED");
         rejected.filter_map(|message| message["rejected"]["record_id"].as_str()).collect()
@@ -162,7 +162,7 @@ pub fn catalog(properties: Value, more: Value) -> Value {
     json!({"streams": [stream]})
 }
 
-/// A record of the stream `users`; `data` is written as it is.
+/// Returns a record of the stream `users`, with `data` inserted verbatim.
 pub fn record(data: &str) -> String {
     format!(r#"{{"type":"RECORD","record":{{"stream":"users","data":{data},"emitted_at":1700000000000}}}}"#)
 }
@@ -179,7 +179,7 @@ pub fn ended(status: &str) -> String {
     .to_string()
 }
 
-/// A SQLite database as rows of text.
+/// Queries a SQLite database and returns rows of text.
 pub fn sqlite(path: &Path, sql: &str) -> Vec<Vec<String>> {
     let connection = rusqlite::Connection::open(path).unwrap();
     let mut statement = connection.prepare(sql).unwrap();

@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_message_counts_once_everything_came_that_was_there_before() {
-        // A list of two, and one that was stored meanwhile.
+        // The initial listing has two messages, and a third is stored meanwhile.
         let mut progress = Progress::begin(2, true);
         assert_eq!((progress.observe(30, 2), progress.observe(40, 1)), (None, None));
         assert_eq!((progress.observe(41, 0), progress.observe(42, 0)), (Some(41), Some(42)));

@@ -89,7 +89,7 @@ mod tests {
             assert_eq!(land(&mut row, 0, now), Some(false));
         }
         assert_eq!(land(&mut row, 0, now), Some(true));
-        // Another message came between.
+        // Another message was stored in between.
         assert_eq!(land(&mut row, 1, now), Some(true));
         for _ in 0..MIN_STREAK {
             assert_eq!(land(&mut row, 0, now), Some(false));

@@ -174,7 +174,7 @@ mod tests {
         assert_eq!((quota.room(1), quota.refresh()), (QuotaStatus::Unclear, Some(USAGE_REPORT_DELAY)));
         learn(&quota, account(limit - RESERVE - 300, limit));
         assert_eq!((quota.room(1), quota.refresh()), (QuotaStatus::Left, None));
-        // A small limit is not all reserve.
+        // The reserve does not take up all of a small limit.
         learn(&quota, account(0, 24 << 20));
         assert_eq!(quota.room(1), QuotaStatus::Left);
         learn(&quota, account(21 << 20, 24 << 20));
@@ -185,7 +185,7 @@ mod tests {
     async fn an_append_waits_while_it_is_unclear_what_the_servers_have_counted() {
         let quota = Quota::default();
         learn(&quota, account(0, 24_000_000));
-        // Half of the account within a second: the servers have counted it, but they might not have.
+        // Half of the limit is written within a second. The report includes it, but the node cannot be sure of that.
         quota.observe(1, 11_500_000);
         learn(&quota, account(11_500_000, 24_000_000));
         let soon = || Instant::now() + Duration::from_secs(1);

@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(known.apply(5, &frame(0, true)), Change::Next { skipped: false });
         assert_eq!(known.stamped, 5);
         assert_eq!(known.apply(6, &frame(5, false)), Change::Next { skipped: false });
-        // Frame 7 was missed and had none; frame 8 was missed and had some.
+        // Frames 7 and 8 were missed. Only frame 8 had stamps.
         assert_eq!(known.apply(9, &frame(8, false)), Change::Next { skipped: true });
         assert_eq!(known.stamped, 8);
     }

@@ -25,7 +25,7 @@ pub(crate) async fn streams(options: &JetStreamOptions) -> Vec<String> {
     serde_json::from_value(names["streams"].clone()).unwrap_or_default()
 }
 
-/// Configuration of NATS for clients without a login, whose account may store this many bytes.
+/// Returns a NATS configuration with a storage limit of `max_file` bytes for unauthenticated clients.
 pub(crate) fn limited_account(max_file: u64) -> String {
     format!(
         "accounts {{ A {{ jetstream {{ max_file: {max_file} }}, users: [{{ user: a, password: a }}] }} }}\nno_auth_user: a"

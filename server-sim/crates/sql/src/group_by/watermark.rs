@@ -66,7 +66,7 @@ mod tests {
     fn old_rows_set_the_time_back_and_it_goes_on_without_rows() {
         let mut watermark = Watermark::default();
         assert_eq!(watermark.at(1_000_000), None);
-        // Two shards are read side by side, the second one more slowly.
+        // Two shards are read concurrently, the second more slowly.
         watermark.note(1, 1_000_000, 5_000);
         watermark.note(2, 1_000_100, 2_000);
         watermark.note(2, 1_000_100, 1_000);
@@ -74,7 +74,7 @@ mod tests {
         watermark.note(2, 1_000_200, 9_000);
         assert_eq!(watermark.at(1_000_200), Some(5_200));
         assert_eq!(watermark.at(1_059_999), Some(64_999));
-        // The first one has ended.
+        // The first shard has ended.
         assert_eq!(watermark.at(1_060_100), Some(68_900));
         assert_eq!(watermark.at(2_000_000), Some(1_008_800));
         watermark.note(1, 2_000_000, i64::MAX);

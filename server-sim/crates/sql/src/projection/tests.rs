@@ -223,7 +223,7 @@ fn expression() -> impl Strategy<Value = String> {
     })
 }
 
-/// Whole numbers beside others are floats, so their label depends on the step.
+/// Strips type labels. Integers become floats in a column that also has fractions, so their label depends on the step.
 fn without_labels(result: &str) -> String {
     result.replace("$numberDouble", "$numberLong")
 }

@@ -540,7 +540,7 @@ mod tests {
         Entry { lsn: FIRST_LSN + n, time_ms: n, segment: 1, offset: 0, body_len: 10, records: 1 }
     }
 
-    /// Tail at 9, trimmed through 2, batches as given.
+    /// Returns a shard with these batches, its tail at 9, trimmed through 2.
     fn shard(held: &[u64]) -> Shard {
         let spec = ShardSpec { shard: 1, retention_secs: 0, replicas: 1 };
         let producers = ProducerTable::default();
@@ -549,7 +549,7 @@ mod tests {
         Shard::new(snapshot, held.iter().copied().map(entry).collect())
     }
 
-    /// (gap kind and ends, batches, next), all counted from `FIRST_LSN`.
+    /// Returns the gap's kind and bounds, the batches and the next position, relative to `FIRST_LSN`.
     fn read(shard: &Shard, from: u64, limits: ReadLimits) -> (Option<(GapKind, u64, u64)>, Vec<u64>, u64) {
         let plan = shard.plan(FIRST_LSN + from, limits).unwrap();
         (
@@ -625,7 +625,7 @@ mod tests {
         assert!(shard.complete(ahead(2), None, &ProducerLimits::default()));
         assert_eq!(shard.behind(0, NOW).unwrap().oldest_ms, Some(NOW - 3_599_000));
         assert_eq!(shard.behind(FIRST_LSN + 1, NOW).unwrap().oldest_ms, Some(NOW));
-        // Whatever the clock says.
+        // A jump of the wall clock expires nothing.
         assert_eq!(shard.expired(NOW + 10_000_000), None);
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(shard.expired(NOW), Some(FIRST_LSN + 1));

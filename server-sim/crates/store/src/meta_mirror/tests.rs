@@ -75,7 +75,7 @@ async fn own_writes_are_in_the_copy_even_before_the_watch_brings_them() {
     assert_eq!(texts(&slow), ["k/1=a", "k/2=b"]);
     slow.delete("k/1", Expect::Version(version)).await.unwrap();
     assert_eq!(texts(&slow), ["k/2=b"]);
-    // What it is shown then is not new.
+    // A fetch also updates the mirror.
     put(&store.meta(), "k/3", "c").await;
     assert_eq!(slow.fetch("k/3").await.unwrap().unwrap().value, value("c"));
     assert_eq!(texts(&slow), ["k/2=b", "k/3=c"]);
@@ -101,7 +101,7 @@ async fn an_old_answer_does_not_bring_back_what_was_removed_meanwhile() {
     assert_eq!(fetch.await.unwrap().unwrap().unwrap().value, value("a"));
     assert_eq!(texts(&follower), [""; 0]);
     assert_eq!(remembered(&follower), 0);
-    // The same for the answer to a write.
+    // The same applies to the response to a write.
     let mut stop = staged.stop(When::After, Call::Put, "k/");
     let write = tokio::spawn({
         let follower = follower.clone();
@@ -185,7 +185,7 @@ async fn what_was_missed_is_listed() {
     put(&direct, "k/4", "d").await;
     link.heal();
     until("the copy has listed again", || texts(&follower).len() == 3).await;
-    // One more list may be under way.
+    // One more listing may be in flight.
     until("nothing is remembered", || remembered(&follower) == 0).await;
 }
 
@@ -205,7 +205,7 @@ async fn a_list_that_fails_is_tried_again() {
     let mut again = staged.stop(When::Before, Call::List, "k/");
     stop.go();
     put(&direct, "k/2", "a").await;
-    // The first one has failed by then.
+    // The first listing has failed once the second starts.
     again.reached().await;
     link.heal();
     again.go();
@@ -225,7 +225,7 @@ async fn a_copy_that_lagged_lists_again() {
 
 #[tokio::test]
 async fn prefixes_are_taken_in_the_order_in_which_they_are_named() {
-    // An entry moves from one prefix to another: written there first, removed here then.
+    // An entry moves between prefixes: it is written under the new one, then deleted under the old one.
     let store = open().await;
     let meta = store.meta();
     let follower = MetaMirror::open(Arc::clone(&meta), &["from/", "to/"], Plain::new()).await.unwrap();

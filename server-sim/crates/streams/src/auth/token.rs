@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_hash_stands_for_its_token() {
-        // SHA-256 of "abc" as FIPS 180-4 has it.
+        // The SHA-256 test vector for "abc" from FIPS 180-4.
         let hashed = "sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(Entry::read(hashed), Entry::read("abc"));
         assert_eq!(

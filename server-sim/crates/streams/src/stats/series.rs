@@ -222,7 +222,7 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    /// Checks every interval at `now` against all that was ever counted.
+    /// Checks every interval at `now` against the full history of counts.
     fn check(series: &Series<2>, counted: &[(u64, u64)], now: u64) -> Result<(), TestCaseError> {
         let rates = series.rates_at(series.started + ms(now), 0, &INTERVALS.map(ms));
         for (interval, rate) in INTERVALS.into_iter().zip(rates) {

@@ -19,7 +19,7 @@ async fn nodes_that_start_together_see_each_other() {
         let member = members.get(NodeId(3)).unwrap();
         assert_eq!((member.generation, member.internal), (1000, seeds[2]));
     }
-    // Each knows which node is behind which seed, itself included.
+    // Each node knows the node id of every seed, including itself.
     for node in &nodes {
         let mut statuses = node.gossip.seeds();
         let known = statuses.wait_for(|seeds| seeds.iter().all(|seed| !seed.nodes.is_empty()));

@@ -77,7 +77,7 @@ async fn recorded_packets_count_nowhere_again() {
     let spec = Spec::new(3, &[nodes[0].address]);
     let (tapped, Recorded { arrived: recorded, .. }) = tap(&nodes, &spec).await;
     let attacker = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    // To the node they were meant for, again.
+    // Replay the packets to their original recipient.
     let before = tapped.gossip.stats().refused(Refusal::Replayed);
     for packet in &recorded {
         attacker.send_to(packet, tapped.address).await.unwrap();
@@ -86,7 +86,7 @@ async fn recorded_packets_count_nowhere_again() {
         tapped.gossip.stats().refused(Refusal::Replayed) >= before + recorded.len() as u64
     })
     .await;
-    // To another node.
+    // Replay them to another node.
     let before = nodes[1].gossip.stats().refused(Refusal::NotForUs);
     for packet in &recorded {
         attacker.send_to(packet, nodes[1].address).await.unwrap();
@@ -95,7 +95,7 @@ async fn recorded_packets_count_nowhere_again() {
         nodes[1].gossip.stats().refused(Refusal::NotForUs) >= before + recorded.len() as u64
     })
     .await;
-    // To a later run of the node they were meant for. It has heard nothing yet.
+    // Replay them to the restarted recipient, which has received nothing yet.
     let restarted = TestNode::start(&Spec { generation: spec.generation + 1, seeds: Vec::new(), ..spec });
     for packet in &recorded {
         attacker.send_to(packet, restarted.address).await.unwrap();
@@ -123,7 +123,7 @@ async fn forged_and_altered_datagrams_change_nothing() {
         attacker.send_to(&packet[..position], tapped.address).await.unwrap();
         sent += 2;
         if sent % 100 == 0 {
-            // The socket buffer is finite.
+            // Wait, so that the socket buffer does not overflow.
             poll("they are refused", || total_refused(&tapped) >= before + sent).await;
         }
     }

@@ -68,7 +68,7 @@ struct TestNode {
 }
 
 impl TestNode {
-    /// Starts it and serves its internal port; it has not joined.
+    /// Starts a node and serves its internal port, without joining.
     fn start(spec: &Spec) -> TestNode {
         TestNode::start_at(spec, None)
     }
@@ -116,7 +116,7 @@ impl TestNode {
         TestNode { gossip, address, net, server }
     }
 
-    /// Starts it and lets it join.
+    /// Starts a node and joins the cluster.
     async fn join(spec: &Spec) -> Result<TestNode, GossipError> {
         let node = TestNode::start(spec);
         node.gossip.join().await?;
@@ -132,7 +132,7 @@ impl TestNode {
         self.members().get(NodeId(id)).map(|member| member.state)
     }
 
-    /// Waits until its members are as wanted.
+    /// Waits until the member list satisfies `wanted`.
     async fn until(&self, what: &str, wanted: impl Fn(&Members) -> bool) -> Members {
         let mut members = self.gossip.members();
         let outcome = tokio::time::timeout(SOON, members.wait_for(|members| wanted(members))).await;

@@ -52,7 +52,7 @@ fn envelopes_and_hellos_are_those_of_the_first_release_and_hellos_may_say_more()
     let answer = bob.answer(&question, Some(SocketAddr::from(([10, 0, 0, 2], 1))));
     let written = [datagram(false), datagram(true), question.encode_to_vec(), answer.encode_to_vec()];
     assert_eq!(written.map(|bytes| hex(&bytes)), FIRST_RELEASE);
-    // Field 100, which no release has yet: the proof does not cover it.
+    // Add field 100, which no release defines. The proof does not cover it.
     let more = |mut bytes: Vec<u8>| {
         bytes.extend([0xa2, 0x06, 1, 7]);
         bytes

@@ -59,7 +59,7 @@ impl ResourceHandler for SelectiveHandler {
 
 type Able = Arc<Mutex<BTreeSet<u32>>>;
 
-/// Nodes of which only some can serve anything.
+/// Starts `count` nodes, of which only those in `able` can serve resources.
 fn started(count: u32, able: &[u32]) -> (World, Able, Vec<Arc<SelectiveHandler>>) {
     let world = World::started(1, count);
     let able: Able = Arc::new(Mutex::new(able.iter().copied().collect()));

@@ -5,7 +5,7 @@ use super::world::{LONG_LEASE, World};
 use crate::ownership::ClaimError;
 use crate::{MemberState, NodeId};
 
-/// Longest time from the last renewal of a dead node until its lease is over.
+/// Maximum time from a dead node's last renewal until its lease expires.
 const WHOLE_LEASE: Ms = 11_000;
 /// Maximum time from a node's death to the takeover, unless gossip is slower.
 const EARLY: Ms = 3_300 + 200;
@@ -91,7 +91,7 @@ fn an_isolated_owner_stops_before_anybody_else_begins() {
         world.clock(2, 103);
         world.run(2_000 + 90 * seed);
         world.cut(1, true);
-        // It hears of others for a while after it has lost the store.
+        // The node still receives gossip for a while after it loses the store.
         world.run(400 * seed);
         assert!(world.is_valid(1, &claim), "it is not isolated yet");
         world.leave_alone(1, true);
@@ -112,7 +112,7 @@ fn a_node_without_others_keeps_its_whole_lease() {
     let claim = world.claimed(1, "s");
     world.kill(2);
     world.all_see(2, MemberState::Down);
-    // Until the lease of the dead one is over it might come back and take everything.
+    // Until its lease expires, the dead node could return and reclaim its resources.
     world.run(WHOLE_LEASE + 3_000);
     world.elect(6_000);
     world.run(5_000);

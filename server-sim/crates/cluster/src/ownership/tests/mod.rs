@@ -62,7 +62,7 @@ fn an_owner_without_its_store_stops_before_anybody_else_begins() {
     for offset in (0..1000).step_by(90) {
         let mut world = World::started(offset, 2);
         let claim = world.claimed(1, "s");
-        // Answers to it take 800 ms: validity must count from before a renewal was sent.
+        // Responses to the node take 800 ms. Lease validity must start before the renewal was sent.
         world.store.answers_late(0, 800);
         world.run(3_000 + offset);
         assert!(world.is_valid(1, &claim));
@@ -149,7 +149,7 @@ fn a_paused_owner_finds_its_claim_over_when_it_wakes_and_cannot_write() {
         world.pause(1, false);
         world.step();
         assert!(!world.is_valid(1, &claim), "between a look at the claim and this look there was a pause");
-        // It sent the write before it looked.
+        // Simulate a write that the old owner sent before it checked its claim.
         let refused = world.checkpoint(1, &claim, 6).unwrap_err();
         assert!(matches!(refused, StoreError::Conflict { .. }), "{refused:?}");
         assert_eq!(world.store.get("checkpoint/s").unwrap().value, "9");
@@ -213,11 +213,11 @@ fn of_two_processes_of_one_number_the_older_one_yields_and_comes_back_when_the_n
     world.start(1);
     world.until("the first has begun", 2_000, |world| world.node(1).ownership().is_some());
     let old = world.claimed(1, "s");
-    // The second one is refused as long as the first renews its lease ...
+    // The second process is rejected while the first renews its lease.
     world.start(2);
     world.run(10_000);
     assert!(world.node(2).ownership().is_none() && world.is_valid(1, &old));
-    // ... but not while that hangs.
+    // The second process starts once the first hangs.
     world.pause(1, true);
     world.until("the second has begun", 10_000, |world| world.node(2).ownership().is_some());
     let taking = world.claim_here(2, "s");
@@ -328,7 +328,7 @@ fn a_node_without_the_store_names_owners_that_are_there_and_otherwise_nodes_that
     // Much longer than an unrenewed lease lasts.
     world.run(8 * wait_ms());
     assert_eq!(told(&mut world), [Some(2)], "it does not see that leases are renewed");
-    // The owner loses the store, too, and another one takes over.
+    // The owner also loses the store, and another node takes over.
     world.cut(2, true);
     world.says(2, Phase::NoLease);
     world.run(2 * wait_ms());
@@ -426,7 +426,7 @@ fn what_is_claimed_while_it_waits_to_be_given_away_has_one_owner() {
         world.claimed(1, "s");
         world.start(1);
         world.until("it has begun again", 10_000, begun);
-        // Waits until the process before it certainly serves nothing.
+        // The claim waits until the previous process can no longer be serving.
         let _claiming = world.claim(1, "s");
         world.run(1_000);
         let ownership = world.node(1).ownership().unwrap();

@@ -67,9 +67,9 @@ struct History {
     rumours: Vec<(u64, u32, u32, MemberState)>,
     told: Vec<String>,
     serving: Vec<bool>,
-    /// When all reach the store again.
+    /// The time at which all nodes can reach the store again.
     elected: Option<Ms>,
-    /// Since when two nodes have served a resource.
+    /// The time since which two nodes have been serving each resource.
     twice: BTreeMap<&'static str, Ms>,
 }
 
@@ -84,7 +84,7 @@ impl History {
         world.lease = lease;
         for node in 1..=count {
             world.start(node);
-            // Clocks of two nodes run apart by less than the tenth that is allowed for.
+            // Clock drift between nodes stays below the tolerated 10 %.
             world.clock(node, rng.random_range(97..=103));
         }
         let serving = vec![false; count as usize];
@@ -251,7 +251,7 @@ impl History {
             }
             self.go()?;
         }
-        // One node is well, whatever the others are.
+        // Keep one node healthy, whatever the state of the others.
         let well = self.rng.random_range(1..=self.count);
         self.tell(format!("node {well} is well"));
         self.elected = None;

@@ -33,7 +33,7 @@ fn newcomers_get_their_share_one_by_one() {
     assert_eq!([1, 2, 3].map(|node| on(&mut world, node)), [one, two, three], "it comes to rest");
 }
 
-/// Serves subscriptions of which every fourth has consumers, and notes who was disturbed.
+/// A handler in which every fourth subscription has consumers. It records which subscriptions were interrupted.
 #[derive(Debug, Default)]
 struct Consumers {
     disturbed: Mutex<BTreeSet<String>>,

@@ -15,9 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long a node waits for an answer.
+/// A node's request timeout.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// More changes than a watch holds.
+/// Enough changes to overflow a watch.
 const TOO_MANY: usize = 1100;
 
 /// Simulated global time in milliseconds, independent of the nodes' clocks.
@@ -58,15 +58,15 @@ struct Reply {
 #[derive(Debug, Default)]
 struct Way {
     cut: bool,
-    /// How much longer answers take.
+    /// Additional response latency.
     answers: Ms,
     feeds: Arc<MetaFeeds>,
-    /// Changes on their way to the watches.
+    /// Changes in flight to the watches.
     changes: VecDeque<(Ms, MetaChange)>,
     missed: bool,
 }
 
-/// One write, in the order in which they took effect.
+/// An entry in the ordered log of applied writes.
 #[derive(Debug, Clone)]
 pub(super) struct Written {
     pub(super) node: usize,
@@ -90,7 +90,7 @@ struct Core {
     written: Vec<Written>,
 }
 
-/// The store of a world.
+/// The simulated metadata store.
 #[derive(Debug, Clone)]
 pub(super) struct SimStore(Arc<Mutex<Core>>);
 
@@ -114,17 +114,17 @@ impl SimStore {
         self.0.lock().unwrap()
     }
 
-    /// The store as one node reaches it.
+    /// Returns a node's handle to the store.
     pub(super) fn link(&self, node: usize) -> Arc<dyn MetaStore> {
         Arc::new(SimLink { store: self.clone(), node })
     }
 
-    /// Lets so many of a thousand requests and answers come late.
+    /// Sets the number of requests and responses per thousand that arrive late.
     pub(super) fn late(&self, of_a_thousand: u32) {
         self.core().late = of_a_thousand;
     }
 
-    /// Lets answers to one node take so much longer.
+    /// Adds latency to the responses to one node.
     pub(super) fn answers_late(&self, node: usize, by: Ms) {
         self.core().ways[node].answers = by;
     }
@@ -145,7 +145,7 @@ impl SimStore {
         std::mem::take(&mut self.core().written)
     }
 
-    /// What is there right now.
+    /// Returns the current value of a key.
     pub(super) fn get(&self, key: &str) -> Option<Versioned> {
         self.core().data.get(key).cloned()
     }
@@ -160,7 +160,7 @@ impl SimStore {
             if request.arrives > now {
                 waiting.push(request);
             } else if core.ways[request.node].cut {
-                // Lost, or under way until the cut is healed.
+                // The request is either lost or delayed until the link heals.
                 if core.rng.random_bool(0.5) {
                     let late = core.rng.random_range(100..2000);
                     waiting.push(Request { arrives: now + late, ..request });
@@ -170,7 +170,7 @@ impl SimStore {
             }
         }
         core.requests = waiting;
-        // Requests of one moment take effect in any order.
+        // Simultaneous requests are applied in random order.
         while !arrived.is_empty() {
             let next = core.rng.random_range(0..arrived.len());
             let Request { node, op, answer: to, .. } = arrived.swap_remove(next);
@@ -271,7 +271,7 @@ impl Core {
         for node in 0..self.ways.len() {
             let arrives = self.now + self.way_time();
             let way = &mut self.ways[node];
-            // In order: a later change does not arrive earlier.
+            // Changes arrive in order.
             let arrives = way.changes.back().map_or(arrives, |(last, _)| arrives.max(*last));
             if !way.cut {
                 way.changes.push_back((arrives, change.clone()));

@@ -18,11 +18,11 @@ use tokio::task::JoinHandle;
 pub(super) const LEASE: Duration = Duration::from_secs(3);
 /// The lease used with a replicated store.
 pub(super) const LONG_LEASE: Duration = Duration::from_secs(10);
-/// Milliseconds of a step of the world.
+/// Duration of a simulation step.
 const STEP: Ms = 10;
-/// Nodes hear of each other this often.
+/// Gossip interval.
 const HEARD_EVERY: Ms = 500;
-/// Turns of a node's tasks in a step.
+/// Number of times that a node's tasks are scheduled per step.
 const TURNS: usize = 12;
 
 pub(super) struct World {
@@ -35,14 +35,14 @@ pub(super) struct World {
 
 pub(super) struct SimNode {
     pub(super) id: NodeId,
-    /// `None` while it is dead.
+    /// `None` while the node is down.
     life: Option<Life>,
     paused: bool,
-    /// Whether it reaches no other node.
+    /// Whether the node is partitioned from all other nodes.
     alone: bool,
-    /// Nanoseconds of its clock in a millisecond of the world.
+    /// Nanoseconds on the node's clock per simulated millisecond.
     rate: u64,
-    /// The time that its clock has yet to catch up.
+    /// The time by which the node's clock has yet to advance.
     owed: Duration,
     members: watch::Sender<Members>,
 }
@@ -83,7 +83,7 @@ impl World {
         World::leased(seed, count, LEASE)
     }
 
-    /// The same with this lease.
+    /// Like `started`, with the given lease duration.
     pub(super) fn leased(seed: u64, count: u32, lease: Duration) -> World {
         let mut world = World::new(seed, count, 3);
         world.lease = lease;
@@ -104,7 +104,7 @@ impl World {
         &self.nodes[World::index(id)]
     }
 
-    /// Starts a node, or starts it again.
+    /// Starts or restarts a node.
     pub(super) fn start(&mut self, id: u32) {
         self.kill(id);
         let meta = self.store.link(World::index(id));
@@ -113,7 +113,7 @@ impl World {
         let ownership = Arc::new(Mutex::new(None));
         let (begun, members, me, lease) = (ownership.clone(), node.members.subscribe(), node.id, self.lease);
         runtime.spawn(async move {
-            // As a node does that cannot reach its store yet.
+            // Retry, as a real node does while its store is unreachable.
             loop {
                 let address = format!("process {id}");
                 let start = SessionStart { meta: meta.clone(), node: me, address, lease };
@@ -132,7 +132,7 @@ impl World {
         node.owed = Duration::ZERO;
     }
 
-    /// Ends a node's process on the spot.
+    /// Kills a node's process.
     pub(super) fn kill(&mut self, id: u32) {
         if let Some(life) = self.nodes[World::index(id)].life.take() {
             life.runtime.shutdown_background();
@@ -147,17 +147,17 @@ impl World {
         self.store.cut(World::index(id), cut);
     }
 
-    /// Cuts a node off from all others, or heals that.
+    /// Partitions a node from all others, or heals the partition.
     pub(super) fn leave_alone(&mut self, id: u32, alone: bool) {
         self.nodes[World::index(id)].alone = alone;
     }
 
-    /// Lets a node's clock run fast (above 100) or slow, in percent.
+    /// Sets a node's clock rate in percent, where 100 is accurate.
     pub(super) fn clock(&mut self, id: u32, percent: u64) {
         self.nodes[World::index(id)].rate = percent * 10_000;
     }
 
-    /// Changes what one node thinks of another.
+    /// Sets one node's view of another node's state.
     pub(super) fn sees(&mut self, observer: u32, id: u32, state: MemberState) {
         self.nodes[World::index(observer)].members.send_modify(|members| {
             if let Some(member) = Arc::make_mut(&mut members.nodes).get_mut(&NodeId(id)) {
@@ -166,7 +166,7 @@ impl World {
         });
     }
 
-    /// Changes what all others think of a node.
+    /// Sets every other node's view of a node's state.
     pub(super) fn all_see(&mut self, id: u32, state: MemberState) {
         for observer in 1..=self.nodes.len() as u32 {
             if observer != id {
@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    /// Steps until something holds, and says after how many milliseconds it did.
+    /// Steps until the condition holds, and returns the elapsed milliseconds.
     pub(super) fn until(&mut self, what: &str, within: Ms, mut holds: impl FnMut(&World) -> bool) -> Ms {
         let start = self.now;
         while !holds(self) {
@@ -232,12 +232,12 @@ impl World {
         self.now - start
     }
 
-    /// Begins to claim something on a node.
+    /// Starts claiming a resource on a node.
     pub(super) fn claim(&self, id: u32, resource: &str) -> Claiming {
         self.claiming(id, resource, false)
     }
 
-    /// As [`World::claim`], for a call that another node passed on.
+    /// Like `claim`, for a call that another node forwarded.
     pub(super) fn claim_here(&self, id: u32, resource: &str) -> Claiming {
         self.claiming(id, resource, true)
     }
@@ -254,7 +254,7 @@ impl World {
         Claiming(node.life.as_ref().expect("a living node").runtime.spawn(claiming))
     }
 
-    /// Claims something on a node, whatever its placement.
+    /// Claims a resource on a node, ignoring placement.
     pub(super) fn claimed(&mut self, id: u32, resource: &str) -> Claim {
         let claiming = self.claim_here(id, resource);
         self.outcome(claiming, 15_000).unwrap()
@@ -266,7 +266,7 @@ impl World {
         futures::executor::block_on(claiming.0).unwrap()
     }
 
-    /// Runs something on a node until it is done.
+    /// Runs a future to completion on a node.
     pub(super) fn on<T: Send + 'static>(
         &mut self,
         id: u32,
@@ -291,12 +291,12 @@ impl World {
         (1..=self.nodes.len() as u32).for_each(|node| self.cut(node, false));
     }
 
-    /// The node that may serve something right now, by its own clock. A node whose tasks do not run serves nothing.
+    /// Returns the nodes that may serve the resource now, by their own clocks. Paused nodes are excluded.
     pub(super) fn serving(&self, resource: &str) -> Vec<NodeId> {
         self.nodes.iter().filter(|node| !node.paused && node.serves(resource)).map(|node| node.id).collect()
     }
 
-    /// Whether a node may serve anything, by its own clock.
+    /// Whether a node's lease is valid by its own clock.
     pub(super) fn has_lease(&self, id: u32) -> bool {
         let node = self.node(id);
         let (Some(life), Some(ownership)) = (&node.life, node.ownership()) else { return false };
@@ -331,7 +331,7 @@ impl SimNode {
         self.paused
     }
 
-    /// Whether it may serve something, by its own clock.
+    /// Whether the node may serve the resource, by its own clock.
     fn serves(&self, resource: &str) -> bool {
         let Some(life) = &self.life else { return false };
         let _in = life.runtime.enter();
@@ -351,7 +351,7 @@ impl Drop for World {
     }
 }
 
-/// A claim under way.
+/// A pending claim.
 pub(super) struct Claiming(JoinHandle<Result<Claim, ClaimError>>);
 
 impl Claiming {

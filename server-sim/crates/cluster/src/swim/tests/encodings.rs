@@ -59,7 +59,7 @@ fn records() -> impl Strategy<Value = Records> {
         .prop_map(|(from, incarnation, members, metadata)| Records { from, incarnation, members, metadata })
 }
 
-/// Bytes with some of them changed, whole and cut off.
+/// Corrupts some bytes, and returns the result both whole and truncated.
 fn damaged(mut bytes: Vec<u8>, damage: Vec<(Index, u8)>, cut: Index) -> [Vec<u8>; 2] {
     for (place, byte) in damage {
         *place.get_mut(&mut bytes) = byte;

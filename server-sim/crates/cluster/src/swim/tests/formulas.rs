@@ -39,7 +39,7 @@ fn print(nodes: usize, times: usize, deaths: &Deaths, packets: f64, bytes: f64) 
     );
 }
 
-/// In periods.
+/// Returns the suspicion timeout in probe periods.
 fn suspicion(nodes: usize) -> u32 {
     let settings = GossipSettings::default();
     (settings.suspicion(nodes).as_secs_f64() / settings.probe_interval.as_secs_f64()).round() as u32
@@ -61,7 +61,7 @@ fn hold(nodes: usize, times: usize) -> f64 {
         deaths.verdict
     );
     assert!(mean(&deaths.verdict) <= expected * 1.1, "{nodes} nodes: {:?}", deaths.verdict);
-    // Announcing to a dead node and comparing by TCP come on top, rarely.
+    // Announcements to dead nodes and TCP state exchanges add a few packets.
     assert!((1.95..=2.05).contains(&packets), "{nodes} nodes send {packets} packets");
     assert_eq!((quiet.downs, quiet.suspicions), (0, 0));
     detection

@@ -15,7 +15,7 @@ pub struct Deaths {
     pub spread: Vec<f64>,
     /// From the first suspicion until the node is first declared dead.
     pub verdict: Vec<f64>,
-    /// From the death until all know.
+    /// From the death until all nodes know of it.
     pub known: Vec<f64>,
 }
 
@@ -27,7 +27,7 @@ pub fn most(figures: &[f64]) -> f64 {
     figures.iter().copied().fold(0.0, f64::max)
 }
 
-/// Kills nodes of a settled cluster at moments that have nothing to do with its periods, and starts them again.
+/// Kills and restarts nodes of a stable cluster, at times independent of the probe period.
 pub fn deaths(nodes: usize, times: usize, seed: u64) -> Deaths {
     let mut world = World::settled(nodes, GossipSettings::default(), seed);
     let mut deaths = Deaths::default();
@@ -37,7 +37,7 @@ pub fn deaths(nodes: usize, times: usize, seed: u64) -> Deaths {
         world.run(period.mul_f64(0.37 * (time % 10) as f64));
         let died = world.now;
         world.crash(victim);
-        // Waiting for every verdict would take most of the time, and all take the same.
+        // Wait for only every fourth verdict. Verdicts are slow and all take the same time.
         let judged = time % 4 == 0;
         let found = world.periods_until(200, |world| {
             world.up().into_iter().all(|node| match world.sees(node, victim) {
@@ -77,16 +77,16 @@ pub fn deaths(nodes: usize, times: usize, seed: u64) -> Deaths {
 /// Traffic and false deaths in a cluster without failures.
 #[derive(Debug)]
 pub struct Quiet {
-    /// Packets per node and period that belong to probes.
+    /// Probe packets per node and period.
     pub probes: f64,
-    /// And those that only carry news.
+    /// Gossip-only packets per node and period.
     pub gossip: f64,
-    /// Their bytes.
+    /// Bytes per node and period.
     pub bytes: f64,
     /// Declared deaths, over all observers.
     pub downs: u64,
     pub suspicions: u64,
-    /// Whether all see each other alive in the end, given time for what is under way.
+    /// Whether all nodes see each other as alive once gossip has settled.
     pub agree: bool,
 }
 

@@ -139,7 +139,7 @@ fn the_end_of_a_session_means_nothing_for_a_node_that_answers() {
     world.session_over(0, 1);
     world.crash(2);
     assert!(world.run_until(seconds(10), |world| world.sees(0, 2) == Some(MemberState::Suspect)));
-    // Of an earlier run.
+    // The session that ends belongs to an earlier run.
     let earlier = world.generation(2) - 1;
     world.session_of_run_over(0, 2, earlier);
     assert_eq!(world.sees(0, 2), Some(MemberState::Suspect));
@@ -157,7 +157,7 @@ fn others_vouch_for_a_node_that_one_cannot_reach() {
         world.noticed(Duration::ZERO, |event| matches!(event, Event::Suspect(_) | Event::Down(_))).len()
     };
     assert_eq!(cut_link(|_| false), 0);
-    // Without proxies.
+    // Without indirect probes, the cut link causes suspicions.
     assert!(cut_link(asks_for_a_probe) > 0);
 }
 
@@ -212,7 +212,7 @@ fn two_nodes_with_one_number_are_noticed_by_both_and_by_others() {
     noticed.dedup();
     assert_eq!(noticed, [0, 1, 2]);
 
-    // The second one gives up: the first goes on as if nothing had been.
+    // The second process leaves, and the first is unaffected.
     world.leave(2);
     world.run(seconds(30));
     assert_eq!(world.sees(1, 0), Some(MemberState::Alive));

@@ -55,7 +55,7 @@ impl Watched {
         }
     }
 
-    /// A new process knows nothing of what the old one saw.
+    /// Clears a restarted node's observations.
     fn forget(&mut self, node: usize) {
         self.newest.retain(|(observer, _), _| *observer != node);
         self.left.retain(|(observer, _), _| *observer != node);
@@ -99,7 +99,7 @@ fn play(ops: Vec<Op>, seed: u64) {
     let up: Vec<NodeId> = world.up().into_iter().map(id_of).collect();
     let late = world.noticed(end, |event| matches!(event, Event::Down(peer) if up.contains(&peer.id)));
     assert!(late.is_empty(), "{late:?}");
-    // Everybody knows everybody's latest run.
+    // Every node knows the latest run of every other node.
     for node in world.up() {
         for other in world.up() {
             let seen = world.view(node).get(id_of(other)).map(|member| member.generation);

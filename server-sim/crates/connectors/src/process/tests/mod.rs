@@ -43,7 +43,7 @@ impl Task {
         self.launcher.launch(program, arguments, &self.folder, &self.log).await
     }
 
-    /// Runs a script of the shell; its arguments are $1 and so on.
+    /// Runs a shell script with positional arguments.
     async fn shell(&self, script: &str, arguments: &[&str]) -> Process {
         self.launch(&program("/bin/sh", &["-c", script, "sh"]), arguments).await.unwrap()
     }
@@ -64,7 +64,7 @@ fn python(script: &str) -> Program {
     program(crate::registry::find(Path::new("python3")).unwrap(), &["-c", script])
 }
 
-/// A line that is expected to be whole.
+/// Reads a line that must be complete.
 async fn line(process: &mut Process) -> Option<Bytes> {
     match tokio::time::timeout(SOON, process.output.next()).await.unwrap().unwrap()? {
         Line::Whole(line) => Some(line),
@@ -76,7 +76,7 @@ async fn text(process: &mut Process) -> String {
     String::from_utf8(line(process).await.unwrap().to_vec()).unwrap()
 }
 
-/// All lines that are left.
+/// Reads all remaining lines.
 async fn rest(process: &mut Process) -> Vec<String> {
     let mut lines = Vec::new();
     while let Some(line) = line(process).await {

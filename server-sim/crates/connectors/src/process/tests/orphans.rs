@@ -10,7 +10,7 @@ const TASKS: &str = "HSTREAM_TEST_TASKS";
 /// Starts two children: one with the program's environment and one with none.
 const PROGRAM: &str = "sleep 1000 & echo $!; env -i sleep 1000 & echo $!; echo $$; wait";
 
-/// Not a test of its own: the server that is killed.
+/// The body of the server process that is killed, not a real test.
 #[tokio::test]
 #[ignore = "run by a_killed_server_leaves_no_program_and_the_next_one_ends_its_children"]
 async fn launch_until_killed() {

@@ -107,7 +107,7 @@ async fn lines_are_the_same_however_they_are_cut_into_reads() {
     }
 }
 
-/// The lines of a text that is written in these parts. To be called with a paused clock.
+/// Writes the parts to a pipe and returns the lines read. Requires a paused clock.
 async fn read(parts: impl Iterator<Item = &[u8]>, longest: usize) -> Vec<Line> {
     let (read, write) = io::pipe().unwrap();
     let (_stage, program) = watch::channel(Stage::Runs);

@@ -66,7 +66,7 @@ async fn files_and_limits_of_the_server_are_not_the_programs() {
     let pid = process.group.id();
     let expected = ["0", "1", "2", "1024", "SigBlk:\t0000000000000000", "1000"];
     assert_eq!(lines[..6], expected);
-    // Group and session are its own, and there is no terminal.
+    // The program has its own process group and session, and no terminal.
     assert_eq!(lines[6..], [format!("{pid} {pid} 0"), pid.to_string()]);
 }
 

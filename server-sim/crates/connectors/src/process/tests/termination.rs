@@ -98,7 +98,7 @@ async fn a_program_whose_caller_has_given_up_is_killed() {
     };
     let (reply, caller) = oneshot::channel();
     drop(caller);
-    // Returns when nothing of the program is left.
+    // The reaper returns once all of the program's processes have exited.
     let kept = tokio::task::spawn_blocking(move || reaper.run(reply));
     tokio::time::timeout(SOON, kept).await.unwrap().unwrap();
     assert_eq!(task.runs(), 0);
@@ -107,7 +107,7 @@ async fn a_program_whose_caller_has_given_up_is_killed() {
 #[tokio::test]
 async fn a_program_that_uses_too_much_memory_is_ended_with_the_reason() {
     let task = Task::new().await;
-    // Four processes share 40 MiB: that is 40, not 160.
+    // Four processes share 40 MiB, which must be counted once.
     let script = "import os, time\nx = bytearray(40 << 20)\nfor _ in range(3): os.fork() or time.sleep(1000)\n\
                   print('shared')\ninput()";
     let limit = Some(100 << 20);

@@ -3,7 +3,7 @@
 use super::*;
 use std::sync::atomic::AtomicU64;
 
-/// Confirmations every hundred records.
+/// Returns settings that request a confirmation every hundred records.
 fn settings() -> Value {
     json!({"stream": "s", "state_every": {"records": 100, "time": "100ms"}})
 }
@@ -47,7 +47,7 @@ async fn records_have_their_ids_and_arrive_in_the_order_of_their_shard() {
     assert_eq!(node.undeclared(), "");
 }
 
-/// The destination keeps the one with the highest `_hstream_order`.
+/// The destination keeps the record with the highest `_hstream_order`.
 #[tokio::test(flavor = "multi_thread")]
 async fn later_records_replace_earlier_ones_also_after_a_clock_was_ahead() {
     const NOW: u64 = 1_800_000_000_000;

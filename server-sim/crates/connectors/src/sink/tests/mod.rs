@@ -59,7 +59,7 @@ struct Running {
 }
 
 impl Running {
-    /// Stops the run in order.
+    /// Stops the run gracefully.
     async fn stop(self) {
         self.stop.cancel();
         assert_eq!(self.end().await, Ok(End::Stopped));
@@ -155,7 +155,7 @@ impl Node {
         CheckpointStore::new(self.store.meta(), self.ownership.clone(), self.claim.clone(), "task")
     }
 
-    /// Another node takes the connector, and this one takes it again.
+    /// Loses the connector to another node and claims it again.
     async fn lose_and_claim(&mut self) {
         self.store.meta().delete("owner/connector/lake", Expect::Any).await.unwrap();
         self.claim.lost().cancelled().await;
@@ -179,7 +179,7 @@ impl Node {
         Node::over(root).await
     }
 
-    /// Begins a run. `config` is that of the destination, which writes what it gets into `out`.
+    /// Starts a run. `config` configures the destination, which writes its input to `out`.
     fn run(&self, config: Value, settings: Value) -> Running {
         self.run_with(config, settings, |_| {})
     }
@@ -231,12 +231,12 @@ impl Node {
         whole.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// The data of the records that the destination has written down.
+    /// Returns the data of the records that the destination received.
     fn data(&self) -> Vec<Value> {
         self.messages().into_iter().map(|mut message| message["record"]["data"].take()).collect()
     }
 
-    /// The numbers `n` of these records, in their order.
+    /// Returns the `n` field of each received record, in order.
     fn numbers(&self) -> Vec<u64> {
         self.data().iter().filter_map(|data| data["n"].as_u64()).collect()
     }

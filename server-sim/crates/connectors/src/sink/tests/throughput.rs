@@ -33,7 +33,7 @@ fn script(text: &str) -> impl FnOnce(&mut Program) {
     move |program| program.arguments = arguments
 }
 
-/// Memory of this process that is in use, in MiB.
+/// Returns the resident memory of this process in MiB.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS")).unwrap();
@@ -69,7 +69,7 @@ async fn throughput() {
             run.stop().await;
             let (records, mb) = ((after.0 - before.0) as f64, (after.1 - before.1) as f64 / 1e6);
             println!("{bytes} B: {:.0} records/s, {:.0} MB/s of lines", records / took, mb / took);
-            // From the beginning again.
+            // Reset the offsets, so that the next run starts from the beginning.
             node.store.meta().delete("io/task/task/offsets/s", hstream_store::Expect::Any).await.unwrap();
         }
     }

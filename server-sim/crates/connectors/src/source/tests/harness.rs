@@ -102,7 +102,7 @@ impl Harness {
         Harness::over(store.log(), store.meta(), store).await
     }
 
-    /// On the NATS servers that tests share.
+    /// Creates a harness on the shared NATS servers.
     pub async fn on_jetstream() -> Harness {
         let nats = Nats::shared().unwrap();
         let url = nats.store_url(&format!("source-{}", rand::random::<u32>()));
@@ -175,7 +175,7 @@ impl Harness {
         Started { stop, progress, run: tokio::spawn(super::super::run(run)) }
     }
 
-    /// A whole run.
+    /// Runs a source to completion.
     pub async fn run(&mut self, offers: &str, read: &str) -> Result<End, Failure> {
         self.start(offers, read).end().await
     }
@@ -194,7 +194,7 @@ impl Harness {
         records
     }
 
-    /// Their payloads.
+    /// Returns the payloads of a stream's records.
     pub async fn texts(&self, stream: &str) -> Vec<String> {
         let text = |record: HStreamRecord| String::from_utf8(record.payload.to_vec()).unwrap();
         self.records(stream).await.into_iter().map(text).collect()

@@ -90,7 +90,7 @@ async fn a_stream_that_is_deleted_ends_the_run_and_no_later_state_is_saved() {
     let (why, final_) = why(run.end().await);
     assert!(why.contains(r#"stream "users" was deleted"#) && !final_, "{why}");
     assert!(harness.state().await.unwrap().contains(r#"{"at":1}"#));
-    // The next run creates it again and goes on.
+    // The next run recreates the stream and resumes.
     assert_eq!(harness.run(USERS, r#"record users "$STATE""#).await, Ok(End::Completed));
     assert!(harness.texts("users").await[0].contains(r#"{"at":1}"#));
 }
@@ -242,7 +242,7 @@ async fn streams_without_a_cursor_begin_anew_only_after_a_run_that_has_completed
     assert_eq!(seen.collect::<Vec<_>>(), expected.map(|(given, generation)| (given, generation.to_owned())));
 }
 
-/// As sources built with older Airbyte kits do with a stream whose parent is empty.
+/// Sources built with older Airbyte CDKs skip a stream whose parent is empty.
 #[tokio::test]
 async fn a_source_that_skips_a_stream_and_exits_with_0_has_completed() {
     let mut harness = Harness::new().await;

@@ -176,7 +176,7 @@ async fn an_interrupted_restore_leaves_nothing() {
     for peers in [1, 3].into_iter().take(some_or_all(1, 2)) {
         let nats = servers(peers, None, None);
         let options = options(&nats, "x");
-        // In a lane, and in the metadata.
+        // Cancel once while restoring a lane and once while restoring the metadata.
         for step in ["stream 3 of 4", "stream 4 of 4"] {
             let (stopped, _) = restore_with(&restore, &options, step, CancellationToken::cancel).await;
             assert_eq!(

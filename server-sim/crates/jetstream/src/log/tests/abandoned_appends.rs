@@ -7,7 +7,7 @@ use futures::future::join_all;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_that_is_sent_after_its_append_was_given_up_lands_once_at_most() {
     const SHARDS: u64 = 8;
-    // More than the sockets and the client's buffer take.
+    // Enough to overflow the socket buffers and the client's buffer.
     const BYTES: usize = 900_000;
     let nats = alone();
     let mut world = World::on(&nats).await;
@@ -36,7 +36,7 @@ async fn a_frame_that_is_sent_after_its_append_was_given_up_lands_once_at_most()
         eventually("appends again", SOON, || async { log.append(shard, batch("after")).await.ok() }).await;
         let (gaps, found) = read_all(&*log, shard).await;
         assert_eq!((gaps, &found[0].bytes[..]), (vec![], &b"before"[..]));
-        // An append that was tried again may be there twice: it has no stamp.
+        // A retried append has no stamp, so it may be stored twice.
         let landed: Vec<_> = found[1..].iter().filter(|stored| stored.bytes != "after").collect();
         assert!(landed.len() <= 1 && landed.iter().all(|stored| stored.bytes == given_up(shard)), "{shard}");
         late += landed.len();

@@ -39,7 +39,7 @@ async fn a_shard_whose_times_are_all_ahead_has_the_servers_times_and_goes_on_wit
     let began = clock();
     let mut stored = Vec::new();
     for text in ["a", "b", "c"] {
-        // Each frame names the message before it, which is that of the shard's creation at first.
+        // Each frame refers to the previous message. The first refers to the shard's creation message.
         old.catch_up(&[1]).await.unwrap();
         stored.push(store_as_before(&shard, text, began + 3650 * DAY).await);
         let now = clock();

@@ -38,7 +38,7 @@ async fn a_lost_acknowledgement_doubles_nothing() {
     for (sequence, round) in (0..).zip(sample::every(4, 0..12)) {
         near.catch_up(&[1]).await.unwrap();
         tail.latest();
-        // Answers take a while, so that the connection ends between the message and its answer.
+        // Delay responses, so that the connection ends between a message and its response.
         link.set(Way::ToClient, Flow { latency: Duration::from_millis(80), ..Flow::default() });
         let appending = {
             let log = Arc::clone(&log);
@@ -142,7 +142,7 @@ async fn what_somebody_remembers_is_never_given_out_again() {
     log.outgrow(&[nowhere, (1, far), (9, FIRST_LSN)]).await.unwrap();
     let first = log.append(9, batch("first")).await.unwrap().lsn;
     assert!(first > far, "the lane had no data and was moved up at once: {first}");
-    // Now there is something to keep.
+    // The lane now has data that must be kept.
     let further = lsn::lsn(lsn::seq(first) + 20_000, 0);
     other.outgrow(&[(1, further)]).await.unwrap();
     let (here, there) =
@@ -207,7 +207,7 @@ async fn a_frame_that_lands_late_is_shut_out() {
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
     let shard = log.engine.directory.find(1).unwrap();
-    // One that was sent when the shard was new, after a frame, and before a trim.
+    // Simulate late frames that were sent to the new shard, after a frame and before a trim.
     let mut afters = vec![shard.known().unwrap().last];
     log.append(1, batch("a")).await.unwrap();
     afters.push(shard.known().unwrap().last);
@@ -234,7 +234,7 @@ async fn a_frame_that_lands_late_is_shut_out() {
         assert!(matches!(late, Err(PublishError::Wrong(_))), "behind {after}: {late:?}");
     }
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["d"]);
-    // Sent to a new shard, whose first frame came, and went by age.
+    // A late frame was sent to a new shard whose first frame has since been stored and has expired.
     log.create_shards(&[spec(2)]).await.unwrap();
     let shard = log.engine.directory.find(2).unwrap();
     log.catch_up(&[2]).await.unwrap();
@@ -257,7 +257,7 @@ struct Led {
 }
 
 impl Led {
-    /// Its last message is `last`, a mark.
+    /// Creates a shard whose last message is a mark with sequence `last`.
     async fn by_test(log: &JetStreamLog, last: u64) -> Led {
         Led::with_copies(log, last, 1).await
     }
@@ -317,7 +317,7 @@ async fn a_refusal_by_who_led_before_does_not_double_a_batch() {
     let leader = async {
         let (frame, reply) = led.next().await;
         led.refuse(reply, 10071, "wrong last sequence: 3").await;
-        // The new leader may have taken it, so nothing else must be sent.
+        // The new leader may have stored the frame, so the node must resend the same one.
         let (again, reply) = led.next().await;
         assert_eq!(again, frame);
         led.store(reply, 7).await;
@@ -542,7 +542,7 @@ async fn a_shard_whose_messages_all_went_by_age_while_nobody_was_there_does_not_
     assert_eq!(late.trim_point(1), Ok(tail + 1));
     let next = late.append(1, batch("b")).await.unwrap().lsn;
     assert!(next > tail);
-    // The one that was there meanwhile goes on, too.
+    // The node that was running throughout can still append.
     assert!(log.append(1, batch("c")).await.unwrap().lsn > next);
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["b", "c"]);
 }
@@ -629,7 +629,7 @@ async fn a_frame_that_no_server_shows_yet_is_not_called_lost() {
         let log = Arc::clone(&log);
         async move { read_all(&*log, 1).await }
     });
-    // Longer than it takes to ask every server.
+    // Longer than it takes to query every server.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let headers = Lane::headers(&frame_header, 1, last);
     let stored = log.engine.jetstream.publish(&shard.subject(), headers, Bytes::from_static(b"late")).await;
@@ -677,7 +677,7 @@ async fn a_flipped_bit_in_the_files_of_the_server_is_never_served() {
         lsns.last()
     );
     assert!(batches.iter().all(|stored| stored.lsn != lsns[7]));
-    // What was lost is reported, unless the server has cut its file there and nothing is behind it.
+    // The loss is reported, unless the server truncated its file there and no message follows.
     let reported =
         gaps.iter().any(|gap| gap.kind == GapKind::DataLoss && gap.from <= lsns[7] && lsns[7] <= gap.to);
     assert!(reported || log.tail(1).unwrap() < lsns[7]);

@@ -56,7 +56,7 @@ async fn connect(urls: Vec<String>, ping: Duration) -> async_nats::jetstream::Co
 /// The servers, metadata and settings that a test's nodes share.
 struct World {
     urls: Vec<String>,
-    /// A connection ends when three pings in a row have no answer.
+    /// The ping interval. A connection closes after three unanswered pings.
     ping: Duration,
     settings: LogSettings,
     meta: Arc<dyn MetaStore>,

@@ -184,7 +184,7 @@ async fn a_retry_at_another_node_is_a_repeat() {
         let again = other.append(1, stamped("again", 9, 0, sequence)).await;
         assert_eq!(again, Ok(Appended { repeat: true, ..stored[sequence as usize] }));
     }
-    // The producer goes on there, without an error in between.
+    // The producer continues on the other node without an error.
     other.append(1, stamped("20", 9, 0, 20)).await.unwrap();
     one.append(1, stamped("21", 9, 0, 21)).await.unwrap();
     let gap = other.append(1, stamped("x", 9, 0, 23)).await;
@@ -450,7 +450,7 @@ async fn the_tail_is_known_after_a_catch_up_also_if_it_was_trimmed_before_it_cam
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_that_was_sent_before_a_higher_epoch_was_taken_never_lands() {
     let (world, one, other) = two().await;
-    // Of an empty shard, and of one with records.
+    // Fence the shard once while it is empty and once with records.
     for epoch in [1, 3] {
         one.fence(1, 5, epoch).await.unwrap();
         let shard = one.engine.directory.find(1).unwrap();
@@ -473,7 +473,7 @@ async fn a_frame_that_was_sent_before_a_higher_epoch_was_taken_never_lands() {
         other.append(1, stamped(format!("{}", epoch + 1), 5, epoch + 1, 0)).await.unwrap();
     }
     assert_eq!(texts(&read_all(&*one, 1).await.1), ["2", "4"]);
-    // A node that starts knows it, too, and a deleted shard leaves nothing.
+    // A new node also knows the fence. Deleting the shard removes it.
     let late = world.node().await;
     let fenced = StoreError::Stamp(StampError::Fenced { current: 4, got: 3 });
     assert_eq!(late.append(1, stamped("late", 5, 3, 1)).await, Err(fenced));

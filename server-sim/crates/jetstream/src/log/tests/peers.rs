@@ -16,7 +16,7 @@ fn copied(shard: ShardId) -> ShardSpec {
     ShardSpec { replicas: 3, ..spec(shard) }
 }
 
-/// Appends with stamps, in order and through one node after the other, until told to stop.
+/// Appends stamped batches in order, rotating through the nodes, until stopped.
 fn write(
     nodes: Vec<Arc<JetStreamLog>>,
     stop: &CancellationToken,
@@ -46,7 +46,7 @@ fn write(
 }
 
 async fn everything(log: &JetStreamLog) -> Vec<(u64, String)> {
-    // Servers that have just come back may take longer than one call waits.
+    // Freshly restarted servers may need longer than one request timeout.
     eventually("the log answers again", SOON, || async { log.catch_up(&[1]).await.ok() }).await;
     let (gaps, batches) = read_all(log, 1).await;
     assert_eq!(gaps, []);
@@ -97,7 +97,7 @@ async fn servers_that_are_killed_and_stand_still_in_turn_cost_nothing_that_was_a
     assert!(acknowledged.len() > 100);
     for log in [world.node().await, nodes[0].clone(), nodes[1].clone()] {
         let found = everything(&log).await;
-        // The last one may have been stored without an answer.
+        // The last batch may have been stored without an acknowledgement.
         assert_eq!(found[..acknowledged.len()], acknowledged);
         assert!(found.len() <= acknowledged.len() + 1, "{:?}", &found[acknowledged.len()..]);
     }
@@ -131,7 +131,7 @@ async fn a_copy_that_lags_is_not_taken_for_a_gap() {
         }
         let tail = writer.tail(1).unwrap();
         nats.resume(behind).unwrap();
-        // It knows of the batches as soon as one server has told it, and asks for them at once.
+        // The reader learns of the batches from the first server that reports them, and requests them immediately.
         timeout(SOON, reader.catch_up(&[1])).await.unwrap().unwrap();
         assert_eq!(reader.tail(1), Ok(tail));
         let (gaps, batches) = read_all(&*reader, 1).await;
@@ -147,7 +147,7 @@ async fn a_shard_whose_servers_have_no_majority_takes_nothing_and_goes_on_when_t
     let log = world.node().await;
     log.create_shards(&[copied(1)]).await.unwrap();
     let first = log.append(1, batch("a")).await.unwrap();
-    // Whether one of them leads makes no difference.
+    // It does not matter whether a paused server is the leader.
     let paused = [1, 2];
     for peer in paused {
         nats.pause(peer).unwrap();
@@ -183,7 +183,7 @@ async fn lanes_with_one_copy_are_spread_over_the_servers() {
         let lane = nodes[0].engine.directory.find(shard).unwrap().lane.clone();
         lanes[nats.only_peer_of(&lane.stream).await.unwrap()] += 1;
     }
-    // 3, 3 and 2, unless a busy machine keeps a server from taking the lead.
+    // The split is 3, 3 and 2, unless load keeps a server from becoming leader.
     assert!(lanes.iter().all(|count| (1..=4).contains(count)), "{lanes:?}");
 }
 

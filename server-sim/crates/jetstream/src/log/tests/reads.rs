@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 const SHARDS: u64 = 32;
 const BATCH: usize = 64 << 10;
-/// Batches in a shard.
+/// Number of batches per shard.
 const BATCHES: usize = 12;
 
 /// Starts a server with a `max_pending` of 4 MB and 24 MiB of records, and a node that reads 60 MB a second.

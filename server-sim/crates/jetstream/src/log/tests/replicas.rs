@@ -36,7 +36,7 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
     };
     let expected = [missing(1, 1, false), missing(2, 3, true)];
     eventually("both are told", SOON, || async { (log.missing_copies() == expected).then_some(()) }).await;
-    // 9 would lie in the same lane. No lane answers while the servers elect a leader among themselves.
+    // Shard 9 maps to the same lane. No lane responds while the servers elect their own leader.
     eventually("only the lane of 9 is away", SOON, || async {
         (log.away(&[spec(9), spec(10), copied(9)]).await == [9]).then_some(())
     })
@@ -67,7 +67,7 @@ async fn take_out(nats: &Nats, peer: usize) {
     let request = json!({ "peer": format!("peer-{peer}") }).to_string();
     eventually("the server is taken out", SOON, || async {
         let answer = admin.request("$JS.API.SERVER.REMOVE", request.clone().into()).await.ok()?;
-        // An earlier request may have done it.
+        // An earlier request may already have removed the server.
         let answer = String::from_utf8_lossy(&answer.payload).into_owned();
         (answer.contains("\"success\":true") || answer.contains("not a member")).then_some(())
     })

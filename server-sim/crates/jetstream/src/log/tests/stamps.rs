@@ -6,7 +6,7 @@ use futures::future::join_all;
 use hstream_store::producer_table::ProducerTable;
 use hstream_store::{Appended, ProducerStamp};
 
-/// A table of so many producers that it takes two messages.
+/// Returns a producer table whose snapshot takes two messages.
 fn table(first: u128) -> ProducerTable {
     let mut table = ProducerTable::default();
     for id in first..first + 9000 {
@@ -28,7 +28,7 @@ async fn snapshots_that_two_nodes_write_of_the_same_frames_do_not_mix() {
     for (subject, payload) in whole.into_iter().chain(half.iter().take(1).cloned()) {
         engine.store_part(&subject, payload).await.unwrap();
     }
-    // The second one dies between its messages.
+    // The second node crashed after the first of its two messages.
     let found = engine.snapshots_of(1).await.unwrap();
     assert!(found.get(&FIRST_LSN) == Some(&one), "{} snapshots, none of them as it was written", found.len());
     for (subject, payload) in half.into_iter().skip(1) {
@@ -45,7 +45,7 @@ async fn stamps_that_a_server_does_not_show_yet_are_not_taken_for_gone() {
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
     let stored = log.append(1, stamped("a", 9, 0, 0)).await.unwrap();
-    // Its stamp is in a snapshot from now on, and nowhere else.
+    // After the trim, the stamp exists only in a snapshot.
     log.trim(1, stored.lsn).await.unwrap();
     let engine = &log.engine;
     let found = engine.snapshots_of(1).await.unwrap();

@@ -16,7 +16,7 @@ const COLUMNS: [&str; 3] = ["k", "a", "b"];
 
 fn row() -> impl Strategy<Value = Row> {
     let number = prop_oneof![
-        // Their sums are exact, whatever their order.
+        // Sums of these values are exact in any order.
         4 => (-5..5_i64).prop_map(Value::Integer),
         2 => (-9..9_i32).prop_map(|half| Value::of_number(f64::from(half) / 2.0)),
         1 => Just(Value::Integer(1 << 40)),
@@ -64,7 +64,7 @@ fn plain_query() -> impl Strategy<Value = Query> {
     })
 }
 
-/// By append time, or by a column.
+/// Generates a query with windows by append time or by a column.
 fn windowed_query(time: &'static str) -> impl Strategy<Value = Query> {
     let condition = prop::sample::select(vec!["COUNT(*) > 1", "MAX(a) > 0", "1 = 1"]);
     let filter = prop::sample::select(FILTERS.to_vec());
@@ -85,7 +85,7 @@ fn windowed_query(time: &'static str) -> impl Strategy<Value = Query> {
                 )
             } else {
                 let steps = if kind == 0 { 1 } else { steps };
-                // Some windows are no multiple of their step.
+                // Some window sizes are not a multiple of the step.
                 let size = length * steps + if kind == 0 { 0 } else { length / 2 };
                 let start = format!("(t / {length} - back) * {length}");
                 let (first, last) = (shown(&start), shown(&format!("{start} + {size}")));

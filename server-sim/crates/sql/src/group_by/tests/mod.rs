@@ -132,7 +132,7 @@ fn a_window_gives_results_until_it_has_closed_and_takes_late_rows() {
     assert_eq!(at(&mut *operator, 9_999, &RIDES[..1]), [format!("U2: line=U2 n=1 {first}")]);
     assert_eq!(operator.due_ms(), Some(70_000));
     assert_eq!(at(&mut *operator, 10_000, &RIDES[..1]), [format!("U2: line=U2 n=1 {second}")]);
-    // The clock has moved on, and the row was appended before.
+    // The row was appended before the clock advanced.
     let records = [object(RIDES[0])];
     let step = operator.step(&[batch_at(9_000, &records)], 69_999).unwrap();
     assert_eq!(step.results.iter().map(plain).collect::<Vec<_>>(), [format!("U2: line=U2 n=2 {first}")]);
@@ -187,7 +187,7 @@ fn windows_by_a_column_go_by_the_times_of_the_rows() {
     let text =
         "SELECT COUNT(*) AS n FROM SESSION(rides, at, INTERVAL 1 MINUTE) WHERE at IS NOT NULL EMIT FINAL";
     let mut operator = operator(text);
-    // The rows are from long ago.
+    // The rows' event times are far in the past.
     let now = 1_700_000_000_000;
     let rows = [
         r#"{"at": "2020-01-01T12:00:00Z"}"#,
@@ -201,7 +201,7 @@ fn windows_by_a_column_go_by_the_times_of_the_rows() {
     let (reason, index, why) = dropped(&step)[0];
     assert_eq!((reason, index), ("no time", Some(8)));
     assert!(why.starts_with("at: 1577880060 looks like seconds since 1970"), "{why}");
-    // One row joins the two others. The window ends a minute after it, and stays open for another one.
+    // One row merges the sessions of the other two. The window ends a minute after it and stays open for another minute.
     assert_eq!(operator.due_ms(), Some(now + 120_000));
     assert_eq!(
         at(&mut *operator, now + 120_000, &[]),
@@ -290,7 +290,7 @@ fn one_group_is_found_by_its_key() {
         ("a = 1 AND 'x' = b", 1),
         ("a = 1.0 AND b = 'x' AND n = 1", 1),
         ("a = 1 AND b = 'x' AND n = 2", 0),
-        // A text is equal to the date that it means.
+        // A string equals the date that it represents.
         ("a = 1 AND b = '2023-01-02'", 2),
         ("a = NULL AND b = 'x'", 0),
         ("a = 1 OR b = 'x'", 4),
@@ -319,7 +319,7 @@ fn closed_windows_of_a_view_stay_for_a_while() {
         counts.push((all.len(), one.len()));
     }
     let (one, both) = ((150, 1), (300, 2));
-    // Those that were closed last go last.
+    // Windows are evicted in the order in which they closed.
     assert_eq!(counts[..7], [one, one, one, both, both, both, both]);
     assert!(counts[7].0 < 300 && counts[9].0 < 150, "{counts:?}");
     while let Some(due) = operator.due_ms() {

@@ -6,7 +6,7 @@ use hstream_query::engine::{Operator, SqlError};
 use proptest::prelude::*;
 use std::fmt::Write as _;
 
-/// Results of a step with these rows, which changes the states.
+/// Runs a step with these rows, updates `states` and returns the results.
 fn step(operator: &mut dyn Operator, states: &mut States, records: &[&str]) -> Vec<String> {
     let records: Vec<Bytes> = records.iter().map(|json| object(json)).collect();
     let step = operator.step(&[batch(&records)], NOW).unwrap();
@@ -50,7 +50,7 @@ fn another_statement_goes_on_with_the_aggregates_that_it_shares() {
     let mut second = replaced(text, &mut states);
     assert_eq!(step(&mut *second, &mut states, &RIDES[..1]), ["U2: line=u2 n=3 top=4"]);
 
-    // What it has left out meanwhile does not come back.
+    // An aggregate that the previous query dropped starts from scratch.
     let mut third = replaced(
         "SELECT SUM(delay) AS sum, COUNT(*) AS n, MAX(delay) AS top FROM rides GROUP BY line",
         &mut states,
@@ -78,7 +78,7 @@ fn with_another_grouping_all_begins_anew() {
     }
 }
 
-/// Queries with every form of a key and a state.
+/// Queries that cover every key and state encoding.
 const QUERIES: [&str; 5] = [
     "SELECT COUNT(*) AS n, COUNT(DISTINCT car) AS cars, SUM(delay) AS sum, AVG(delay) AS mean, MIN(at) AS first, MAX(delay) AS top, TOPK(delay, 2) AS most, TOPKDISTINCT(line, 2) AS lines FROM rides GROUP BY line, car",
     "SELECT SUM(delay) AS sum FROM HOP(rides, at, INTERVAL 20 SECONDS, INTERVAL 10 SECONDS) GROUP BY line",
@@ -87,7 +87,7 @@ const QUERIES: [&str; 5] = [
     "SELECT line FROM rides GROUP BY line",
 ];
 
-/// Each query with its states, and what it gives for the same rows once more.
+/// Returns each query with its stored states and its results for a second pass over the same rows.
 fn stored() -> String {
     let hex = |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let mut text = String::new();

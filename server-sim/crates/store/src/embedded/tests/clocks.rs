@@ -90,7 +90,7 @@ async fn a_time_that_is_behind_takes_no_younger_batches_with_it() {
     }
 }
 
-/// A machine with an empty battery starts at the date of its firmware.
+/// A machine with a dead clock battery boots with its firmware date.
 #[tokio::test]
 async fn a_trim_leaves_batches_with_right_times_although_the_clock_is_behind_now() {
     const DAY: u64 = 86_400_000;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::GapKind;
 
-/// Shard 1 is kept, shard 2 is not.
+/// Returns options for a log in which shard 1 is kept and shard 2 is trimmed.
 fn mixed() -> EmbeddedOptions {
     EmbeddedOptions { segment_bytes: 4096, scrub_bytes_per_sec: 0, ..options() }
 }
@@ -17,7 +17,7 @@ fn kept(n: u64) -> String {
     format!("kept {n} {}", "k".repeat(60))
 }
 
-/// A log of several segments with batches of a kept shard among many of another that is trimmed up to `up_to`.
+/// Fills several segments with a few batches of a kept shard among many batches of another shard.
 async fn fill(log: &Arc<dyn LogStore>, rounds: u64) {
     log.create_shards(&[spec(1), spec(2)]).await.unwrap();
     for n in 0..rounds {
@@ -266,7 +266,7 @@ async fn a_full_disk_is_made_room_on() {
         }
         n = other.lsn - FIRST_LSN + 1;
     }
-    // Every segment holds something of shard 1, so that no file can simply go.
+    // Every segment holds data of shard 1, so none can be deleted without compaction.
     let stored = log.tail(1).unwrap() - FIRST_LSN + 1;
     let tail = log.tail(2).unwrap();
     log.trim(2, tail).await.unwrap();

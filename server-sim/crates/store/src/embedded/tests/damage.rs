@@ -5,7 +5,7 @@ use super::*;
 use crate::GapKind;
 use proptest::prelude::*;
 
-/// What a small log was made of: shard and text of each batch, in log order.
+/// The shard and text of each batch of a small log, in log order.
 const BATCHES: [(ShardId, &str); 9] = [
     (1, "alpha"),
     (2, "beta"),
@@ -26,7 +26,7 @@ fn expected(shard: ShardId) -> Vec<&'static str> {
     BATCHES.iter().filter(|(of, _)| *of == shard).map(|(_, text)| *text).collect()
 }
 
-/// A log of several writes, closed properly or not, without the metadata.
+/// Writes a log without metadata, and closes it cleanly if `close` is set.
 async fn written(segment_bytes: u32, close: bool) -> FaultDisk {
     let disk = FaultDisk::new();
     let store = open_with(&disk, EmbeddedOptions { segment_bytes, ..options() }).await.unwrap();
@@ -79,7 +79,7 @@ async fn examine(disk: &FaultDisk) -> Option<Vec<(ShardId, u64)>> {
         let (gaps, batches) = read_all(&log, shard).await;
         assert_unaltered(shard, &batches);
         lost.extend(silently_lost(shard, &gaps, &batches).into_iter().map(|n| (shard, n)));
-        // The log takes new batches, and under LSNs that were not in use.
+        // The log accepts new batches and does not reuse LSNs.
         let appended = log.append(shard, batch("new")).await.unwrap();
         assert!(batches.iter().all(|batch| batch.lsn < appended.lsn));
         let chunk = log.read(shard, appended.lsn, ALL).await.unwrap();
@@ -254,7 +254,7 @@ async fn bytes_of_a_user_never_pass_for_a_frame() {
     let log = store.log();
     log.create_shards(&[spec(1), spec(2)]).await.unwrap();
     log.append(1, batch("secret")).await.unwrap();
-    // A batch whose content is a copy of the log, frames and all.
+    // Append a batch that contains a copy of the log, including its frame headers.
     let copy = disk.content(&newest_segment(&disk)).unwrap();
     log.append(2, batch(copy)).await.unwrap();
     log.append(2, batch("after")).await.unwrap();
@@ -280,7 +280,7 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Random work over three shards, cut by a power loss that spares any part of any unsynced write.
+    /// Runs random operations on three shards, then a power loss that keeps arbitrary parts of unsynced writes.
     #[test]
     fn a_power_loss_at_any_point_keeps_what_was_acknowledged_and_a_prefix_of_the_rest(
         work in prop::collection::vec((1u64..4, 1usize..300), 1..60),

@@ -72,7 +72,7 @@ async fn a_power_loss_leaves_a_prefix_of_what_was_not_acknowledged() {
         let log = store.log();
         log.create_shards(&[spec(1)]).await.unwrap();
         log.append(1, batch("acked")).await.unwrap();
-        // One append blocks the disk, five gather behind it.
+        // One append blocks on the sync, and five queue behind it.
         disk.hold_syncs();
         let mut appends = Vec::new();
         for n in 0..6 {
@@ -97,7 +97,7 @@ async fn a_power_loss_leaves_a_prefix_of_what_was_not_acknowledged() {
 #[tokio::test]
 async fn batches_of_one_shard_are_stored_in_the_order_of_their_first_poll() {
     let disk = FaultDisk::new();
-    // Room for a few batches only, so that most of them wait in line.
+    // The queue holds only a few batches, so most appends wait for capacity.
     let store = open_with(&disk, EmbeddedOptions { queue_bytes: 1024, ..options() }).await.unwrap();
     let log = store.log();
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -146,7 +146,7 @@ async fn what_gathers_during_a_sync_shares_the_next_one() {
     let mut appends = Vec::new();
     for n in 0..500 {
         let mut append = log.append(1 + n % 50, batch("a"));
-        // With a fresh budget one poll goes as far as the queue.
+        // Yield to reset the cooperative budget, so that one poll enqueues the append.
         tokio::task::yield_now().await;
         assert!(futures::poll!(&mut append).is_pending());
         appends.push(append);
@@ -219,7 +219,7 @@ async fn a_full_disk_refuses_batches_stores_nothing_of_them_and_still_trims() {
     assert_eq!(log.tail(1).unwrap(), lsn(stored - 1));
     store.meta().put("key", Bytes::from_static(b"value"), crate::Expect::Any).await.unwrap();
     log.trim(1, lsn(stored - 1)).await.unwrap();
-    // What was trimmed is free again, and the ids go on where they were.
+    // The trimmed space is free again, and LSNs continue without a gap.
     assert_eq!(log.append(1, batch(vec![8; 1000])).await.unwrap().lsn, lsn(stored));
     let log = open(&disk.crash()).await.log();
     assert_eq!((log.trim_point(1).unwrap(), log.tail(1).unwrap()), (lsn(stored), lsn(stored)));
@@ -319,7 +319,7 @@ async fn trims_and_deletions_do_not_wait_for_files_that_go_slowly() {
     log.delete_shards(&[1]).await.unwrap();
     assert_eq!(log.shards(), [spec(2)]);
     assert!(segments(&disk) >= before);
-    // Also after a start the space comes back.
+    // The space is also reclaimed after a restart.
     let crashed = disk.crash();
     let reopened = open_with(&crashed, small()).await.unwrap();
     assert_eq!(reopened.log().trim_point(2).unwrap(), lsn(50));

@@ -25,7 +25,7 @@ async fn a_write_happens_only_if_its_expectation_holds() {
     assert_eq!(value_of(&meta, "k").await, Some(value("b")));
     meta.delete("k", Expect::Version(second)).await.unwrap();
     meta.delete("k", Expect::Any).await.unwrap();
-    // A key that comes back never shows a version it had.
+    // A recreated key never reuses a version.
     assert!(meta.put("k", value("d"), Expect::Absent).await.unwrap() > second);
 }
 
@@ -67,7 +67,7 @@ async fn changes_made_together_share_a_sync() {
     for n in 0..200 {
         let meta = Arc::clone(&meta);
         let mut put = Box::pin(async move { meta.put(&format!("key/{n}"), value("v"), Expect::Any).await });
-        // Polled until it stands in the queue: a poll may stop earlier because the task's budget is used up.
+        // Yield to reset the cooperative budget, so that one poll enqueues the write.
         tokio::task::yield_now().await;
         assert!(futures::poll!(&mut put).is_pending());
         puts.push(put);
@@ -147,7 +147,7 @@ async fn damaged_values_are_never_served() {
             Err(error) => panic!("{error}"),
             Ok(store) => match store.meta().get("streams/s").await {
                 Err(StoreError::Corrupt(_)) => {}
-                // An old copy of the page.
+                // The damage hit an old copy of the page.
                 Ok(Some(found)) => assert_eq!(found.value, value("precious text")),
                 other => panic!("{other:?}"),
             },
@@ -180,7 +180,7 @@ async fn a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_version
     assert_eq!(watch.try_next(), None);
     assert_eq!(others.try_next(), change("b", Some("y"), b));
     assert_eq!(others.try_next(), None);
-    // Versions in a watch are those of a read.
+    // A watch reports the same versions as a read.
     assert_eq!(meta.get("a/1").await.unwrap().unwrap().version, last);
 }
 
@@ -191,7 +191,7 @@ async fn a_change_is_in_every_watch_before_its_write_is_answered() {
     let mut watches = [meta.watch("k/"), meta.watch("k/"), meta.watch("")];
     assert!(meta.settle().await.unwrap());
     for n in 0..50 {
-        // From another task, so that nothing but the order in the engine makes it so.
+        // Write from another task, so that only the engine provides the ordering.
         let writer = Arc::clone(&meta);
         let key = format!("k/{n}");
         tokio::spawn(async move { writer.put(&key, value("v"), Expect::Absent).await })
@@ -291,7 +291,7 @@ async fn a_start_after_a_failed_sync_builds_on_nothing_that_the_disk_does_not_ha
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let key = |n: u32| format!("k/{n:02}");
-    // So many and so long that they lie in many pages.
+    // Write enough data to span many pages.
     let many = (0..40).map(|n| (key(n), value(&"1".repeat(3000)))).collect();
     store.meta().put_many(many, None).await.unwrap();
     disk.fail_sync_and_forget(0);

@@ -36,7 +36,7 @@ async fn open_with(disk: &FaultDisk, options: EmbeddedOptions) -> Result<Embedde
     EmbeddedStore::open(Arc::new(disk.clone()) as Arc<dyn Disk>, options).await
 }
 
-/// The log without the metadata, which take several times as long to open. It ends with its last handle.
+/// Opens only the log, because the metadata takes several times as long. The log closes with its last handle.
 async fn open_log(disk: &FaultDisk, options: EmbeddedOptions) -> Result<Arc<dyn LogStore>> {
     let (log, _writer) = super::open_log(Arc::new(disk.clone()) as Arc<dyn Disk>, options).await?;
     Ok(log)

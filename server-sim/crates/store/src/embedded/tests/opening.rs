@@ -66,7 +66,7 @@ async fn full_segments_are_not_read_to_open_the_log() {
     let strict = EmbeddedOptions { serve_damaged: false, ..quiet() };
     let log = opened(&disk.copy(), strict.clone()).await.unwrap();
     assert_eq!((log.tail(1), log.trim_point(2)), (Ok(lsn(11)), Ok(lsn(4))));
-    // Nothing of it is served, all of it is reported.
+    // The overwritten batches are reported as gaps and never served.
     let (gaps, batches) = read_all(&log, 1).await;
     let lost: u64 = gaps.iter().map(|gap| gap.to - gap.from + 1).sum();
     assert_eq!(lost + batches.len() as u64, 12);
@@ -92,7 +92,7 @@ async fn an_index_cut_or_altered_anywhere_costs_nothing_but_time() {
             }
         }
     }
-    // Of another segment, or none at all.
+    // Replace each index with that of another segment, or remove it.
     let copy = disk.copy();
     for (name, content) in indexes.iter().zip(whole.iter().cycle().skip(1)) {
         copy.replace(name, content.clone());
@@ -174,7 +174,7 @@ async fn an_unfinished_write_is_no_damage_although_there_were_many_more_shards_b
     for _ in 0..17 {
         log.append(2, batch(vec![7; 1000])).await.unwrap();
     }
-    // In the second segment, which goes with the trim.
+    // The deletions are written to the second segment, which the trim removes.
     log.delete_shards(&(3..=200).collect::<Vec<_>>()).await.unwrap();
     log.trim(2, lsn(16)).await.unwrap();
     assert_eq!(with_ending(&disk, ".log").len(), 2);

@@ -33,7 +33,7 @@ async fn a_repeat_of_a_batch_on_its_way_waits_until_that_is_durable() {
     disk.hold_syncs();
     let mut first = log.append(1, stamped("a", 9, 0));
     assert!(futures::poll!(&mut first).is_pending());
-    // The caller is gone; the batch is not.
+    // Cancelling the append does not withdraw the batch.
     drop(first);
     let mut repeat = log.append(1, stamped("a", 9, 0));
     assert!(futures::poll!(&mut repeat).is_pending());
@@ -55,7 +55,7 @@ async fn a_batch_the_full_disk_refused_may_be_sent_again() {
     disk.set_capacity(Some(disk.used()));
     let (b, c) = futures::join!(log.append(1, stamped("b", 9, 1)), log.append(1, stamped("c", 9, 2)));
     assert!(matches!(b, Err(StoreError::DiskFull(_))), "{b:?}");
-    // Refused with its predecessor, or because that was refused before.
+    // The batch fails either together with its predecessor, or with a sequence gap after it.
     assert!(matches!(c, Err(StoreError::DiskFull(_) | StoreError::Stamp(StampError::Gap { .. }))), "{c:?}");
     disk.set_capacity(None);
     assert_eq!(log.append(1, stamped("b", 9, 1)).await.unwrap().lsn, lsn(1));

@@ -148,7 +148,7 @@ async fn retired_identities_stay_retired_when_the_clock_steps_back() {
             let ids: Vec<u64> = stream.shards.iter().map(|shard| shard.id).chain([stream.id.0]).collect();
             assert!(ids.iter().all(|id| *id > highest), "{ids:?} after {highest}");
             highest = ids.into_iter().max().unwrap();
-            // Nothing of it is left to learn from.
+            // Delete the stream, so that the next ids cannot be derived from it.
             streams.delete("s", false, unread).await.unwrap();
         }
         fixture.store.close().await;

@@ -200,7 +200,7 @@ impl Known {
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(64, 256)))]
 
-    /// Against a model that keeps every part it ever saw.
+    /// Compares the window with a model that keeps every part.
     #[test]
     fn behaves_like_a_list_of_all_parts(
         steps in proptest::collection::vec((0u8..9, 0u64..60, 0u32..5), 1..400)
@@ -209,7 +209,7 @@ proptest::proptest! {
         let at = |tick: u64| epoch + Duration::from_nanos(tick);
         let mut window = AckWindow::new(0, epoch);
         let mut model: Vec<Known> = Vec::new();
-        // The batch that is being delivered, and how far it is.
+        // The batch being delivered, and its progress.
         let mut unfinished: Option<Part> = None;
         let (mut position, mut committed_before, mut now) = (0, 0, 100);
         for (step, number, index) in steps {
@@ -272,7 +272,7 @@ proptest::proptest! {
                 let earlier = model.iter().map(|known| known.part.lsn).filter(|lsn| *lsn < first.part.lsn);
                 earlier.max().unwrap_or(0)
             };
-            // What was passed without having been delivered lies between two batches.
+            // The position may skip undelivered LSNs, but only between batches.
             let committed = open.first().map_or(position, before);
             proptest::prop_assert!(window.committed() >= committed && window.committed() <= position);
             proptest::prop_assert!(open.first().is_none_or(|first| window.committed() < first.part.lsn));

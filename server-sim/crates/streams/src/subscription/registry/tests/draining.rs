@@ -37,7 +37,7 @@ async fn a_lost_batch_does_not_hide_open_ones_before_it() {
     let (log, shard) = (store.log(), stream.shards[0].id);
     let lost = log.tail(shard).unwrap() + 1;
     log.outgrow(&[(shard, lost)]).await.unwrap();
-    // Both batches are on their way to a consumer.
+    // Both batches are in flight to a consumer.
     let progress =
         Progress { shard, committed: lost - 2, delivered: lost, begun: 0, unacked: 2, open: Some(lost) };
     assert_eq!(side.subscriptions.is_open(&progress, None).await, Ok(true));

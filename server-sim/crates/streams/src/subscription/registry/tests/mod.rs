@@ -92,7 +92,7 @@ impl Nodes {
         Nodes { store, a, b }
     }
 
-    /// On an engine whose watches may be behind.
+    /// Creates nodes on an engine whose watches may lag.
     async fn unsettled() -> Nodes {
         let store = open_store().await;
         let a = Side::open(&store, FailpointStore::unsettled(store.meta())).await;
@@ -174,7 +174,7 @@ async fn a_subscription_created_between_the_deleters_look_and_its_decision_saves
             let mut asked = a.staged.stop(When::After, Call::Put, "stream/s");
             let deletion = a.deleting("s", force);
             asked.reached().await;
-            // It is there as before.
+            // The stream is unchanged.
             assert_eq!(b.streams.by_name("s"), Some(stream.clone()));
             let mut decides = a.staged.stop(When::Before, Call::Put, "stream/s");
             asked.go();
@@ -204,7 +204,7 @@ async fn a_subscription_whose_stream_was_deleted_while_it_was_written_is_taken_b
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     a.create("s").await.unwrap();
-    // It has found the stream and its shards.
+    // The creation pauses after it has looked up the stream and its shards.
     let mut writes = b.staged.stop(When::Before, Call::Put, "subscription/");
     let creation = b.subscribing("sub", "s");
     writes.reached().await;
@@ -283,7 +283,7 @@ async fn a_decision_is_carried_out_by_whoever_finds_it() {
         if read {
             a.subscribe("sub", "s").await.unwrap();
         }
-        // Dies when all that is left to do is to remove the name.
+        // The deletion crashes just before its last step, which removes the name.
         let mut removes = a.staged.stop(When::Before, Call::Delete, "stream/s");
         let deletion = a.deleting("s", true);
         removes.reached().await;
@@ -332,7 +332,7 @@ async fn a_late_helper_does_not_bring_an_archived_stream_back() {
     let mut archives = a.staged.stop(When::Before, Call::PutMany, "archive/");
     let deletion = a.deleting("s", true);
     archives.reached().await;
-    // The other node needs the name, and then the last reader goes.
+    // The other node reuses the name, and then the last subscription is deleted.
     b.create("s").await.unwrap();
     b.subscriptions.delete("sub", false).await.unwrap();
     archives.go();
@@ -411,7 +411,7 @@ async fn the_last_reader_may_go_while_the_stream_is_archived_for_it() {
     let mut decides = a.staged.stop(When::Before, Call::Put, "stream/s");
     asked.go();
     decides.reached().await;
-    // Nothing is archived yet that it could let go.
+    // The stream is not archived yet, so deleting the subscription cannot drop it.
     b.subscriptions.delete("sub", false).await.unwrap();
     decides.go();
     deletion.await.unwrap().unwrap();
@@ -447,7 +447,7 @@ async fn a_subscription_to_a_stream_that_is_gone_is_removed_by_the_next_start() 
     let creation = b.subscribing("sub", "s");
     writes.reached().await;
     a.delete("s", false).await.unwrap();
-    // Dies right after it wrote.
+    // The creation crashes right after its write.
     let mut looks = b.staged.stop(When::Before, Call::Get, "stream/s");
     writes.go();
     looks.reached().await;
@@ -506,12 +506,12 @@ async fn a_policy_set_elsewhere_is_followed_and_a_change_or_end_elsewhere_ends_w
     a.subscriptions.delete("sub", false).await.unwrap();
     assert!(!b.subscriptions.exists("sub"));
     assert_eq!(live.state().ended().and_then(ServerError::class), Some(Class::SubscriptionInvalidError));
-    // What was found before it was deleted cannot be started any more.
+    // An entry that was looked up before the deletion can no longer be started.
     let claim = b.subscriptions.claim("sub", Claiming::Anyhow).await.unwrap();
     assert_eq!(class(b.subscriptions.start(&entry, claim).await), Class::SubscriptionInvalidError);
 }
 
-/// Whether what was appended to a stream can be read.
+/// Whether the stream's records are still readable.
 async fn readable(store: &EmbeddedStore, stream: &Shards) -> bool {
     let limits = ReadLimits { max_batches: 1, max_bytes: 1 << 20 };
     let shard = stream.shards[0].id;

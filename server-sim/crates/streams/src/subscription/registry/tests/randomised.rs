@@ -28,7 +28,7 @@ async fn change(side: &Side, store: &EmbeddedStore, rng: &mut StdRng, promised: 
     match rng.random_range(0..10) {
         0..=2 => match side.create(stream).await {
             Ok(created) => {
-                // Fails if it is gone already.
+                // The append fails if the stream is already deleted.
                 append(store, &created).await;
             }
             Err(error) => assert_eq!(error.class(), Some(Class::StreamExists), "{error}"),
@@ -98,7 +98,7 @@ async fn play(seed: u64, nodes: Nodes) {
     for (id, (incarnation, stream)) in promised.into_inner().unwrap().kept {
         for side in [&nodes.a, &nodes.b] {
             if side.streams.by_id(stream).is_none() {
-                // Nothing was left of its deleted stream, so it has made room for another one.
+                // The deleted stream had no data left, so it was dropped to make room for another.
                 continue;
             }
             let definition =

@@ -107,7 +107,7 @@ async fn a_move_that_comes_late_does_not_undo_the_next_one() {
     comes_late(false).await;
 }
 
-/// The engine had sent it twice.
+/// The storage engine sent the write twice.
 #[tokio::test]
 async fn nor_does_a_copy_of_one_that_was_answered() {
     comes_late(true).await;
@@ -131,7 +131,7 @@ async fn comes_late(answered: bool) {
     assert_eq!(side.stored_start("sub").await, start);
 }
 
-/// Another node that is asked while this one seems to be gone has it from there.
+/// Another node reads the checkpoint from the store if the owner seems to be down.
 #[tokio::test]
 async fn a_checkpoint_is_told_as_soon_as_the_store_has_it() {
     let store = open_store().await;
@@ -170,7 +170,7 @@ async fn a_copy_of_a_checkpoint_that_comes_late_does_not_undo_the_next_one() {
     checkpoint_comes_late(None).await;
 }
 
-/// The node still has the same claim then.
+/// The node still holds the same claim when delivery restarts.
 #[tokio::test]
 async fn nor_does_it_after_delivery_has_begun_again() {
     checkpoint_comes_late(Some(When::After)).await;
@@ -181,7 +181,7 @@ async fn nor_does_one_written_because_delivery_begins_again() {
     checkpoint_comes_late(Some(When::Before)).await;
 }
 
-/// When delivery begins again, seen from the first write, if it does.
+/// `begins_again` selects whether delivery restarts before the first write, after it, or not at all.
 async fn checkpoint_comes_late(begins_again: Option<When>) {
     let (store, side) = sharing().await;
     let shard = side.create("s").await.unwrap().shards[0].id;
@@ -235,7 +235,7 @@ async fn a_deletion_that_loses_its_claim_deletes_nothing() {
     let subscriptions = side.subscriptions.clone();
     let deletion = tokio::spawn(async move { subscriptions.delete("sub", true).await });
     last.reached().await;
-    // As when it moves to another node.
+    // Release the claim, as when the subscription moves to another node.
     let ownership = &side.subscriptions.ownership;
     ownership.forget(&ownership.held(Kind::Subscription, "sub").unwrap()).await.unwrap();
     last.go();
@@ -253,7 +253,7 @@ async fn a_late_answer_does_not_bring_an_older_definition_back() {
     let change = PolicyChange { redeliver_on_disconnect: Some(true), ..PolicyChange::default() };
     let changing = tokio::spawn(async move { subscriptions.set_policy("sub", change).await });
     written.reached().await;
-    // By the next owner, while this node stands still.
+    // The next owner changes the definition while this node is paused.
     let moved = Definition { incarnation: first.incarnation ^ 1, ..(*first).clone() };
     store.meta().put(&Definition::key("sub"), moved.encode().unwrap(), Expect::Any).await.unwrap();
     assert_eq!(*side.subscriptions.get("sub").unwrap(), moved);

@@ -24,11 +24,11 @@ struct Sim {
     log: BTreeMap<ShardId, Vec<StoredBatch>>,
     now: Instant,
     outboxes: HashMap<ConsumerId, Arc<Outbox>>,
-    /// Shard, LSN, indexes and deliveries of what went to the dead-letter stream.
+    /// The shard, LSN, indexes and delivery count of each dead-lettered batch.
     buried: Vec<(ShardId, Lsn, Vec<u32>, u32)>,
 }
 
-/// What a consumer saw: shard, LSN, indexes.
+/// The shard, LSN and indexes of a delivered batch.
 type WatchEvent = (ShardId, Lsn, Vec<u32>);
 
 fn batch(lsn: Lsn, records: u32, payload: usize) -> StoredBatch {
@@ -134,7 +134,7 @@ impl Sim {
         Some((ids[0].shard_id, ids[0].batch_id, indexes))
     }
 
-    /// Everything that reaches a consumer that takes whatever comes.
+    /// Takes all messages that a consumer can receive.
     fn drain(&mut self, consumer: ConsumerId) -> Vec<WatchEvent> {
         let mut all = Vec::new();
         loop {
@@ -560,7 +560,7 @@ proptest::proptest! {
                 }
             }
         }
-        // One diligent consumer finishes the rest.
+        // One consumer acknowledges all remaining records.
         for consumer in attached {
             sim.detach(consumer);
         }
@@ -750,7 +750,7 @@ fn early_acknowledgements_reach_the_parts_that_come_later() {
     sim.append(1, 1);
     let consumer = sim.attach("a");
     assert_eq!(sim.drain(consumer).len(), 4, "two records each");
-    // Of the batch that is going out, and of the next one.
+    // Acknowledge records of the partly delivered batch and of the next one.
     sim.ack(1, 1, [0, 9, 10, 11]);
     sim.ack(1, 2, [0]);
     assert_eq!(sim.drain(consumer), []);
@@ -804,7 +804,7 @@ fn what_is_left_of_a_batch_that_was_trimmed_counts_as_acknowledged() {
 fn large_batches_that_wait_are_given_back_and_come_all_the_same() {
     let mut sim = Sim::new(100, 20);
     for shard in 1..=20 {
-        // Together more than is kept of what was read ahead.
+        // Together these batches exceed the read-ahead buffer.
         for _ in 0..2 {
             sim.append_bytes(shard, 300, 2000);
         }

@@ -3,7 +3,7 @@
 use super::*;
 use hstreamdb_proto::directives::{self, Directive};
 
-/// A batch as a consumer that reports receives it.
+/// A delivered batch and its directive, as a reporting consumer receives them.
 type Flagged = (WatchEvent, Option<Directive>);
 
 impl Sim {
