@@ -53,8 +53,6 @@ erlang)
     exit 2
     ;;
 esac
-# The commit that `hstream-server --version` shows.
-export HSTREAM_COMMIT=${HSTREAM_COMMIT:-$(git rev-parse --short=7 HEAD 2>/dev/null)}
 # Two calls keep the features of shared dependencies apart, so the server is compiled once for all languages.
 cargo build --locked --release -p hstream-server -p hstream-cli --bin hstream-server --bin hstream
 # The Python module works with every version of Python, so the build needs no interpreter.
