@@ -69,6 +69,8 @@ def environment() -> dict[str, str]:
         "HSTREAM_PORT": "0",
         "HSTREAM_INTERNAL_PORT": "0",
         "HSTREAM_HTTP_PORT": "0",
+        # Python's web server must print its first line at once, also into a file.
+        "PYTHONUNBUFFERED": "1",
     }
 
 

@@ -51,6 +51,8 @@ class Terminal:
             if serves and READY in self.output:
                 self.port = int(PORT.findall(self.output)[0])
                 break
+            if "http.server" in commands[-1] and "Serving HTTP on" in self.output:
+                break
             if time.monotonic() > ends:
                 self.close()
                 return f"still running after {within:.0f} s"
