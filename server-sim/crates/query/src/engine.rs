@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// A query language implementation.
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
-    /// Returns the engine's name and version, such as `hstream-sql 0.6.0`, for `--version` and logging.
+    /// Returns the engine's name and version for `--version` and logging.
     fn version(&self) -> String;
 
     /// Parses one statement. This must be cheap for any input.
