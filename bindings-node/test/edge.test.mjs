@@ -246,7 +246,7 @@ test('opening, appending and closing again and again takes no more memory', { ti
     const least = (some) => [0, 1].map((index) => Math.min(...some.map((sample) => sample[index])))
     const [before, after] = [least(samples.slice(4, 12)), least(samples.slice(12))]
     console.log(...after.map((bytes, index) => (bytes - before[index]) / 2 ** 20))`,
-    { args: ['--expose-gc'], timeout: Math.max(LONG, CYCLES * 100) },
+    { args: ['--expose-gc'], timeout: Math.max(LONG, CYCLES * 20) },
   )
   assert.equal(code, 0, output)
   const [heap, all] = output.split(' ').map(Number)
