@@ -13,7 +13,7 @@ if [ "$(uname -s)" != Linux ]; then
     exit 2
 fi
 
-# Each part is a function part_NAME below. It can run alone, and takes at most 20 minutes on two cores.
+# Each part is a function part_NAME below. It can run alone, and should take at most 20 minutes on two cores.
 all_parts=(client server sql jetstream connectors gossip python node erlang conformance http kubernetes platforms api upgrade quickstarts installs release)
 parts=("$@")
 [ "${1:-}" != all ] || parts=("${all_parts[@]}")
