@@ -27,6 +27,147 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// As [`Engine::begin`].
     fn explain(&self, query: &Query) -> Result<String, SqlError>;
+
+    /// Returns the latest dialect that the engine knows.
+    fn dialect(&self) -> Dialect {
+        Dialect::FIRST
+    }
+
+    /// Like [`Engine::read`], with a dialect and parameters. It also knows the statements of later dialects.
+    ///
+    /// # Errors
+    /// The statement is invalid. The class is [`SqlError::DIALECT`] if it needs a later dialect.
+    fn parse(&self, text: &str, _context: &Context) -> Result<Command, SqlError> {
+        self.read(text).map(Command::Statement)
+    }
+
+    /// Like [`Engine::begin`], for a query that [`Engine::parse`] returned with the same context.
+    ///
+    /// # Errors
+    /// As [`Engine::begin`].
+    fn plan(&self, query: &Query, _context: &Context) -> Result<Box<dyn Operator>, SqlError> {
+        self.begin(query)
+    }
+
+    /// Like [`Engine::explain`], for a query that [`Engine::parse`] returned with the same context.
+    ///
+    /// # Errors
+    /// As [`Engine::begin`].
+    fn describe_plan(&self, query: &Query, _context: &Context) -> Result<String, SqlError> {
+        self.explain(query)
+    }
+
+    /// Returns the name and the expression of each result column. `*` stands for the fields of the source record.
+    ///
+    /// # Errors
+    /// As [`Engine::begin`].
+    fn columns(&self, _query: &Query, _context: &Context) -> Result<Vec<(String, String)>, SqlError> {
+        Ok(Vec::new())
+    }
+
+    /// Returns whether `new` continues with the groups of `old` when it replaces that query.
+    fn keeps_groups(&self, _old: (&Query, &Context), _new: (&Query, &Context)) -> bool {
+        true
+    }
+
+    /// Evaluates a `SELECT` that has no source.
+    ///
+    /// # Errors
+    /// An expression fails.
+    fn evaluate(&self, _select: &Query, _context: &Context) -> Result<Box<dyn RowSet>, SqlError> {
+        Err(SqlError { class: "Codegen", at: None, text: "a SELECT needs a FROM clause".to_owned() })
+    }
+
+    /// Lists the functions, for `SHOW FUNCTIONS`.
+    fn functions(&self) -> Vec<FunctionInfo> {
+        Vec::new()
+    }
+}
+
+/// A version of the query language and of its stored state. A query keeps the dialect in which it was created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Dialect(pub u32);
+
+impl Dialect {
+    /// The dialect of release `bcdba41e`. Its queries store only state that this release can read.
+    pub const FIRST: Dialect = Dialect(1);
+    /// Adds standard SQL, and state format 2.
+    pub const STANDARD: Dialect = Dialect(2);
+}
+
+/// The settings that give a statement its meaning.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Context {
+    /// The dialect of the statement.
+    pub dialect: Dialect,
+    /// The parameter values as JSON: an array for `$1` and `?`, or an object for `$name` and `:name`. Values may have type
+    /// labels such as `$timestamp`. Empty if there are none.
+    pub parameters: String,
+}
+
+impl Context {
+    /// Creates a context without parameters.
+    pub fn new(dialect: Dialect) -> Context {
+        Context { dialect, parameters: String::new() }
+    }
+
+    /// Sets [`Context::parameters`].
+    #[must_use]
+    pub fn with_parameters(self, parameters: impl Into<String>) -> Context {
+        Context { parameters: parameters.into(), ..self }
+    }
+}
+
+/// A parsed statement of any dialect.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Command {
+    /// A kind of statement that every dialect has. A `SELECT` without `FROM` has no sources.
+    Statement(Statement),
+    /// `CREATE STREAM IF NOT EXISTS …` or `CREATE VIEW IF NOT EXISTS …`.
+    IfNotExists(Statement),
+    /// `INSERT INTO stream (…) VALUES (…), (…)` with more than one row.
+    InsertRows {
+        /// The target stream.
+        stream: String,
+        /// The records, in order.
+        records: Vec<Output>,
+    },
+    /// `DESCRIBE [STREAM | VIEW | QUERY | CONNECTOR] name`.
+    Describe(Option<Kind>, String),
+    /// `SHOW FUNCTIONS`.
+    ShowFunctions,
+}
+
+/// The documentation of a function.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FunctionInfo {
+    /// The name in upper case. Each alias has an entry of its own.
+    pub name: String,
+    /// The section of the reference, such as `Strings` or `Aggregates`.
+    pub category: String,
+    /// The call with its arguments, such as `ROUND(x [, digits])`.
+    pub signature: String,
+    /// One sentence.
+    pub description: String,
+}
+
+/// The finite result of a `SELECT`. It is a compact snapshot, and encodes rows only when they are taken.
+pub trait RowSet: Send + fmt::Debug {
+    /// Returns the column names in order.
+    fn columns(&self) -> &[String];
+
+    /// Takes the next rows, up to about `max_bytes` and at least one. Each is an encoded `google.protobuf.Struct`. The vector is
+    /// empty at the end.
+    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes>;
+
+    /// Returns the rows for which an expression of this `SELECT` failed, as the reason, their number and the last message.
+    fn failures(&self) -> Vec<(&'static str, u64, String)>;
+
+    /// Returns the memory that the snapshot uses, in bytes.
+    fn held_bytes(&self) -> usize;
 }
 
 /// A running query.
@@ -72,11 +213,52 @@ pub trait Operator: Send {
         })
     }
 
+    /// Like [`Operator::select`], with a dialect and parameters, for results of any size.
+    ///
+    /// # Errors
+    /// As [`Operator::select`]. The snapshot would take more than `max_bytes`.
+    fn snapshot(
+        &self,
+        _select: &Query,
+        _context: &Context,
+        _max_bytes: usize,
+    ) -> Result<Box<dyn RowSet>, SqlError> {
+        Err(SqlError {
+            class: "Codegen",
+            at: None,
+            text: "only a view can be read without EMIT CHANGES".to_owned(),
+        })
+    }
+
+    /// Tells the operator about its source shards. The runtime calls this before each step.
+    fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
+
+    /// Returns the largest number of rows for the next step. An operator lowers it if one row causes many results.
+    ///
+    /// The runtime then splits its input, also within a stored batch.
+    fn max_step_rows(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Returns whether the query has reached its `LIMIT` and will emit no more results.
+    fn is_finished(&self) -> bool {
+        false
+    }
+
     /// Visits every state entry whose key [belongs](crate::part_of) to the given one of the [`PARTS`](crate::PARTS) parts.
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
 
     /// Returns the approximate memory used by the state, in bytes.
     fn held_bytes(&self) -> usize;
+}
+
+/// The progress of a query in one source shard, counting the rows of the next step as read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShardProgress {
+    /// The source shard.
+    pub shard: ShardId,
+    /// Whether the shard has records that the query has not read yet. Such a shard is not idle.
+    pub has_backlog: bool,
 }
 
 /// The records of one stored batch.
@@ -272,6 +454,9 @@ pub struct SqlError {
 }
 
 impl SqlError {
+    /// The class of an error for a statement that is valid only in a later dialect. The text names the construct.
+    pub const DIALECT: &'static str = "Dialect";
+
     fn place(&self) -> String {
         self.at.map_or_else(String::new, |(line, column)| format!(" at <line {line}, column {column}>"))
     }
