@@ -208,17 +208,7 @@ connect(Url) -> connect(Url, #{}).
 %% `token_provider' returns a token or `{Token, ValidSeconds}' whenever one is needed. `name_resolver' returns the
 %% addresses of a host.
 -spec connect(text(), options()) -> {ok, client()} | {error, error()}.
-connect(Url, Options) ->
-    {[Event, Token, Resolver], Rest} = functions([on_event, token_provider, name_resolver], Options),
-    hstreamdb_reply:call(
-        hstreamdb_nif:connect(
-            hstreamdb_term:text(Url),
-            hstreamdb_term:options(Rest),
-            hstreamdb_listener:answers(Token),
-            hstreamdb_listener:answers(Resolver),
-            hstreamdb_listener:events(client, Event)
-        )
-    ).
+connect(Url, Options) -> hstreamdb_core:connect(Url, Options).
 
 -spec close(client()) -> ok | {error, error()}.
 close(Client) -> close(Client, ?CLOSE_MS).
@@ -228,13 +218,7 @@ close(Client) -> close(Client, ?CLOSE_MS).
 %% It waits for running handlers. Inside a handler of this client it returns immediately, and the client closes after
 %% the handler returns.
 -spec close(client(), non_neg_integer()) -> ok | {error, error()}.
-close(Client, TimeoutMs) ->
-    Handle = handle(Client),
-    Closing = hstreamdb_nif:close(Handle, TimeoutMs),
-    case hstreamdb_consumer:is_handling(Handle) of
-        true -> hstreamdb_reply:ignore(Closing);
-        false -> hstreamdb_reply:call(Closing, TimeoutMs)
-    end.
+close(Client, TimeoutMs) -> hstreamdb_core:close(handle(Client), TimeoutMs).
 
 -spec is_closed(client()) -> boolean().
 is_closed(Client) -> hstreamdb_nif:is_closed(handle(Client)).
@@ -257,7 +241,7 @@ producer(Client, Stream) -> producer(Client, Stream, #{}).
 %% @doc Opens a batching producer for one stream. The optional fun `on_batch' receives the outcome of every batch.
 -spec producer(client(), text(), options()) -> {ok, producer()} | {error, error()}.
 producer(Client, Stream, Options) ->
-    {[Report], Rest} = functions([on_batch], Options),
+    {[Report], Rest} = hstreamdb_core:split_options([on_batch], Options),
     hstreamdb_reply:call(
         hstreamdb_nif:producer(
             handle(Client),
@@ -321,11 +305,7 @@ append_many(Client, Stream, Records) -> append_many(Client, Stream, Records, #{}
 
 %% @doc Like {@link append_many/3}, with the options `compression', `compression_level' and `retry_max_attempts'.
 -spec append_many(client(), text(), [record()], options()) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Client, Stream, Records, Options) ->
-    Encoded = lists:map(fun hstreamdb_term:record/1, Records),
-    hstreamdb_reply:call(
-        hstreamdb_nif:append_batch(handle(Client), hstreamdb_term:text(Stream), Encoded, hstreamdb_term:options(Options))
-    ).
+append_many(Client, Stream, Records, Options) -> hstreamdb_core:append_many(handle(Client), Stream, Records, Options).
 
 %% Pairs of binaries go to the NIF unchanged. Other records are converted first, which raises an error for an invalid
 %% one.
@@ -401,8 +381,7 @@ close_producer(Producer) -> close_producer(Producer, ?CLOSE_MS).
 %% @doc Sends the buffered records and closes the producer. The report counts `acknowledged', `failed' and
 %% `unresolved' records; `shards' breaks down the unresolved ones.
 -spec close_producer(producer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
-close_producer(Producer, TimeoutMs) ->
-    hstreamdb_reply:call(hstreamdb_nif:close_producer(handle(Producer), TimeoutMs), TimeoutMs).
+close_producer(Producer, TimeoutMs) -> hstreamdb_core:close_producer(handle(Producer), TimeoutMs).
 
 -spec subscribe(client(), text()) -> {ok, consumer()} | {error, error()}.
 subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
@@ -415,7 +394,7 @@ subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
 %% Besides the core's options, it takes `active' (see {@link set_active/2}) and the fun `on_event'.
 -spec subscribe(client(), text(), options()) -> {ok, consumer()} | {error, error()}.
 subscribe(Client, Subscription, Options) ->
-    {[Event, Active], Rest} = functions([on_event, active], Options),
+    {[Event, Active], Rest} = hstreamdb_core:split_options([on_event, active], Options),
     Subscribed = hstreamdb_reply:call(
         hstreamdb_nif:subscribe(
             handle(Client),
@@ -498,7 +477,7 @@ unsubscribe({Handle, _} = Consumer, TimeoutMs) ->
     Unseen = [Batch || {hstreamdb_records, {From, _}, #{handle := Batch}} <- Mailbox, From =:= Handle],
     _ = [hstreamdb_nif:return_unseen(Handle, Batch) || Batch <- Unseen],
     Leaving = hstreamdb_nif:unsubscribe(Handle, TimeoutMs),
-    case hstreamdb_consumer:is_handling(Consumer) of
+    case hstreamdb_core:is_handling(Consumer) of
         true ->
             ok = hstreamdb_reply:ignore(Leaving),
             {ok, #{clean => false, unsent_acks => 0, unfinished_handlers => 1}};
@@ -530,19 +509,14 @@ single_shard_reader(Client, Stream, Options) ->
 
 %% @doc Opens a reader for the records of one key.
 -spec key_reader(client(), text(), key(), options()) -> {ok, reader()} | {error, error()}.
-key_reader(Client, Stream, Key, Options) ->
-    hstreamdb_reply:call(
-        hstreamdb_nif:key_reader(
-            handle(Client), hstreamdb_term:text(Stream), hstreamdb_term:key(Key), hstreamdb_term:options(Options)
-        )
-    ).
+key_reader(Client, Stream, Key, Options) -> hstreamdb_core:key_reader(handle(Client), Stream, Key, Options).
 
 %% @doc Returns the records of the next batch, or `eof' at the end.
 %%
 %% No batch is lost after `timeout' or if the waiting process exits: the next call returns it. After `codec' (the batch
 %% cannot be decoded), the next call continues with the following batch. Processes that share a reader take turns.
 -spec read(reader(), non_neg_integer()) -> {ok, [received()]} | eof | {error, error()}.
-read(Reader, TimeoutMs) -> hstreamdb_reply:call(hstreamdb_nif:read(Reader, TimeoutMs), TimeoutMs).
+read(Reader, TimeoutMs) -> hstreamdb_core:read(Reader, TimeoutMs).
 
 %% @doc Returns a reader's `position', `gap_count' and most recent `gaps' (missing records). Pass `position' as `from'
 %% to resume after the last batch read. A polled reader also has `reader_id'.
@@ -552,7 +526,7 @@ reader_info(Reader) -> hstreamdb_nif:reader_info(Reader).
 
 -spec close_reader(reader() | polled_reader()) -> ok | {error, error()}.
 close_reader({polled, Reader}) -> hstreamdb_reply:call(hstreamdb_nif:close_polled(Reader));
-close_reader(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader)).
+close_reader(Reader) -> hstreamdb_core:close_reader(Reader).
 
 %% @doc Opens a server-side reader that is polled for batches. Takes the options of {@link shard_reader/4},
 %% `reader_id', and `timeout_ms' (default 0), which is how long a read waits for records.
@@ -743,19 +717,7 @@ read_stream_key(Name, Key, Limits, Fold) -> hstreamdb_published:read_key(Name, K
 
 %% Runs a management call. Options are the call's named arguments (`named'), or those of the object that it creates
 %% (`options').
-manage(Client, Name, Placed, Form, Options) ->
-    {TotalMs, Named} = total_timeout(hstreamdb_term:options(Options)),
-    Arguments =
-        case Form of
-            options -> [{options, Named} | Placed];
-            named -> maps:to_list(Named) ++ Placed
-        end,
-    hstreamdb_reply:call(hstreamdb_nif:call(handle(Client), Name, Arguments, TotalMs), TotalMs).
-
-total_timeout(#{<<"total_timeout_ms">> := TotalMs} = Options) when is_integer(TotalMs), TotalMs > 0 ->
-    {TotalMs, maps:remove(<<"total_timeout_ms">>, Options)};
-total_timeout(Options) ->
-    {0, Options}.
+manage(Client, Name, Placed, Form, Options) -> hstreamdb_core:manage(handle(Client), Name, Placed, Form, Options).
 
 created({ok, _}) -> ok;
 created({error, _} = Error) -> Error.
@@ -766,25 +728,8 @@ fields(_Name, {error, _} = Error) -> Error.
 prefixed(Options) when is_map(Options) -> Options;
 prefixed(Prefix) -> #{prefix => Prefix}.
 
-%% Splits the named Erlang-only options from those of the core.
-functions(_Names, Options) when not is_map(Options) ->
-    %% The error omits the options, which may contain a password.
-    error({badmap, options});
-functions(Names, Options) ->
-    Taken = [maps:get(Name, Options, maps:get(atom_to_binary(Name), Options, undefined)) || Name <- Names],
-    Given = [
-        case hstreamdb_term:is_nothing(Each) of
-            true -> undefined;
-            false -> Each
-        end
-     || Each <- Taken
-    ],
-    {Given, maps:without(Names ++ [atom_to_binary(Name) || Name <- Names], Options)}.
-
-handle(Handle) when is_reference(Handle) -> Handle;
-handle(#{handle := Handle}) -> Handle;
 handle(Name) ->
-    case hstreamdb_names:handle(Name) of
+    case hstreamdb_core:handle(Name) of
         {published, _} -> hstreamdb_published:producer(Name);
         Handle -> Handle
     end.

@@ -19,7 +19,8 @@ stop(_Manager) -> ok.
 
 -spec choose_shard(t(), hstreamdb:key()) -> {ok, integer(), t()} | {error, term()}.
 choose_shard(#{client := Client, stream := Stream} = Manager, Key) ->
-    case hstreamdb:shard_for_key(Client, Stream, hstreamdb_term:key(Key)) of
+    Arguments = [{stream, hstreamdb_term:text(Stream)}, {key, hstreamdb_term:key(Key)}],
+    case hstreamdb_core:manage(hstreamdb_core:handle(Client), shard_for_key, Arguments, named, #{}) of
         {ok, #{id := Id}} -> {ok, Id, Manager};
         {error, Error} -> {error, hstreamdb_client:error_reason(Error)}
     end.

@@ -52,6 +52,7 @@
 -define(SHOWN, [url, username, host_mapping, grpc_timeout, reap_channel]).
 %% The upstream client's default request timeout.
 -define(GRPC_TIMEOUT_MS, 5000).
+-define(CLOSE_MS, 30000).
 -define(READ_MS, 60000).
 
 -spec start(options()) -> {ok, t()} | {error, term()}.
@@ -79,7 +80,7 @@ connected({error, _} = Error) ->
 
 open(Options) ->
     {Url, Core} = core_options(Options),
-    hstreamdb:connect(Url, Core).
+    hstreamdb_core:connect(Url, Core).
 
 -spec create(options()) -> {ok, t()} | {error, term()}.
 create(Options) -> create("hstreamdb-client-" ++ integer_to_list(erlang:unique_integer([positive])), Options).
@@ -123,14 +124,14 @@ connect(Client, Host, Port, RpcOptions) ->
     start(Options#{url := unicode:characters_to_binary(Other), rpc_options => Merged}).
 
 -spec reconnect(t()) -> ok | {error, term()}.
-reconnect(Client) -> result(hstreamdb:reconnect(handle(Client))).
+reconnect(Client) -> result(manage(Client, reconnect, [], #{})).
 
 -spec stop(t() | name()) -> ok.
 stop(Client) ->
     case find(Client) of
         {ok, Name, Handle} ->
             ok = hstreamdb_names:forget({?MODULE, Name}),
-            _ = hstreamdb:close(Handle),
+            _ = hstreamdb_core:close(Handle, ?CLOSE_MS),
             ok;
         error ->
             ok
@@ -162,7 +163,7 @@ metadata(Client) -> maps:get(metadata, options(Client), #{}).
 
 -spec echo(t()) -> ok | {error, term()}.
 echo(Client) ->
-    case hstreamdb:echo(handle(Client), <<"ping">>) of
+    case manage(Client, echo, [{message, <<"ping">>}], #{}) of
         {ok, _} -> ok;
         {error, Error} -> {error, error_reason(Error)}
     end.
@@ -171,19 +172,24 @@ echo(Client) ->
 create_stream(Client, Name, Replicas, BacklogSecs, Shards) ->
     Options = #{backlog_duration_secs => BacklogSecs, shard_count => Shards},
     %% 1 is also the usual default, so it is treated as unspecified.
-    Copies =
+    Replication =
         case Replicas of
             1 -> #{};
             _ -> #{replication_factor => Replicas}
         end,
-    result(hstreamdb:create_stream(handle(Client), Name, maps:merge(Options, Copies))).
+    Arguments = [{name, hstreamdb_term:text(Name)}],
+    case hstreamdb_core:manage(handle(Client), create_stream, Arguments, options, maps:merge(Options, Replication)) of
+        {ok, _} -> ok;
+        {error, _} = Error -> result(Error)
+    end.
 
 -spec delete_stream(t(), stream()) -> ok | {error, term()}.
 delete_stream(Client, Name) -> delete_stream(Client, Name, true, true).
 
 -spec delete_stream(t(), stream(), boolean(), boolean()) -> ok | {error, term()}.
 delete_stream(Client, Name, IgnoreMissing, Force) ->
-    result(hstreamdb:delete_stream(handle(Client), Name, #{ignore_missing => IgnoreMissing, force => Force})).
+    Options = #{ignore_missing => IgnoreMissing, force => Force},
+    result(manage(Client, delete_stream, [{name, hstreamdb_term:text(Name)}], Options)).
 
 -spec list_shards(t(), stream()) -> {ok, [map()]} | {error, term()}.
 list_shards(Client, Stream) ->
@@ -195,19 +201,21 @@ list_shards(Client, Stream) ->
             endHashRangeKey => integer_to_binary(End)
         }
     end,
-    result(hstreamdb:list_shards(handle(Client), Stream), fun(Shards) -> lists:map(Shard, Shards) end).
+    Listed = manage(Client, list_shards, [{stream, hstreamdb_term:text(Stream)}], #{}),
+    result(Listed, fun(Shards) -> lists:map(Shard, Shards) end).
 
 -spec lookup_shard(t(), integer()) -> {ok, {binary(), inet:port_number()}} | {error, term()}.
-lookup_shard(Client, ShardId) -> result(hstreamdb:lookup_shard(handle(Client), ShardId), fun address/1).
+lookup_shard(Client, ShardId) -> result(manage(Client, lookup_shard, [{shard_id, ShardId}], #{}), fun address/1).
 
 %% @doc Returns the node that owns a resource. `Type' is the protocol's number, from 0 for a stream to 6 for a view.
 -spec lookup_resource(t(), 0..6, stream()) -> {ok, {binary(), inet:port_number()}} | {error, term()}.
 lookup_resource(Client, Type, Id) ->
     Kind = lists:nth(Type + 1, [stream, subscription, shard, shard_reader, connector, query, view]),
-    result(hstreamdb:lookup_resource(handle(Client), Kind, Id), fun address/1).
+    Arguments = [{kind, hstreamdb_term:text(Kind)}, {id, hstreamdb_term:text(Id)}],
+    result(manage(Client, lookup_resource, Arguments, #{}), fun address/1).
 
 -spec lookup_key(t(), stream()) -> {ok, {binary(), inet:port_number()}} | {error, term()}.
-lookup_key(Client, Key) -> result(hstreamdb:lookup_key(handle(Client), Key), fun address/1).
+lookup_key(Client, Key) -> result(manage(Client, lookup_key, [{key, hstreamdb_term:text(Key)}], #{}), fun address/1).
 
 address(#{address := Address}) ->
     [Host, Port] = string:split(Address, ":", trailing),
@@ -221,7 +229,7 @@ append(Client, Request) -> append(Client, Request, #{}).
 append(Client, #{stream_name := Stream, records := Records} = Request, _Options) ->
     Keyed = [{maps:get(key, Header, <<>>), Record} || #{header := Header} = Record <- Records],
     Compression = #{compression => maps:get(compression_type, Request, none)},
-    Appended = hstreamdb:append_many(handle(Client), Stream, Keyed, Compression),
+    Appended = hstreamdb_core:append_many(handle(Client), Stream, Keyed, Compression),
     result(Appended, fun(Ids) -> #{recordIds => lists:map(fun id_to_map/1, Ids)} end).
 
 -spec trim(t(), stream(), [hrecord_id()]) -> {ok, #{integer() => binary()}} | {error, term()}.
@@ -229,10 +237,9 @@ trim(Client, Stream, Ids) -> trim(Client, Stream, Ids, ?GRPC_TIMEOUT_MS).
 
 -spec trim(t(), stream(), [hrecord_id()], pos_integer()) -> {ok, #{integer() => binary()}} | {error, term()}.
 trim(Client, Stream, Ids, TimeoutMs) ->
-    Points = hstreamdb:trim_shards(handle(Client), Stream, lists:map(fun id_from_map/1, Ids), #{
-        total_timeout_ms => TimeoutMs
-    }),
-    Point = fun(#record_id{shard_id = Shard} = Id) -> {Shard, hstreamdb:record_id_to_binary(Id)} end,
+    Arguments = [{stream, hstreamdb_term:text(Stream)}, {ids, lists:map(fun id_from_map/1, Ids)}],
+    Points = manage(Client, trim_shards, Arguments, #{total_timeout_ms => TimeoutMs}),
+    Point = fun(#record_id{shard_id = Shard} = Id) -> {Shard, hstreamdb_term:id_to_binary(Id)} end,
     result(Points, fun(Found) -> maps:from_list(lists:map(Point, Found)) end).
 
 %% @doc Returns the handle for {@link fold_key_read_gstream/6}. It opens nothing yet.
@@ -247,12 +254,12 @@ read_key_gstream(Client) ->
 fold_key_read_gstream(Client, Stream, Key, Limits, Fun, Acc) ->
     Bounds = maps:from_list([{Name, offset(Offset)} || {Name, Offset} <- maps:to_list(maps:with([from, until], Limits))]),
     %% Without `until', upstream servers also stop at the newest record.
-    case hstreamdb:key_reader(handle(Client), Stream, Key, maps:merge(#{until => latest}, Bounds)) of
+    case hstreamdb_core:key_reader(handle(Client), Stream, Key, maps:merge(#{until => latest}, Bounds)) of
         {ok, Reader} ->
             try
                 fold(Reader, maps:get(readRecordCount, Limits, infinity), Fun, Acc)
             after
-                hstreamdb:close_reader(Reader)
+                hstreamdb_core:close_reader(Reader)
             end;
         {error, Error} ->
             {error, error_reason(Error)}
@@ -261,7 +268,7 @@ fold_key_read_gstream(Client, Stream, Key, Limits, Fun, Acc) ->
 fold(_Reader, 0, Fun, Acc) ->
     {ok, Fun(eos, Acc)};
 fold(Reader, Left, Fun, Acc) ->
-    case hstreamdb:read(Reader, ?READ_MS) of
+    case hstreamdb_core:read(Reader, ?READ_MS) of
         {ok, Records} ->
             Taken =
                 case Left of
@@ -278,6 +285,8 @@ fold(Reader, Left, Fun, Acc) ->
 
 left(infinity, _Taken) -> infinity;
 left(Left, Taken) -> Left - Taken.
+
+manage(Client, Name, Arguments, Options) -> hstreamdb_core:manage(handle(Client), Name, Arguments, named, Options).
 
 result(Result) -> result(Result, fun(Value) -> Value end).
 

@@ -68,8 +68,6 @@ when
 -define(CLOSE_MS, 30000).
 %% Maximum length of the text of a handler's error.
 -define(MAX_REASON, 1000).
-%% The process dictionary key that holds the client and the consumer while a handler runs.
--define(HANDLING, '$hstreamdb_handling').
 
 -record(state, {
     options :: options(),
@@ -94,11 +92,7 @@ start_link(Given) ->
 
 %% @private Whether the calling process is running a handler of this client or consumer, and so must not wait for it.
 -spec is_handling(hstreamdb:client() | hstreamdb:consumer()) -> boolean().
-is_handling(Handle) ->
-    case get(?HANDLING) of
-        {Client, Consumer} -> Handle =:= Client orelse Handle =:= Consumer;
-        undefined -> false
-    end.
+is_handling(Handle) -> hstreamdb_core:is_handling(Handle).
 
 %% @private
 -spec init(options()) -> {ok, #state{}, {continue, subscribe}} | {stop, term()}.
@@ -215,7 +209,7 @@ handle(Task, #{records := {error, #{message := Message}}}, State) ->
     ok = hstreamdb_nif:handled(Task, Message),
     {noreply, State};
 handle(Task, Batch, #state{module = Module, user = User, consumer = Consumer, client = {Client, _}} = State) ->
-    put(?HANDLING, {Client, Consumer}),
+    ok = hstreamdb_core:enter_handler(Client, Consumer),
     try Module:handle_records(Batch, User) of
         {ok, Next} ->
             ok = hstreamdb_nif:handled(Task, <<>>),
@@ -234,7 +228,7 @@ handle(Task, Batch, #state{module = Module, user = User, consumer = Consumer, cl
             ok = hstreamdb_nif:handled(Task, <<"the handler crashed">>),
             erlang:raise(Class, Reason, hstreamdb_secret:without_arguments(Stack))
     after
-        erase(?HANDLING)
+        hstreamdb_core:leave_handler()
     end.
 
 reason(Reason) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 20], [{chars_limit, ?MAX_REASON}])).

@@ -46,17 +46,17 @@ start(Handle) -> proc_lib:spawn(?MODULE, loop, [Handle]).
 -spec loop(fun((term()) -> term())) -> ok.
 loop(Handle) ->
     receive
-        {hstreamdb_told, Listener, Dropped, What} ->
-            hear(Handle, What, Dropped),
-            _ = hstreamdb_nif:heard(Listener),
+        {hstreamdb_notification, Listener, Dropped, What} ->
+            dispatch(Handle, What, Dropped),
+            _ = hstreamdb_nif:notification_handled(Listener),
             ?MODULE:loop(Handle);
-        hstreamdb_over ->
+        hstreamdb_listener_closed ->
             ok;
         _ ->
             ?MODULE:loop(Handle)
     end.
 
-hear(Handle, What, Dropped) ->
+dispatch(Handle, What, Dropped) ->
     try
         _ = Handle(with_dropped(What, Dropped)),
         ok

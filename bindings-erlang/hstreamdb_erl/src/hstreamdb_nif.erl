@@ -16,7 +16,7 @@
     append/3,
     append_large/3,
     append_converted/3,
-    append_untold/2,
+    append_no_reply/2,
     append_batch/4,
     flush/1,
     flush_key/2,
@@ -57,7 +57,7 @@
     hrecord_decode/1,
     stop_waiting/1,
     wait_again/1,
-    heard/1,
+    notification_handled/1,
     answer/4,
     next_log/0,
     version/0
@@ -73,7 +73,7 @@
     append/3,
     append_large/3,
     append_converted/3,
-    append_untold/2,
+    append_no_reply/2,
     append_batch/4,
     flush/1,
     flush_key/2,
@@ -114,7 +114,7 @@
     hrecord_decode/1,
     stop_waiting/1,
     wait_again/1,
-    heard/1,
+    notification_handled/1,
     answer/4,
     next_log/0,
     version/0
@@ -173,8 +173,8 @@ append_large(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
 -spec append_converted(reference(), [tuple()], boolean()) -> handed().
 append_converted(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
 
--spec append_untold(reference(), [tuple()]) -> ok | failed().
-append_untold(_Producer, _Records) -> erlang:nif_error(not_loaded).
+-spec append_no_reply(reference(), [tuple()]) -> ok | failed().
+append_no_reply(_Producer, _Records) -> erlang:nif_error(not_loaded).
 
 -spec append_batch(reference(), binary(), [tuple()], map()) -> started().
 append_batch(_Client, _Stream, _Records, _Options) -> erlang:nif_error(not_loaded).
@@ -297,8 +297,8 @@ stop_waiting(_Reference) -> erlang:nif_error(not_loaded).
 -spec wait_again(reference()) -> ok | delivered | failed().
 wait_again(_Reference) -> erlang:nif_error(not_loaded).
 
--spec heard(reference()) -> boolean().
-heard(_Listener) -> erlang:nif_error(not_loaded).
+-spec notification_handled(reference()) -> boolean().
+notification_handled(_Listener) -> erlang:nif_error(not_loaded).
 
 -spec answer(reference(), [binary()], non_neg_integer(), binary()) -> ok.
 answer(_Question, _Texts, _ValidMs, _Problem) -> erlang:nif_error(not_loaded).

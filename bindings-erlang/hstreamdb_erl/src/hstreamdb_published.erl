@@ -85,7 +85,7 @@ append(Name, Records) ->
 listed(Records) when is_list(Records) -> Records;
 listed(Record) -> [Record].
 
-append_with_callback(Producer, Encoded) -> reason(hstreamdb_nif:append_untold(Producer, Encoded)).
+append_with_callback(Producer, Encoded) -> reason(hstreamdb_nif:append_no_reply(Producer, Encoded)).
 
 -spec append_sync(hstreamdb_names:name(), hstreamdb:record(), timeout()) ->
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
@@ -143,12 +143,12 @@ start_reader(Name, Options) ->
 start_reader_of(Name, #{stream := Stream} = Options) ->
     Open = fun(none) ->
         {Url, Core} = hstreamdb_client:core_options(client_options(Options)),
-        case hstreamdb:connect(Url, Core) of
+        case hstreamdb_core:connect(Url, Core) of
             {ok, Client} -> {ok, {reader, Client, Stream}};
             {error, _} = Error -> Error
         end
     end,
-    Spec = #{open => Open, close => fun({reader, Client, _}) -> hstreamdb:close(Client, ?STOP_MS) end},
+    Spec = #{open => Open, close => fun({reader, Client, _}) -> hstreamdb_core:close(Client, ?STOP_MS) end},
     Start = {hstreamdb_handle_owner, start_link, [{reader, Name}, Spec]},
     started(hstreamdb_sup:start_named(#{id => {reader, Name}, start => Start, shutdown => 2 * ?STOP_MS})).
 
@@ -196,7 +196,7 @@ open(Options) ->
 
 opened(#{stream := Stream} = Options) ->
     {Url, Core} = hstreamdb_client:core_options(client_options(Options)),
-    case hstreamdb:connect(Url, Core) of
+    case hstreamdb_core:connect(Url, Core) of
         {ok, Client} ->
             Opened = hstreamdb_nif:producer(
                 Client,
@@ -209,7 +209,7 @@ opened(#{stream := Stream} = Options) ->
                 {ok, Producer} ->
                     {ok, {Client, Producer}};
                 {error, _} = Error ->
-                    _ = hstreamdb:close(Client, ?STOP_MS),
+                    _ = hstreamdb_core:close(Client, ?STOP_MS),
                     Error
             end;
         {error, _} = Error ->
@@ -293,8 +293,8 @@ terminate(_Reason, #state{open = undefined, queue = Queue, options = Options}) -
     end,
     ok;
 terminate(_Reason, #state{open = {Client, Producer}, options = Options}) ->
-    _ = hstreamdb:close_producer(Producer, maps:get(stop_timeout, hstreamdb_secret:show(Options), ?STOP_MS)),
-    _ = hstreamdb:close(Client, ?STOP_MS),
+    _ = hstreamdb_core:close_producer(Producer, maps:get(stop_timeout, hstreamdb_secret:show(Options), ?STOP_MS)),
+    _ = hstreamdb_core:close(Client, ?STOP_MS),
     ok.
 
 %% Omits the queued records from crash reports and `sys:get_status/1'.

@@ -46,17 +46,17 @@ fn connect<'a>(
         let client =
             set_all(builder, options, |builder, name, value| builder.set(name, value))?.connect().await?;
         if let Some(events) = events {
-            runtime()?.spawn_detached(pass_on(client.events(), events))?;
+            runtime()?.spawn_detached(forward_events(client.events(), events))?;
         }
         Ok(client)
     };
     start(env, connect, |env, client| (atoms::ok(), ResourceArc::new(ClientResource(client))).encode(env))
 }
 
-async fn pass_on(mut events: Events, speaker: ListenerSender) {
+async fn forward_events(mut events: Events, sender: ListenerSender) {
     while let Some(event) = events.next().await {
         let is_last = matches!(event, ClientEvent::Closed);
-        speaker.notify(|env| fields_term(env, client_event(event)));
+        sender.notify(|env| fields_term(env, client_event(event)));
         if is_last {
             return;
         }

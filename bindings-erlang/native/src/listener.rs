@@ -8,7 +8,7 @@ use std::sync::{
 };
 
 mod atoms {
-    rustler::atoms! { hstreamdb_told, hstreamdb_over }
+    rustler::atoms! { hstreamdb_notification, hstreamdb_listener_closed }
 }
 
 /// Maximum backlog of a listener. Further messages are dropped and counted, unless the listener is lossless.
@@ -17,7 +17,7 @@ const CAPACITY: usize = 1024;
 /// State shared by the listener process and its sender. Erlang sees it as a reference.
 pub struct Listener {
     process: LocalPid,
-    hears_all: bool,
+    is_lossless: bool,
     waiting: AtomicUsize,
     dropped: AtomicU64,
 }
@@ -32,9 +32,9 @@ pub struct ListenerSender(Arc<Source>);
 struct Source(ResourceArc<Listener>);
 
 impl ListenerSender {
-    fn new(process: LocalPid, hears_all: bool) -> Self {
+    fn new(process: LocalPid, is_lossless: bool) -> Self {
         let listener =
-            Listener { process, hears_all, waiting: AtomicUsize::new(0), dropped: AtomicU64::new(0) };
+            Listener { process, is_lossless, waiting: AtomicUsize::new(0), dropped: AtomicU64::new(0) };
         ListenerSender(Arc::new(Source(ResourceArc::new(listener))))
     }
 
@@ -50,20 +50,22 @@ impl ListenerSender {
 
     /// Whether a lossless listener has reached its maximum backlog.
     pub fn is_behind(&self) -> bool {
-        self.0.0.hears_all && self.0.0.waiting.load(Relaxed) >= CAPACITY
+        self.0.0.is_lossless && self.0.0.waiting.load(Relaxed) >= CAPACITY
     }
 
-    /// Sends `{hstreamdb_told, Listener, Dropped, What}`, where `Dropped` counts the messages dropped before it. Never
+    /// Sends `{hstreamdb_notification, Listener, Dropped, What}`, where `Dropped` counts the messages dropped before it. Never
     /// blocks. Must not be called on a VM thread.
     pub fn notify(&self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) {
         let listener = &self.0.0;
-        if listener.waiting.fetch_add(1, Relaxed) >= CAPACITY && !listener.hears_all {
+        if listener.waiting.fetch_add(1, Relaxed) >= CAPACITY && !listener.is_lossless {
             listener.waiting.fetch_sub(1, Relaxed);
             listener.dropped.fetch_add(1, Relaxed);
             return;
         }
         let dropped = listener.dropped.swap(0, Relaxed);
-        send(&listener.process, |env| (atoms::hstreamdb_told(), listener, dropped, build(env)).encode(env));
+        send(&listener.process, |env| {
+            (atoms::hstreamdb_notification(), listener, dropped, build(env)).encode(env)
+        });
     }
 }
 
@@ -73,7 +75,7 @@ impl Drop for Source {
         let process = self.0.process;
         if let Ok(runtime) = runtime() {
             let _ = runtime.spawn_detached(async move {
-                send(&process, |env| atoms::hstreamdb_over().encode(env));
+                send(&process, |env| atoms::hstreamdb_listener_closed().encode(env));
             });
         }
     }
@@ -81,6 +83,6 @@ impl Drop for Source {
 
 /// Reports that the process has handled a message.
 #[rustler::nif]
-fn heard(listener: ResourceArc<Listener>) -> bool {
+fn notification_handled(listener: ResourceArc<Listener>) -> bool {
     listener.waiting.fetch_sub(1, Relaxed) > 0
 }

@@ -46,7 +46,7 @@ impl ProducerResource {
     }
 }
 
-/// Opens a producer. `reports` receives batch reports and `results` the outcomes of `append_untold/2`. Each is a pid or
+/// Opens a producer. `reports` receives batch reports and `results` the outcomes of `append_no_reply/2`. Each is a pid or
 /// `undefined`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn producer<'a>(
@@ -182,7 +182,7 @@ fn append_batch<'a>(
 /// Submits records without a reply. The producer's result listener receives one list per call, with the id or error of
 /// each record.
 #[rustler::nif(schedule = "DirtyCpu")]
-fn append_untold<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, records: Term<'a>) -> Term<'a> {
+fn append_no_reply<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, records: Term<'a>) -> Term<'a> {
     let batch = match batch_from(records) {
         Ok(batch) => batch,
         Err(error) => return error_term(env, &error),

@@ -167,14 +167,14 @@ fn position_fields(position: &StreamPosition, gaps: Vec<ReadGap>, gap_count: u64
 /// Returns the reader's position and gaps.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn reader_info<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>) -> Term<'a> {
-    let (handout, reader) = (&reader.0, reader.0.source());
-    fields_term(env, position_fields(&handout.position(), reader.gaps(), reader.gap_count()))
+    let (cancel_safe, reader) = (&reader.0, reader.0.source());
+    fields_term(env, position_fields(&cancel_safe.position(), reader.gaps(), reader.gap_count()))
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
 fn polled_reader_info<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>) -> Term<'a> {
-    let (handout, reader) = (&reader.0, reader.0.source());
-    let mut fields = position_fields(&handout.position(), reader.gaps(), reader.gap_count());
+    let (cancel_safe, reader) = (&reader.0, reader.0.source());
+    let mut fields = position_fields(&cancel_safe.position(), reader.gaps(), reader.gap_count());
     fields.push(("reader_id", reader.reader_id().into()));
     fields_term(env, fields)
 }

@@ -177,8 +177,8 @@ fn share<'a>(env: Env<'a>, payloads: &[&[u8]], terms: &mut Vec<Term<'a>>) {
     let mut binary = NewBinary::new(env, payloads.iter().map(|payload| payload.len()).sum());
     let mut free = binary.as_mut_slice();
     for payload in payloads {
-        let (place, rest) = free.split_at_mut(payload.len());
-        place.copy_from_slice(payload);
+        let (target, rest) = free.split_at_mut(payload.len());
+        target.copy_from_slice(payload);
         free = rest;
     }
     let binary = Binary::from(binary);

@@ -72,8 +72,8 @@ pub fn json_term(env: Env<'_>, json: Json) -> Term<'_> {
         Json::Array(items) => {
             items.into_iter().map(|item| json_term(env, item)).collect::<Vec<_>>().encode(env)
         }
-        Json::Object(members) => {
-            map(env, members.into_iter().map(|(name, value)| (name.encode(env), json_term(env, value))))
+        Json::Object(entries) => {
+            map(env, entries.into_iter().map(|(name, value)| (name.encode(env), json_term(env, value))))
         }
     }
 }
@@ -123,7 +123,7 @@ fn nested(term: Term<'_>, depth: usize) -> Result<Value, Refusal> {
         }
         TermType::Map => match elixir::content(term).transpose().map_err(refuse)? {
             Some(Content::Text(text)) => Ok(Value::Text(text)),
-            Some(Content::Items(members)) => list_value(members.map(|(member, _)| member), depth),
+            Some(Content::Items(entries)) => list_value(entries.map(|(member, _)| member), depth),
             None => map_value(term, depth),
         },
         TermType::Tuple => tuple_value(term),

@@ -1,0 +1,117 @@
+%% @private Calls of the Rust core on native handles. The `hstreamdb' module resolves names and forwards to these; the
+%% modules that `hstreamdb' itself calls use them directly.
+-module(hstreamdb_core).
+
+-include("hstreamdb.hrl").
+
+-export([connect/2, close/2, manage/5, append_many/4, close_producer/2, key_reader/4, read/2, close_reader/1]).
+-export([handle/1, split_options/2, enter_handler/2, leave_handler/0, is_handling/1]).
+
+%% The process dictionary key that holds the client and the consumer while a handler runs.
+-define(HANDLING, '$hstreamdb_handling').
+
+-spec connect(hstreamdb:text(), hstreamdb:options()) -> {ok, hstreamdb:client()} | {error, hstreamdb:error()}.
+connect(Url, Options) ->
+    {[Event, Token, Resolver], Rest} = split_options([on_event, token_provider, name_resolver], Options),
+    hstreamdb_reply:call(
+        hstreamdb_nif:connect(
+            hstreamdb_term:text(Url),
+            hstreamdb_term:options(Rest),
+            hstreamdb_listener:answers(Token),
+            hstreamdb_listener:answers(Resolver),
+            hstreamdb_listener:events(client, Event)
+        )
+    ).
+
+-spec close(reference(), non_neg_integer()) -> ok | {error, hstreamdb:error()}.
+close(Client, TimeoutMs) ->
+    Closing = hstreamdb_nif:close(Client, TimeoutMs),
+    case is_handling(Client) of
+        true -> hstreamdb_reply:ignore(Closing);
+        false -> hstreamdb_reply:call(Closing, TimeoutMs)
+    end.
+
+-spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options()) ->
+    {ok, [#record_id{}]} | {error, hstreamdb:error()}.
+append_many(Client, Stream, Records, Options) ->
+    Encoded = lists:map(fun hstreamdb_term:record/1, Records),
+    hstreamdb_reply:call(
+        hstreamdb_nif:append_batch(Client, hstreamdb_term:text(Stream), Encoded, hstreamdb_term:options(Options))
+    ).
+
+-spec close_producer(reference(), non_neg_integer()) -> {ok, map()} | {error, hstreamdb:error()}.
+close_producer(Producer, TimeoutMs) ->
+    hstreamdb_reply:call(hstreamdb_nif:close_producer(Producer, TimeoutMs), TimeoutMs).
+
+-spec key_reader(reference(), hstreamdb:text(), hstreamdb:key(), hstreamdb:options()) ->
+    {ok, reference()} | {error, hstreamdb:error()}.
+key_reader(Client, Stream, Key, Options) ->
+    hstreamdb_reply:call(
+        hstreamdb_nif:key_reader(
+            Client, hstreamdb_term:text(Stream), hstreamdb_term:key(Key), hstreamdb_term:options(Options)
+        )
+    ).
+
+-spec read(reference(), non_neg_integer()) -> {ok, [hstreamdb:received()]} | eof | {error, hstreamdb:error()}.
+read(Reader, TimeoutMs) -> hstreamdb_reply:call(hstreamdb_nif:read(Reader, TimeoutMs), TimeoutMs).
+
+-spec close_reader(reference()) -> ok | {error, hstreamdb:error()}.
+close_reader(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader)).
+
+%% Makes a management call. `Placed' holds the positional arguments. With the form `options', the options are one
+%% argument; with `named', each is an argument.
+-spec manage(reference(), atom(), [{atom(), term()}], options | named, hstreamdb:options()) -> term().
+manage(Client, Name, Placed, Form, Options) ->
+    {TotalMs, Named} = total_timeout(hstreamdb_term:options(Options)),
+    Arguments =
+        case Form of
+            options -> [{options, Named} | Placed];
+            named -> maps:to_list(Named) ++ Placed
+        end,
+    hstreamdb_reply:call(hstreamdb_nif:call(Client, Name, Arguments, TotalMs), TotalMs).
+
+total_timeout(#{<<"total_timeout_ms">> := TotalMs} = Options) when is_integer(TotalMs), TotalMs > 0 ->
+    {TotalMs, maps:remove(<<"total_timeout_ms">>, Options)};
+total_timeout(Options) ->
+    {0, Options}.
+
+%% Splits the named Erlang-only options from those of the core.
+-spec split_options([atom()], hstreamdb:options()) -> {[term()], hstreamdb:options()}.
+split_options(_Names, Options) when not is_map(Options) ->
+    %% The error omits the options, which may contain a password.
+    error({badmap, options});
+split_options(Names, Options) ->
+    Taken = [maps:get(Name, Options, maps:get(atom_to_binary(Name), Options, undefined)) || Name <- Names],
+    Given = [
+        case hstreamdb_term:is_nothing(Each) of
+            true -> undefined;
+            false -> Each
+        end
+     || Each <- Taken
+    ],
+    {Given, maps:without(Names ++ [atom_to_binary(Name) || Name <- Names], Options)}.
+
+%% Records that the calling process runs a handler of this client and consumer.
+-spec enter_handler(term(), hstreamdb:consumer() | undefined) -> ok.
+enter_handler(Client, Consumer) ->
+    _ = put(?HANDLING, {Client, Consumer}),
+    ok.
+
+-spec leave_handler() -> ok.
+leave_handler() ->
+    _ = erase(?HANDLING),
+    ok.
+
+%% Whether the calling process is running a handler of this client or consumer, and so must not wait for it.
+-spec is_handling(term()) -> boolean().
+is_handling(Handle) ->
+    case get(?HANDLING) of
+        {Client, Consumer} -> Handle =:= Client orelse Handle =:= Consumer;
+        undefined -> false
+    end.
+
+%% Resolves a handle, a client of the upstream API or a registered name.
+-spec handle(hstreamdb:client() | hstreamdb:producer()) -> term().
+handle(Handle) when is_reference(Handle) -> Handle;
+handle(#{handle := Handle}) -> Handle;
+handle(Name) -> hstreamdb_names:handle(Name).
