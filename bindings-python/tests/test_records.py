@@ -231,7 +231,7 @@ class Arrival(unittest.TestCase):
                 returned.append(value)
 
             def _took(self, value):
-                raise AssertionError("nobody has it")
+                raise AssertionError("no caller received the value")
 
         async def main():
             handle = Handle()

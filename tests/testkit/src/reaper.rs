@@ -131,7 +131,7 @@ mod tests {
         part.wait().unwrap();
         until("the process left behind ends", || (!runs(pids.1)).then_some(()));
         until("the folder is removed", || (!folder.exists()).then_some(()));
-        assert!(runs(pids.0), "a released process is nobody's business");
+        assert!(runs(pids.0), "a released process keeps running");
         Command::new("kill").args(["-KILL", &pids.0.to_string()]).status().unwrap();
     }
 

@@ -126,6 +126,6 @@ async fn answer(node: u32, mut api: HStreamApiClient<Channel>, subscription: &st
     let names: Vec<String> = consumers.into_iter().map(|consumer| consumer.name).collect();
     Ok(format!(
         "names itself and serves {}",
-        if names.is_empty() { "nobody".into() } else { names.join(", ") }
+        if names.is_empty() { "no node".into() } else { names.join(", ") }
     ))
 }
