@@ -192,10 +192,10 @@ impl Parts {
         let (mut bytes, mut payloads, mut keys, mut has_keys) = (Vec::new(), Vec::new(), Vec::new(), false);
         for (payload, key) in records {
             has_keys |= !key.is_empty();
-            for (part, places) in [(payload, &mut payloads), (key, &mut keys)] {
-                places.push(offset(bytes.len()));
+            for (part, locations) in [(payload, &mut payloads), (key, &mut keys)] {
+                locations.push(offset(bytes.len()));
                 bytes.extend_from_slice(part);
-                places.push(offset(bytes.len()));
+                locations.push(offset(bytes.len()));
             }
         }
         Parts { bytes: bytes.into(), payloads, keys: has_keys.then_some(keys), attributes: None }

@@ -34,8 +34,8 @@ impl Observer {
     /// Adds an observer to the builder. Reports go to `to`.
     pub fn on(builder: ProducerBuilder, port: &Port, to: f64) -> (ProducerBuilder, Observer) {
         let observer = Observer { port: port.clone(), to, is_wanted: Arc::default() };
-        let told = observer.clone();
-        (builder.on_batch(move |report| told.notify(report)), observer)
+        let notified = observer.clone();
+        (builder.on_batch(move |report| notified.notify(report)), observer)
     }
 
     fn notify(&self, report: &BatchReport<'_>) {

@@ -140,10 +140,10 @@ impl From<AppendOutcome> for Appended {
                 None => ids.extend([0; 3]),
             }
         }
-        let place = |place| u32::try_from(place).unwrap_or(u32::MAX);
+        let to_u32 = |offset| u32::try_from(offset).unwrap_or(u32::MAX);
         let errors = outcome.errors.iter().map(|(range, error)| RangeError {
-            start: place(range.start),
-            end: place(range.end),
+            start: to_u32(range.start),
+            end: to_u32(range.end),
             error: to_json(error),
         });
         Appended { errors: errors.collect(), ids: ids.into() }

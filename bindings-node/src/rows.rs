@@ -77,8 +77,8 @@ fn find_large(value: &Json, way: &mut Vec<Json>, found: &mut Vec<(Vec<Json>, Str
         Json::Array(values) => {
             values.iter().enumerate().for_each(|(index, value)| look_into(index.into(), value));
         }
-        Json::Object(members) => {
-            members.iter().for_each(|(name, value)| look_into(name.as_str().into(), value));
+        Json::Object(fields) => {
+            fields.iter().for_each(|(name, value)| look_into(name.as_str().into(), value));
         }
         Json::Number(number)
             if number.as_i64().is_some_and(|whole| whole.unsigned_abs() > MAX_SAFE_INTEGER) =>

@@ -232,7 +232,7 @@ test('names are resolved by a function', async () => {
   const wrong = connect(`hstream://nowhere.invalid:${port}`, { nameResolver: () => ['here'], connectTimeoutMs: 500 })
   await assert.rejects(wrong, /"here", which is not an IP address/)
   const thrown = new Error('no such book')
-  const nobody = () => Promise.reject(thrown)
+  const failing = () => Promise.reject(thrown)
   await assert.rejects(connect(`hstream://nowhere.invalid:${port}`, { nameResolver: nobody }), (error) => {
     assert.match(error.message, /no such book/)
     assert.equal(error.cause, thrown)

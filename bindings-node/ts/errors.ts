@@ -174,9 +174,9 @@ export function fromNative(thrown: unknown): unknown {
 /** Rewrites the native module's type error with JavaScript's type names. */
 function wrongType(code: string, message: string): string {
   if (code === 'BigintExpected') return 'wrong argument: a bigint is expected, such as 7n'
-  const told = /value (?:`(.+)` )?into rust type `(\w+)`/s.exec(message)
-  if (told === null) return message || `wrong argument: ${code}`
-  const [, given, wanted] = told
+  const match = /value (?:`(.+)` )?into rust type `(\w+)`/s.exec(message)
+  if (match === null) return message || `wrong argument: ${code}`
+  const [, given, wanted] = match
   const type = wanted === 'String' ? 'string' : wanted === 'bool' ? 'boolean' : 'number'
   return `wrong argument: a ${type} is expected${given === undefined ? '' : `, not ${given.trim().toLowerCase()}`}`
 }

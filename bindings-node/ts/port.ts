@@ -126,19 +126,19 @@ export const afterwards = new FinalizationRegistry((end: () => void) => end())
 /** Receives native messages for an object, without keeping the object or the process alive. */
 export function listen<Owner extends object, Message>(
   owner: Owner,
-  receive: (owner: Owner, told: Message) => void,
+  receive: (owner: Owner, message: Message) => void,
 ): number {
   const weak = new WeakRef(owner)
-  const to = receiver((told) => {
+  const to = receiver((message) => {
     const alive = weak.deref()
-    if (alive !== undefined) receive(alive, told as Message)
+    if (alive !== undefined) receive(alive, message as Message)
   })
   afterwards.register(owner, () => receivers.delete(to))
   return to
 }
 
 /** Receives native messages until `stop` is called. */
-export function serve<Message>(receive: (told: Message) => void): { to: number; stop: () => void } {
-  const to = receiver((told) => receive(told as Message))
+export function serve<Message>(receive: (message: Message) => void): { to: number; stop: () => void } {
+  const to = receiver((message) => receive(message as Message))
   return { to, stop: () => receivers.delete(to) }
 }

@@ -52,13 +52,13 @@ export function idsOf(column: BigUint64Array): RecordId[] {
     halves[at + 2] === halves[at - 4] &&
     halves[at + 3] === halves[at - 3]
   const ids: RecordId[] = []
-  for (let place = 0; place < column.length; place += 3) {
+  for (let offset = 0; offset < column.length; offset += 3) {
     const before = ids.at(-1)
-    const index = halves[2 * place + 4 + LOW]!
+    const index = halves[2 * offset + 4 + LOW]!
     const id =
-      before !== undefined && isNext(2 * place)
+      before !== undefined && isNext(2 * offset)
         ? new RecordId(before.shardId, before.batchId, index)
-        : new RecordId(column[place]!, column[place + 1]!, index)
+        : new RecordId(column[offset]!, column[offset + 1]!, index)
     ids.push(id)
   }
   return ids

@@ -121,7 +121,7 @@ class Supervisor {
   readonly #ended: Promise<unknown>
   #said = ''
   #failure: Error | undefined
-  #heard: () => void = () => undefined
+  #onOutput: () => void = () => undefined
   /** One command at a time. */
   #last: Promise<unknown> = Promise.resolve()
   #stopped: Promise<void> | undefined
@@ -130,11 +130,11 @@ class Supervisor {
     this.#process = spawn(binary, args, { stdio: ['pipe', 'pipe', 'pipe'] })
     const end = (failure: Error): void => {
       this.#failure ??= failure
-      this.#heard()
+      this.#onOutput()
     }
     const hear = (text: string): void => {
       this.#said += text
-      this.#heard()
+      this.#onOutput()
     }
     this.#process.stdout?.setEncoding('utf8').on('data', hear)
     // Errors on stderr, from the loader or about an unknown flag, become part of the exception.
@@ -185,7 +185,7 @@ class Supervisor {
           this.#said = ''
           throw said === '' && this.#failure !== undefined ? this.#failure : new Error(said)
         }
-        await new Promise<void>((resolve) => (this.#heard = resolve))
+        await new Promise<void>((resolve) => (this.#onOutput = resolve))
       }
     } finally {
       this.#hold(false)

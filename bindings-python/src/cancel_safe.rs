@@ -15,7 +15,7 @@ pub struct PendingBatches(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// Keyed by the address of the Python value.
-    on_their_way: Vec<(usize, PendingDelivery)>,
+    in_flight: Vec<(usize, PendingDelivery)>,
     /// An error that was put back. The core reports it only once.
     error: Option<PyErr>,
 }
@@ -28,8 +28,8 @@ impl PendingBatches {
     fn find(&self, value: &Bound<'_, PyAny>) -> Option<PendingDelivery> {
         let mut state = self.state();
         // Take the newest entry: an older value at this address has been freed.
-        let at = state.on_their_way.iter().rposition(|(address, _)| *address == value.as_ptr() as usize)?;
-        Some(state.on_their_way.remove(at).1)
+        let at = state.in_flight.iter().rposition(|(address, _)| *address == value.as_ptr() as usize)?;
+        Some(state.in_flight.remove(at).1)
     }
 
     /// Confirms that the caller received the result of `_pull`.
@@ -87,7 +87,7 @@ pub fn pull<'py>(
         if blocking || is_end {
             handed.arrived();
         } else {
-            returned.state().on_their_way.push((value.as_ptr() as usize, handed));
+            returned.state().in_flight.push((value.as_ptr() as usize, handed));
         }
         Ok(value)
     })

@@ -73,13 +73,13 @@ impl ConsumerBase {
         handle::make(py, base, caller, Consumer, SyncConsumer)
     }
 
-    fn handout(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreConsumer>> {
+    fn delivery_source(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreConsumer>> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
     }
 
     fn core(&self, py: Python<'_>) -> PyResult<CoreConsumer> {
-        Ok(self.handout(py)?.source().clone())
+        Ok(self.delivery_source(py)?.source().clone())
     }
 
     fn pull<'py>(
@@ -88,13 +88,13 @@ impl ConsumerBase {
         timeout: Option<f64>,
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let handout = self.handout(py)?;
-        let acker = handout.source().acker();
+        let delivery_source = self.delivery_source(py)?;
+        let acker = delivery_source.source().acker();
         let limit = arguments::time_limit(timeout)?;
         let subscription = self.subscription.clone();
         let next = async move {
             // A batch that arrives after the timeout is kept for the next call.
-            tokio::time::timeout(limit, handout.next()).await.map_err(|_| {
+            tokio::time::timeout(limit, delivery_source.next()).await.map_err(|_| {
                 Error::new(ErrorKind::Timeout, "consume")
                     .with_resource(subscription)
                     .with_message(format!("no batch came within {limit:?}"))
@@ -118,9 +118,9 @@ impl ConsumerBase {
         let stop = |handler| {
             // Start here, not in the task, so that no handler is called after this method returns.
             let stopping = gate::detach(py, || {
-                let handout = self.slot.closing()?;
-                handout.close();
-                Some(handout.source().stop(timeout))
+                let delivery_source = self.slot.closing()?;
+                delivery_source.close();
+                Some(delivery_source.source().stop(timeout))
             });
             self.returned.close();
             let stop = async move {
@@ -258,10 +258,10 @@ impl ConsumerBase {
 
     /// Stops delivery but keeps sending acks, so that handlers can finish before `stop`.
     fn stop_delivery(&self, py: Python<'_>) -> PyResult<()> {
-        let handout = self.handout(py)?;
+        let delivery_source = self.delivery_source(py)?;
         gate::detach(py, || {
-            handout.close();
-            handout.source().stop_delivery();
+            delivery_source.close();
+            delivery_source.source().stop_delivery();
         });
         self.returned.close();
         Ok(())

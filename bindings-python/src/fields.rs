@@ -78,13 +78,13 @@ fn check_value(value: &Bound<'_, PyAny>, texts: Texts, depth: usize) -> Checked 
 
 fn check_dict(dict: &Bound<'_, PyDict>, texts: Texts, depth: usize) -> Checked {
     // Iterate over copies: another thread may change the dict while Python code runs.
-    for (key, member) in dict.keys().iter().zip(dict.values()) {
+    for (key, field) in dict.keys().iter().zip(dict.values()) {
         let name = match key.cast::<PyString>() {
             Ok(name) => name.clone(),
             Err(_) => name_of(dict, &key)?,
         };
         check_value(name.as_any(), texts, depth)
-            .and_then(|()| check_value(&member, texts, depth + 1))
+            .and_then(|()| check_value(&field, texts, depth + 1))
             .map_err(|(path, problem)| (path.in_field(&name.to_string_lossy()), problem))?;
     }
     Ok(())

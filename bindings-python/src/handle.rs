@@ -9,8 +9,8 @@ pub fn make<B, A, S>(
     py: Python<'_>,
     base: B,
     caller: &Caller,
-    on_a_loop: A,
-    with_the_thread: S,
+    async_class: A,
+    sync_class: S,
 ) -> PyResult<Py<PyAny>>
 where
     A: PyClass,
@@ -19,9 +19,9 @@ where
     (S, B): Into<PyClassInitializer<S>>,
 {
     if caller.is_blocking() {
-        Ok(Py::new(py, (with_the_thread, base))?.into_any())
+        Ok(Py::new(py, (sync_class, base))?.into_any())
     } else {
-        Ok(Py::new(py, (on_a_loop, base))?.into_any())
+        Ok(Py::new(py, (async_class, base))?.into_any())
     }
 }
 
@@ -51,9 +51,9 @@ where
 /// Defines `async with` and `await` for the asyncio class, and `with` for the blocking class. `$leave` runs at the end
 /// of the block.
 macro_rules! blocks {
-    ($base:ident, $open:ident, $leave:ident: $on_a_loop:ident, $with_the_thread:ident) => {
+    ($base:ident, $open:ident, $leave:ident: $async_class:ident, $sync_class:ident) => {
         #[pymethods]
-        impl $on_a_loop {
+        impl $async_class {
             fn __await__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
                 $base::$open(slf.into_super())?.call_method0("__await__")
             }
@@ -72,7 +72,7 @@ macro_rules! blocks {
         }
 
         #[pymethods]
-        impl $with_the_thread {
+        impl $sync_class {
             fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
                 $base::$open(slf.into_super())
             }

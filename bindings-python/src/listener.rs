@@ -61,7 +61,7 @@ struct ListenerState {
     callback: Callback,
     /// The callback's name in log messages.
     noun: &'static str,
-    place: Executor,
+    executor: Executor,
     /// Maximum number of queued calls.
     capacity: usize,
     waiting: AtomicUsize,
@@ -103,7 +103,7 @@ impl Listener {
         caller: &Caller,
         capacity: usize,
     ) -> PyResult<Listener> {
-        let place = if caller.is_blocking() {
+        let executor = if caller.is_blocking() {
             Executor::Thread(CALLBACKS.thread(py))
         } else {
             Executor::Loop(Port::of_running_loop(py)?.1)
@@ -112,7 +112,7 @@ impl Listener {
         Ok(Listener(Arc::new(ListenerState {
             callback: callback.clone(),
             noun,
-            place,
+            executor,
             capacity,
             waiting,
             dropped,
@@ -144,7 +144,7 @@ impl Listener {
     }
 
     fn soon(&self, call: impl FnOnce(Python<'_>) -> PyResult<()> + Send + 'static) {
-        match &self.0.place {
+        match &self.0.executor {
             Executor::Loop(port) => Port::post(port.clone(), Box::new(call)),
             Executor::Thread(jobs) => {
                 let noun = self.0.noun;

@@ -62,14 +62,14 @@ impl PolledReaderBase {
         handle::make(py, base, caller, PolledReader, SyncPolledReader)
     }
 
-    fn handout(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
+    fn delivery_source(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
     }
 
     fn pull<'py>(&self, py: Python<'py>, max_batches: u32) -> PyResult<Bound<'py, PyAny>> {
-        let handout = self.handout(py)?;
-        let some = async move { Ok(handout.read(max_batches).await) };
+        let delivery_source = self.delivery_source(py)?;
+        let some = async move { Ok(delivery_source.read(max_batches).await) };
         cancel_safe::pull(py, &self.caller, &self.returned, some, |py, batches| {
             let batches = batches.iter().map(|batch| Py::new(py, ReceivedBatch::new(batch.clone(), None)));
             PyList::new(py, batches.collect::<PyResult<Vec<_>>>()?)?.into_py_any(py)
@@ -124,25 +124,25 @@ impl PolledReaderBase {
     /// The position after the last batch that `read` returned. Another reader can resume from it.
     #[getter]
     fn position(&self, py: Python<'_>) -> PyResult<StreamPosition> {
-        Ok(StreamPosition::from_core(self.handout(py)?.position()))
+        Ok(StreamPosition::from_core(self.delivery_source(py)?.position()))
     }
 
     /// The reader's current id on the server, or `None` if it has none. The id changes when the reader is recreated.
     #[getter]
     fn reader_id(&self, py: Python<'_>) -> PyResult<Option<String>> {
-        Ok(self.handout(py)?.source().reader_id())
+        Ok(self.delivery_source(py)?.source().reader_id())
     }
 
     /// The last 100 gaps that the reader skipped, as `ReadGap`, oldest first.
     #[getter]
     fn gaps<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        resources::gaps(py, &self.handout(py)?.source().gaps())
+        resources::gaps(py, &self.delivery_source(py)?.source().gaps())
     }
 
     /// Total number of gaps so far.
     #[getter]
     fn gap_count(&self, py: Python<'_>) -> PyResult<u64> {
-        Ok(self.handout(py)?.source().gap_count())
+        Ok(self.delivery_source(py)?.source().gap_count())
     }
 
     /// Stops reading and deletes the reader on the server. Can be called again, also after an error.
@@ -151,10 +151,10 @@ impl PolledReaderBase {
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (slot, returned) = (self.slot.clone(), self.returned.clone());
         self.caller.call_none(py, async move {
-            let Some(handout) = slot.closing() else { return Ok(()) };
-            handout.close();
+            let Some(delivery_source) = slot.closing() else { return Ok(()) };
+            delivery_source.close();
             returned.close();
-            handout.source().close().await
+            delivery_source.source().close().await
         })
     }
 

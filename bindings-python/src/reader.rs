@@ -60,7 +60,7 @@ impl ReaderBase {
         handle::make(py, base, caller, Reader, SyncReader)
     }
 
-    fn handout(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
+    fn delivery_source(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
     }
@@ -70,8 +70,8 @@ impl ReaderBase {
         py: Python<'py>,
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let handout = self.handout(py)?;
-        let next = async move { Ok(handout.next().await) };
+        let delivery_source = self.delivery_source(py)?;
+        let next = async move { Ok(delivery_source.next().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => ReceivedBatch::new(batch.clone(), None).into_py_any(py),
             None => at_end(py),
@@ -122,29 +122,29 @@ impl ReaderBase {
     /// The batch of a cancelled call does not count: the next call returns it.
     #[getter]
     fn position(&self, py: Python<'_>) -> PyResult<StreamPosition> {
-        Ok(StreamPosition::from_core(self.handout(py)?.position()))
+        Ok(StreamPosition::from_core(self.delivery_source(py)?.position()))
     }
 
     /// The last 100 gaps that the reader skipped, as `ReadGap`, oldest first.
     #[getter]
     fn gaps<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        resources::gaps(py, &self.handout(py)?.source().gaps())
+        resources::gaps(py, &self.delivery_source(py)?.source().gaps())
     }
 
     /// Total number of gaps so far.
     #[getter]
     fn gap_count(&self, py: Python<'_>) -> PyResult<u64> {
-        Ok(self.handout(py)?.source().gap_count())
+        Ok(self.delivery_source(py)?.source().gap_count())
     }
 
     /// Stops reading. Idempotent.
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (slot, returned) = (self.slot.clone(), self.returned.clone());
         self.caller.call_none(py, async move {
-            if let Some(handout) = slot.closing() {
-                handout.close();
+            if let Some(delivery_source) = slot.closing() {
+                delivery_source.close();
                 returned.close();
-                handout.source().close();
+                delivery_source.source().close();
             }
             Ok(())
         })

@@ -114,8 +114,8 @@ pub fn consumer_event(py: Python<'_>, event: &ConsumerEvent) -> PyResult<Py<PyAn
     let (mut first, mut report, mut error) = (None, None, None);
     match event {
         ConsumerEvent::Connected { name: its, node: at } => (name, node) = (Some(its), Some(at)),
-        ConsumerEvent::Reconnecting { error: why, delay: pause } => {
-            (error, delay) = (exception(py, Some(why)), Some(pause.as_secs_f64()));
+        ConsumerEvent::Reconnecting { error: why, delay: backoff } => {
+            (error, delay) = (exception(py, Some(why)), Some(backoff.as_secs_f64()));
         }
         ConsumerEvent::Renamed { name: new } => name = Some(new),
         ConsumerEvent::Redelivered { records: all, acked: known } => {

@@ -86,16 +86,16 @@ impl RowsBase {
         self.caller.check(py)?;
         let slot = self.slot.clone();
         let next = async move {
-            let handout = match slot.begin() {
+            let delivery_source = match slot.begin() {
                 Ok(statement) => {
-                    let handout = statement.begin().await?;
-                    slot.opened(handout.clone())?;
-                    handout
+                    let delivery_source = statement.begin().await?;
+                    slot.opened(delivery_source.clone())?;
+                    delivery_source
                 }
                 // The query has started, or `get` returns the reason why it cannot.
                 Err(_) => slot.get()?,
             };
-            Ok(handout.read(u32::MAX).await)
+            Ok(delivery_source.read(u32::MAX).await)
         };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
             [] => at_end(py),
@@ -174,10 +174,10 @@ impl RowsBase {
         drop(left);
         let (slot, returned) = (self.slot.clone(), self.returned.clone());
         self.caller.call_none(py, async move {
-            let Some(handout) = slot.closing() else { return Ok(()) };
-            handout.close();
+            let Some(delivery_source) = slot.closing() else { return Ok(()) };
+            delivery_source.close();
             returned.close();
-            handout.source().close().await
+            delivery_source.source().close().await
         })
     }
 

@@ -289,9 +289,9 @@ fn failure_action(value: &Bound<'_, PyAny>) -> PyResult<FailureAction> {
             .ok_or_else(|| PyValueError::new_err(format!("{WANTED}, not {name:?}")));
     }
     let seconds: f64 = value.extract().map_err(|_| PyTypeError::new_err(WANTED))?;
-    let pause = Duration::try_from_secs_f64(seconds)
+    let delay = Duration::try_from_secs_f64(seconds)
         .map_err(|_| PyValueError::new_err(format!("{WANTED}, not {seconds}")))?;
-    Ok(FailureAction::Retry(pause))
+    Ok(FailureAction::Retry(delay))
 }
 
 /// Returns the context of the calling handler, if any. `stop` and `close` must not wait for that handler.

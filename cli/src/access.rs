@@ -63,14 +63,14 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// Connects to the first node that responds, retrying for up to `patience`. If `tells` is set, prints one notice about
+    /// Connects to the first node that responds, retrying for up to `retry_timeout`. If `reports_retries` is set, prints one notice about
     /// retrying.
     ///
     /// # Errors
     /// An option is invalid, no node responded in time, or the token was rejected.
-    pub(crate) async fn open(&self, patience: Duration, tells: bool) -> Result<Client> {
-        let until = Instant::now() + patience;
-        let mut reported = !tells;
+    pub(crate) async fn open(&self, retry_timeout: Duration, reports_retries: bool) -> Result<Client> {
+        let until = Instant::now() + retry_timeout;
+        let mut reported = !reports_retries;
         loop {
             let error = match self.builder()?.connect().await {
                 Ok(client) => return Ok(client),
@@ -87,7 +87,7 @@ impl Access {
             }
             if !reported {
                 let error = plain(&error.to_string());
-                eprintln!("hstream: {error}; trying again for {} s", patience.as_secs());
+                eprintln!("hstream: {error}; trying again for {} s", retry_timeout.as_secs());
                 reported = true;
             }
             tokio::time::sleep(RETRY_DELAY).await;

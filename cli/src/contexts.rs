@@ -36,7 +36,7 @@ pub(crate) enum Contexts {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Kept {
+struct ContextFile {
     current: Option<String>,
     contexts: BTreeMap<String, Access>,
 }
@@ -47,7 +47,7 @@ impl Contexts {
     /// # Errors
     /// `given` failed, the context does not exist, or the file cannot be read or written.
     pub(crate) fn run(&self, given: impl FnOnce() -> Result<Access>, show: Show) -> Result<ExitCode> {
-        let mut kept = Kept::read()?;
+        let mut kept = ContextFile::read()?;
         match self {
             Contexts::List => return kept.show(show),
             Contexts::Add { name } => {
@@ -72,7 +72,7 @@ impl Contexts {
 /// # Errors
 /// The context does not exist, or the file cannot be read.
 pub(crate) fn find(name: &str) -> Result<Access> {
-    Kept::read()?.find(name)
+    ContextFile::read()?.find(name)
 }
 
 /// The context named by HSTREAM_CONTEXT, or else the selected one.
@@ -80,7 +80,7 @@ pub(crate) fn find(name: &str) -> Result<Access> {
 /// # Errors
 /// As for [`find`].
 pub(crate) fn current() -> Result<Option<Access>> {
-    let kept = Kept::read()?;
+    let kept = ContextFile::read()?;
     let named = std::env::var("HSTREAM_CONTEXT").ok().filter(|name| !name.is_empty());
     named.or_else(|| kept.current.clone()).map(|name| kept.find(&name)).transpose()
 }
@@ -96,13 +96,13 @@ fn path() -> Option<PathBuf> {
     })
 }
 
-impl Kept {
-    fn read() -> Result<Kept> {
+impl ContextFile {
+    fn read() -> Result<ContextFile> {
         let Some(path) = path() else {
-            return Ok(Kept::default());
+            return Ok(ContextFile::default());
         };
         let text = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Kept::default()),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(ContextFile::default()),
             text => text.with_context(|| format!("cannot read {}", path.display()))?,
         };
         serde_json::from_str(&text)

@@ -85,10 +85,10 @@ async fn missing_replicas(client: &Client) -> Vec<String> {
 }
 
 /// Adds the cluster-wide replication warnings to each node.
-fn with_notices(mut nodes: Json, missing_copies: &[String]) -> Json {
+fn with_notices(mut nodes: Json, under_replicated: &[String]) -> Json {
     let nodes_of = nodes.as_array_mut().into_iter().flatten().filter_map(Json::as_object_mut);
     nodes_of.for_each(|node| {
-        node.insert("missing_copies".to_owned(), missing_copies.into());
+        node.insert("missing_copies".to_owned(), under_replicated.into());
     });
     nodes
 }

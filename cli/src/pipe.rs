@@ -61,7 +61,7 @@ mod linux {
         /// # Errors
         /// `BrokenPipe` if the last reader closed the pipe before that.
         pub(crate) async fn emptied(&self) -> io::Result<()> {
-            let [mut pause, longest] = POLL_DELAYS;
+            let [mut delay, longest] = POLL_DELAYS;
             let mut is_closed = false;
             loop {
                 if self.is_empty()? {
@@ -77,7 +77,7 @@ mod linux {
                         let forget = || Err::<(), _>(ErrorKind::WouldBlock.into());
                         let _ = self.end.try_io(forget);
                     }
-                    () = sleep(pause) => pause = longest.min(pause * 2),
+                    () = sleep(delay) => delay = longest.min(delay * 2),
                 }
             }
         }

@@ -135,7 +135,7 @@ pub(crate) fn cell(value: &Value) -> String {
     match Json::from(value.clone()) {
         Json::Null => String::new(),
         Json::String(text) => plain(&text),
-        Json::Object(members) if members.is_empty() => String::new(),
+        Json::Object(entries) if entries.is_empty() => String::new(),
         other => plain(&other.to_string()),
     }
 }

@@ -111,14 +111,14 @@ fn help_has_the_options_of_a_command_before_those_for_the_connection() {
         .args(["connector", "create", "--help"])
         .output();
     let help = String::from_utf8(output.unwrap().stdout).unwrap();
-    let place = |option: &str| help.find(option).unwrap_or_else(|| panic!("{option}: {help}"));
-    let heading = place("\nConnection:\n");
+    let index = |option: &str| help.find(option).unwrap_or_else(|| panic!("{option}: {help}"));
+    let heading = index("\nConnection:\n");
     for own in ["--source <", "--config <", "--interval <", "--no-wait", "--json"] {
-        assert!(place(own) < heading, "{own}: {help}");
+        assert!(index(own) < heading, "{own}: {help}");
     }
-    assert!(place("--no-wait") < place("--json"), "{help}");
+    assert!(index("--no-wait") < index("--json"), "{help}");
     for other in ["--host <", "--port <", "--context <", "--tls-ca <", "--token <", "--retry-timeout <"] {
-        assert!(place(other) > heading, "{other}: {help}");
+        assert!(index(other) > heading, "{other}: {help}");
     }
 }
 

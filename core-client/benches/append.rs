@@ -190,11 +190,11 @@ async fn bare_loop(url: &str, records: u64, size: usize) {
         tonic::transport::Endpoint::from_shared(url.replace("hstream", "http")).expect("an address");
     let client = HStreamApiClient::new(channel.connect().await.expect("connects"));
     let batches = records / per_batch as u64;
-    let loops = (0..u64::from(SHARDS) * 5).map(|place| {
+    let loops = (0..u64::from(SHARDS) * 5).map(|index| {
         let (mut client, batch) = (client.clone(), batch.clone());
         tokio::spawn(async move {
-            for _ in (place..batches).step_by(SHARDS as usize * 5) {
-                let shard_id = place % u64::from(SHARDS) + 1;
+            for _ in (index..batches).step_by(SHARDS as usize * 5) {
+                let shard_id = index % u64::from(SHARDS) + 1;
                 let request =
                     AppendRequest { stream_name: "s".into(), shard_id, records: Some(batch.clone()) };
                 let ids = client.append(request).await.expect("is answered").into_inner().record_ids;

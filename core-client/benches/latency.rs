@@ -39,7 +39,7 @@ async fn main() -> Result<()> {
     let consuming = tokio::spawn(async move {
         let mut delivered = Arrivals::of(pace);
         while delivered.left() > 0 {
-            let batch = consumer.next_batch().await?.expect("nobody stops it");
+            let batch = consumer.next_batch().await?.expect("the consumer is not stopped");
             batch.decoded()?.iter().for_each(|record| delivered.add(pace::number_of(&record.payload)));
             consumer.ack_batch(&batch)?;
         }
@@ -69,7 +69,7 @@ async fn main() -> Result<()> {
         }
     }
     let delivered = consuming.await.expect("the consumer does not panic")?;
-    println!("{{\"append\": {}, \"delivery\": {}}}", stored.figures(), delivered.figures());
+    println!("{{\"append\": {}, \"delivery\": {}}}", stored.summary(), delivered.summary());
     producer.close(Duration::from_secs(30)).await?;
     client.close(Duration::from_secs(30)).await
 }

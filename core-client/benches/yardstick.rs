@@ -68,7 +68,7 @@ async fn main() -> Result<()> {
     let consuming = Clock::start();
     let consumer = client.consumer(&stream).start().await?;
     while received.left() > 0 {
-        let batch = consumer.next_batch().await?.expect("nobody stops it");
+        let batch = consumer.next_batch().await?.expect("the consumer is not stopped");
         batch.decoded()?.iter().for_each(|record| received.add(&record.payload));
         consumer.ack_batch(&batch)?;
     }

@@ -52,7 +52,7 @@ pub fn append_now(
 
 /// Waits until flow control no longer holds back any records that were [posted](Producer::post) earlier.
 pub async fn drain(producer: &Producer) {
-    producer.posts_passed().await;
+    producer.wait_for_posts().await;
 }
 
 /// Like [`Client::append_batch`], with options for compression and the number of attempts.

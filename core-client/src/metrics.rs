@@ -418,8 +418,8 @@ mod tests {
         metrics.append_inflight_batches.change(-7);
         metrics.append_inflight_batches.change(0);
         metrics.append_duration.observe(Duration::from_secs(1));
-        let told = notes.0.lock().unwrap().clone();
-        assert_eq!(told, ["append_batches +2", "append_inflight_batches -7", "append_duration 1s"]);
+        let reported = notes.0.lock().unwrap().clone();
+        assert_eq!(reported, ["append_batches +2", "append_inflight_batches -7", "append_duration 1s"]);
     }
 
     #[test]

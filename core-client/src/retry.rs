@@ -159,8 +159,8 @@ mod tests {
 
     #[test]
     fn pauses_double_to_the_maximum_and_end() {
-        let pauses: Vec<_> = POLICY.backoff(|| 1.0).map(|pause| pause.as_millis()).collect();
-        assert_eq!(pauses, [100, 200, 400, 500]);
+        let delays: Vec<_> = POLICY.backoff(|| 1.0).map(|delay| delay.as_millis()).collect();
+        assert_eq!(delays, [100, 200, 400, 500]);
     }
 
     #[test]
@@ -173,10 +173,10 @@ mod tests {
 
     #[test]
     fn jitter_stays_between_half_and_all() {
-        let pauses: Vec<_> = POLICY.backoff(|| 0.0).map(|pause| pause.as_millis()).collect();
-        assert_eq!(pauses, [50, 100, 200, 250]);
+        let delays: Vec<_> = POLICY.backoff(|| 0.0).map(|delay| delay.as_millis()).collect();
+        assert_eq!(delays, [50, 100, 200, 250]);
         for wild in [f64::INFINITY, -3.0] {
-            assert!(POLICY.backoff(move || wild).all(|pause| pause <= POLICY.max));
+            assert!(POLICY.backoff(move || wild).all(|delay| delay <= POLICY.max));
         }
     }
 

@@ -29,7 +29,7 @@ const BINARY: &str = "HSTREAM_SERVER_BINARY";
 #[derive(Debug)]
 pub struct Server {
     supervisor: Arc<Mutex<Supervisor>>,
-    place: ServerInfo,
+    info: ServerInfo,
 }
 
 /// Configures and starts a test [`Server`].
@@ -112,8 +112,8 @@ impl ServerBuilder {
         let (input, output) =
             (process.stdin.take(), process.stdout.take().ok_or_else(|| Error::other("no stdout"))?);
         let mut supervisor = Supervisor { process, input, output: BufReader::new(output) };
-        let place = ServerInfo::of(supervisor.answer()?);
-        Ok(Server { supervisor: Arc::new(Mutex::new(supervisor)), place })
+        let info = ServerInfo::of(supervisor.answer()?);
+        Ok(Server { supervisor: Arc::new(Mutex::new(supervisor)), info })
     }
 }
 
@@ -133,27 +133,27 @@ impl Server {
 
     /// Returns the URL for clients. It does not change when the server restarts.
     pub fn url(&self) -> &str {
-        &self.place.url
+        &self.info.url
     }
 
     /// Returns the port of [`Server::url`].
     pub fn port(&self) -> u16 {
-        self.place.port
+        self.info.port
     }
 
     /// Returns the URL of the REST API, the metrics and the console, or `None` if `args` disabled them.
     pub fn http_url(&self) -> Option<&str> {
-        self.place.http_url.as_deref()
+        self.info.http_url.as_deref()
     }
 
     /// Returns the server's process id.
     pub fn pid(&self) -> u32 {
-        self.place.pid
+        self.info.pid
     }
 
     /// Returns the data directory.
     pub fn data_dir(&self) -> &Path {
-        &self.place.data_dir
+        &self.info.data_dir
     }
 
     /// Returns the server's log since its first start.
@@ -161,7 +161,7 @@ impl Server {
     /// # Errors
     /// Fails if the log file cannot be read.
     pub fn log(&self) -> Result<String> {
-        std::fs::read(&self.place.log).map(|log| String::from_utf8_lossy(&log).into_owned())
+        std::fs::read(&self.info.log).map(|log| String::from_utf8_lossy(&log).into_owned())
     }
 
     /// Kills the server (SIGKILL) to simulate a crash. Connections are refused until [`Server::restart`].
@@ -193,7 +193,7 @@ impl Server {
     /// # Errors
     /// As [`ServerBuilder::start`].
     pub async fn restart(&mut self) -> Result<()> {
-        self.place = ServerInfo::of(self.send_command("restart").await?);
+        self.info = ServerInfo::of(self.send_command("restart").await?);
         Ok(())
     }
 
@@ -217,19 +217,19 @@ impl Server {
 impl ServerInfo {
     /// Parses lines of the form `name value`.
     fn of(lines: Vec<String>) -> ServerInfo {
-        let mut place = ServerInfo::default();
+        let mut info = ServerInfo::default();
         for (name, value) in lines.iter().filter_map(|line| line.split_once(' ')) {
             match name {
-                "url" => place.url = value.to_owned(),
-                "http" => place.http_url = Some(value.to_owned()),
-                "port" => place.port = value.parse().unwrap_or_default(),
-                "pid" => place.pid = value.parse().unwrap_or_default(),
-                "data-dir" => place.data_dir = value.into(),
-                "log" => place.log = value.into(),
+                "url" => info.url = value.to_owned(),
+                "http" => info.http_url = Some(value.to_owned()),
+                "port" => info.port = value.parse().unwrap_or_default(),
+                "pid" => info.pid = value.parse().unwrap_or_default(),
+                "data-dir" => info.data_dir = value.into(),
+                "log" => info.log = value.into(),
                 _ => {}
             }
         }
-        place
+        info
     }
 }
 

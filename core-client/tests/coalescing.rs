@@ -19,26 +19,26 @@ async fn append_and_check(member: &Member, script: &Script, shards: u32) -> Clie
     let client = soon(Client::connect(&format!("hstream://{}", member.address()))).await.unwrap();
     soon(client.create_stream("s", StreamOptions::new().shard_count(shards))).await.unwrap();
     let producer = soon(client.producer("s").build()).await.unwrap();
-    let mut told: HashMap<RecordId, String> = HashMap::new();
+    let mut reported: HashMap<RecordId, String> = HashMap::new();
     for round in 0..5 {
         let mut batch = RecordBatch::with_capacity(KEYS, 0);
         let payloads: Vec<String> = (0..KEYS).map(|key| format!("{key} {round}")).collect();
         payloads.iter().enumerate().for_each(|(key, text)| batch.push(&key.to_string(), text.as_bytes()));
         let receipt = soon(producer.append_many(batch)).await.unwrap();
-        told.extend(soon(receipt).await.into_result().unwrap().into_iter().zip(payloads));
+        reported.extend(soon(receipt).await.into_result().unwrap().into_iter().zip(payloads));
     }
-    assert_eq!(told.len(), 5 * KEYS);
+    assert_eq!(reported.len(), 5 * KEYS);
     let reader = soon(client.stream_reader("s").until(Offset::Latest).open()).await.unwrap();
     let mut rounds: HashMap<String, Vec<String>> = HashMap::new();
     while let Some(batch) = soon(reader.next_batch()).await.unwrap() {
         for record in batch.decoded().unwrap().iter() {
             let text = String::from_utf8(record.payload.to_vec()).unwrap();
-            assert_eq!(told.remove(&record.id).as_ref(), Some(&text));
+            assert_eq!(reported.remove(&record.id).as_ref(), Some(&text));
             let (key, round) = text.split_once(' ').unwrap();
             rounds.entry(key.to_owned()).or_default().push(round.to_owned());
         }
     }
-    assert!(told.is_empty(), "{} records are missing", told.len());
+    assert!(reported.is_empty(), "{} records are missing", reported.len());
     assert!(rounds.values().all(|rounds| rounds == &["0", "1", "2", "3", "4"]));
     client
 }

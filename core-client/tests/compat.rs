@@ -107,7 +107,7 @@ async fn records_of_a_key_keep_their_order_when_answers_are_lost() {
     let client = client(proxy.port()).await;
     client.create_stream(stream("s", 1)).await.unwrap();
     let batches = Arc::new(Mutex::new(Vec::new()));
-    let told = batches.clone();
+    let reported = batches.clone();
     let (appender, producer) = client
         .new_producer(
             "s".into(),
@@ -115,7 +115,7 @@ async fn records_of_a_key_keep_their_order_when_answers_are_lost() {
             None,
             FlushSettings::builder().set_max_batch_len(5).set_batch_deadline(usize::MAX).build(),
             ChannelProviderSettings::default(),
-            Some(Arc::new(move |ok, records, bytes| told.lock().unwrap().push((ok, records, bytes > 0)))),
+            Some(Arc::new(move |ok, records, bytes| reported.lock().unwrap().push((ok, records, bytes > 0)))),
         )
         .await
         .unwrap();

@@ -17,10 +17,10 @@ async fn failure<T: Send + 'static>(
     runtime: &Runtime,
     call: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Error {
-    let (tell, told) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let began = Instant::now();
-    runtime.spawn_within(Some(LIMIT), &CancelToken::new(), call, |outcome| drop(tell.send(outcome.err())));
-    let error = soon(told).await.unwrap().expect("it cannot succeed");
+    runtime.spawn_within(Some(LIMIT), &CancelToken::new(), call, |outcome| drop(sender.send(outcome.err())));
+    let error = soon(receiver).await.unwrap().expect("it cannot succeed");
     assert!(began.elapsed() < WAIT_TIMEOUT / 2, "{error}");
     error
 }
@@ -30,9 +30,9 @@ async fn on<T: Send + 'static>(
     runtime: &Runtime,
     call: impl Future<Output = Result<T>> + Send + 'static,
 ) -> T {
-    let (tell, told) = oneshot::channel();
-    runtime.spawn(&CancelToken::new(), call, |outcome| drop(tell.send(outcome)));
-    soon(told).await.unwrap().unwrap()
+    let (sender, receiver) = oneshot::channel();
+    runtime.spawn(&CancelToken::new(), call, |outcome| drop(sender.send(outcome)));
+    soon(receiver).await.unwrap().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

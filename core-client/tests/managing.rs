@@ -71,9 +71,9 @@ async fn the_shard_of_a_key_is_the_one_its_records_go_to() {
     let shards = client.list_shards("s").await.unwrap();
     let producer = client.producer("s").batch_max_age(std::time::Duration::ZERO).build().await.unwrap();
     // Expected shard indexes from the upstream clients' golden vectors for three shards.
-    for (key, place) in [("", 2), ("a", 0), ("key1", 2), ("hello", 1), ("demo-key", 1), ("中文", 1)] {
+    for (key, index) in [("", 2), ("a", 0), ("key1", 2), ("hello", 1), ("demo-key", 1), ("中文", 1)] {
         let shard = soon(client.shard_for_key("s", key)).await.unwrap();
-        assert_eq!(shard, shards[place], "{key}");
+        assert_eq!(shard, shards[index], "{key}");
         let id = soon(producer.append(Record::raw("r").with_key(key))).await.unwrap().await.unwrap();
         assert_eq!(id.shard_id, shard.id, "{key}");
     }

@@ -63,14 +63,14 @@ async fn a_consumer_takes_nothing_from_another_cluster() {
     let consumer = soon(client.consumer("sub").start()).await.unwrap();
     assert_eq!(payload(&consumer).await, "A");
     soon(consumer.flush_acks()).await.unwrap();
-    let told = soon(async {
+    let reported = soon(async {
         loop {
             if let Some(ClientEvent::NodeSuspect { address, error }) = events.next().await {
                 return (address.to_string(), error.to_string());
             }
         }
     });
-    let (address, error) = told.await;
+    let (address, error) = reported.await;
     assert_eq!(address, b.address().to_string());
     assert!(error.contains("another cluster answers at this address"), "{error}");
 

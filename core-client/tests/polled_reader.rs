@@ -207,7 +207,7 @@ async fn a_creation_that_was_not_heard_of_is_ours_unless_the_id_was_given() {
     assert!(id.starts_with("mine-"), "{id}");
     assert_eq!(ids(&named, 5).await, expected);
     named.close().await.unwrap();
-    assert_eq!(client.list_shard_readers().await.unwrap(), ["mine"], "it might be somebody else's");
+    assert_eq!(client.list_shard_readers().await.unwrap(), ["mine"], "it might belong to another client");
 
     proxy.set(Fault::LoseReaderReplies(1));
     let left = client.polled_reader("s", shard).reader_id("left").create().await.unwrap_err();

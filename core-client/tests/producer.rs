@@ -251,16 +251,16 @@ async fn closing_the_client_sends_what_its_producers_hold() {
     let client = connect(&node).await;
     create(&client, "s", 2).await;
     let producer = client.producer("s").batch_max_age(Duration::from_secs(3600)).build().await.unwrap();
-    let told = Arc::new(Mutex::new(Vec::new()));
+    let reported = Arc::new(Mutex::new(Vec::new()));
     let mut batch = RecordBatch::default();
     for number in 0..30 {
         batch.push(&format!("key{}", number % 11), number.to_string().as_bytes());
     }
-    let to = told.clone();
+    let to = reported.clone();
     let done = Box::new(move |outcome: hstreamdb::AppendOutcome| to.lock().unwrap().push(outcome));
     assert!(producer.try_append_many(batch, done).is_ok());
     soon(client.close(WAIT_TIMEOUT)).await.unwrap();
-    let outcomes = std::mem::take(&mut *told.lock().unwrap());
+    let outcomes = std::mem::take(&mut *reported.lock().unwrap());
     assert_eq!(outcomes.len(), 1, "the completion is called once");
     let ids = outcomes.into_iter().next().unwrap().into_result().unwrap();
     assert_eq!(producer.append(Record::raw("late")).await.unwrap_err().kind(), ErrorKind::Closed);
@@ -280,8 +280,8 @@ async fn what_is_appended_in_one_call_is_one_batch_in_every_compression() {
         (0..500).for_each(|number| batch.push("k", format!("{number:0>100}").as_bytes()));
         let outcome = soon(client.append_batch_with("s", batch, options)).await.unwrap();
         let ids = outcome.into_result().unwrap();
-        let place = |id: &RecordId| (id.shard_id, id.batch_id);
-        assert!(ids.iter().all(|id| place(id) == place(&ids[0])), "{compression:?}");
+        let index = |id: &RecordId| (id.shard_id, id.batch_id);
+        assert!(ids.iter().all(|id| index(id) == index(&ids[0])), "{compression:?}");
     }
     let levels =
         AppendOptions::new().set("compression", "gzip").unwrap().set("compression_level", 12).unwrap();

@@ -352,7 +352,7 @@ async fn what_the_server_has_lost_is_passed_over_counted_and_told() {
     node.start_damaged(format!("{:0500}", 7).as_bytes()).await;
     let lost = ids.remove(7);
     let client = node.client().await;
-    let told = Some((lost.batch_id, lost.batch_id));
+    let reported = Some((lost.batch_id, lost.batch_id));
 
     let readers = [
         client.shard_reader("s", shard).until(Offset::Latest).open().await.unwrap(),
@@ -362,7 +362,7 @@ async fn what_the_server_has_lost_is_passed_over_counted_and_told() {
     for reader in readers {
         assert_eq!(read_to_end(&reader).await, ids);
         let gaps = reader.gaps();
-        assert_eq!((gaps.len(), gaps[0].kind, gaps[0].batches), (1, GapKind::Lost, told));
+        assert_eq!((gaps.len(), gaps[0].kind, gaps[0].batches), (1, GapKind::Lost, reported));
         assert_eq!(gaps[0].to_string(), format!("shard {shard}: batch {} is missing (lost)", lost.batch_id));
     }
     let polled = client.polled_reader("s", shard).open().await.unwrap();

@@ -64,7 +64,7 @@ fn cases() -> impl Strategy<Value = Case> {
         1 => Just(Kind::Key),
         3 => (1..5u32).prop_map(Kind::Polled),
     ];
-    let place = |behind: u32| {
+    let rank = |behind: u32| {
         prop_oneof![
             2 => Just(ReadBound::Default),
             2 => any::<prop::sample::Index>().prop_map(ReadBound::Record),
@@ -84,7 +84,7 @@ fn cases() -> impl Strategy<Value = Case> {
         1..4usize,
         prop::collection::vec((0..3usize, records), 1..40),
         kind,
-        (place(2), place(0)),
+        (rank(2), rank(0)),
         1..4u32,
         prop::collection::btree_map(0..12u8, trouble, 0..4),
     )
@@ -255,9 +255,9 @@ impl World {
 
         let mut seen: BTreeMap<u64, Vec<Stored>> = BTreeMap::new();
         let mut reader = self.open(&case, stream, shard, from, until).await;
-        let mut turn = 0u8;
+        let mut round = 0u8;
         loop {
-            if let Some(trouble) = case.troubles.get(&turn).copied() {
+            if let Some(trouble) = case.troubles.get(&round).copied() {
                 self.befall(trouble).await;
                 if matches!(trouble, Disruption::HandOver) {
                     let position = match &reader {
@@ -268,7 +268,7 @@ impl World {
                     reader = self.open(&case, stream, shard, kept.into(), until).await;
                 }
             }
-            turn = turn.saturating_add(1);
+            round = round.saturating_add(1);
             let next: BoxFuture<'_, _> = match &reader {
                 Open::Streamed(reader) => Box::pin(async { reader.next_batch().await.map(Vec::from_iter) }),
                 Open::Polled(reader, most) => Box::pin(async { reader.read(*most).await }),

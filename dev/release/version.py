@@ -15,7 +15,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SOURCE = "Cargo.toml"
 WORKSPACE = r'^\[workspace\.package\]\nversion = "([^"]+)"'
 # File patterns (for `git ls-files`) and the expression that finds the version. A file without a match is an error.
-PLACES = [
+LOCATIONS = [
     (SOURCE, WORKSPACE),
     (SOURCE, r'^[\w-]+ = \{ path = "[^"]+", version = "([^"]+)"'),
     ("package.json", r'^  "version": "([^"]+)"'),
@@ -38,7 +38,7 @@ def main(arguments):
     if arguments == ["show"]:
         print(version)
     elif not arguments:
-        behind = [place for place in places() if place[3] != version]
+        behind = [location for location in locations() if location[3] != version]
         for file, line, _, found in behind:
             print(f"{file}:{line}: {found} instead of {version}, the version in {SOURCE}")
         if behind:
@@ -62,9 +62,9 @@ def tracked(pattern):
     return [name for name in dict.fromkeys(names) if (ROOT / name).is_file() and not (ROOT / name).is_symlink()]
 
 
-def places():
+def locations():
     """Finds every occurrence of our version: file, line, span in the file, version."""
-    for pattern, expression in PLACES:
+    for pattern, expression in LOCATIONS:
         for file in tracked(pattern):
             found = list(matches(file, expression))
             if not found:
@@ -84,7 +84,7 @@ def matches(file, expression):
 
 def write(version):
     spans = {}
-    for file, _, span, _ in places():
+    for file, _, span, _ in locations():
         spans.setdefault(file, set()).add(span)
     for file, found in spans.items():
         text = read(file)

@@ -67,7 +67,7 @@ pub fn parse(text: &str) -> Result<Struct, Refused> {
 /// [`Refused`] if the text cannot be converted.
 pub fn parse_rounding(text: &str) -> Result<Struct, Refused> {
     match serde_json::from_str(text) {
-        Ok(Json::Object(members)) => to_struct(members),
+        Ok(Json::Object(entries)) => to_struct(entries),
         Ok(_) => Err(Refused::NotObject),
         // `serde_json` has its own, higher depth limit, and reports it only in the message.
         Err(error) if error.to_string().starts_with("recursion limit") => Err(Refused::TooDeep),
@@ -79,10 +79,10 @@ pub fn parse_rounding(text: &str) -> Result<Struct, Refused> {
 ///
 /// # Errors
 /// [`Refused`] if the object cannot be converted, or an integer would be rounded.
-pub fn of_exact(members: Map<String, Json>) -> Result<Struct, Refused> {
-    match members.iter().find_map(|(name, value)| changed(name, value)) {
+pub fn of_exact(entries: Map<String, Json>) -> Result<Struct, Refused> {
+    match entries.iter().find_map(|(name, value)| changed(name, value)) {
         Some(rounded) => Err(Refused::Rounded(rounded)),
-        None => to_struct(members),
+        None => to_struct(entries),
     }
 }
 
@@ -94,19 +94,19 @@ fn changed(member: &str, value: &Json) -> Option<Rounded> {
             (!number::is_exact(&number)).then(|| Rounded { member: member.to_owned(), number })
         }
         Json::Array(values) => values.iter().find_map(|value| changed(member, value)),
-        Json::Object(members) => members.iter().find_map(|(name, value)| changed(name, value)),
+        Json::Object(entries) => entries.iter().find_map(|(name, value)| changed(name, value)),
         _ => None,
     }
 }
 
 /// Converts a JSON object to a `Struct`, rounding its numbers to doubles.
-fn to_struct(members: Map<String, Json>) -> Result<Struct, Refused> {
-    of_members(members, MAX_DEPTH)
+fn to_struct(entries: Map<String, Json>) -> Result<Struct, Refused> {
+    of_fields(entries, MAX_DEPTH)
 }
 
-fn of_members(members: Map<String, Json>, depth: usize) -> Result<Struct, Refused> {
+fn of_fields(entries: Map<String, Json>, depth: usize) -> Result<Struct, Refused> {
     let depth = depth.checked_sub(1).ok_or(Refused::TooDeep)?;
-    let fields = members.into_iter().map(|(name, value)| {
+    let fields = entries.into_iter().map(|(name, value)| {
         let value = of_value(value, depth).map_err(|refused| match refused {
             Refused::OutOfRange(number) if number.member.is_empty() => {
                 Refused::OutOfRange(Rounded { member: name.clone(), ..number })
@@ -135,7 +135,7 @@ fn of_value(json: Json, depth: usize) -> Result<Value, Refused> {
             let values = values.into_iter().map(|value| of_value(value, depth));
             Kind::ListValue(ListValue { values: values.collect::<Result<_, Refused>>()? })
         }
-        Json::Object(members) => Kind::StructValue(of_members(members, depth)?),
+        Json::Object(entries) => Kind::StructValue(of_fields(entries, depth)?),
     };
     Ok(Value { kind: Some(kind) })
 }
@@ -159,15 +159,15 @@ fn has_finite_numbers(value: &Value) -> bool {
 #[derive(Debug, Clone, Copy)]
 pub struct Object<'a>(pub &'a Struct);
 
-struct Member<'a>(&'a Value);
+struct FieldValue<'a>(&'a Value);
 
 impl Serialize for Object<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.fields.iter().map(|(name, value)| (name, Member(value))))
+        serializer.collect_map(self.0.fields.iter().map(|(name, value)| (name, FieldValue(value))))
     }
 }
 
-impl Serialize for Member<'_> {
+impl Serialize for FieldValue<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.0.kind {
             None | Some(Kind::NullValue(_)) => serializer.serialize_unit(),
@@ -183,7 +183,7 @@ impl Serialize for Member<'_> {
                 }
             }
             Some(Kind::StringValue(text)) => serializer.serialize_str(text),
-            Some(Kind::ListValue(list)) => serializer.collect_seq(list.values.iter().map(Member)),
+            Some(Kind::ListValue(list)) => serializer.collect_seq(list.values.iter().map(FieldValue)),
             Some(Kind::StructValue(fields)) => Object(fields).serialize(serializer),
         }
     }
@@ -191,8 +191,8 @@ impl Serialize for Member<'_> {
 
 #[doc(hidden)]
 #[deprecated(note = "use `of_exact` or `parse_rounding`")]
-pub fn of_object(members: Map<String, Json>) -> Option<Struct> {
-    to_struct(members).ok()
+pub fn of_object(entries: Map<String, Json>) -> Option<Struct> {
+    to_struct(entries).ok()
 }
 
 #[cfg(test)]
@@ -231,8 +231,8 @@ mod tests {
     #[test]
     fn a_text_with_numbers_that_would_change_is_refused() {
         let text = r#"{"a":[{"id":9007199254740993}],"b":1}"#;
-        let Json::Object(members) = serde_json::from_str(text).unwrap() else { panic!("{text}") };
-        for refused in [parse(text).unwrap_err(), of_exact(members).unwrap_err()] {
+        let Json::Object(entries) = serde_json::from_str(text).unwrap() else { panic!("{text}") };
+        for refused in [parse(text).unwrap_err(), of_exact(entries).unwrap_err()] {
             let said = refused.to_string();
             assert!(said.contains(r#"change the number 9007199254740993 in "id""#), "{said}");
         }

@@ -31,8 +31,8 @@ def encode_payload(payload: Any) -> Tuple[bytes, int]:
 
 def find_shard_id(shards: Iterable[Shard], key: Optional[str] = None) -> int:
     """Returns the id of the shard whose hash range contains the key. Raises `KeyError` if there is none."""
-    place = int.from_bytes(hashlib.md5((key or "").encode("utf-8")).digest(), "big")
+    key_hash = int.from_bytes(hashlib.md5((key or "").encode("utf-8")).digest(), "big")
     for shard in shards:
-        if shard.start <= place <= shard.end:
+        if shard.start <= key_hash <= shard.end:
             return shard.id
     raise KeyError("no shard takes the key %r: the list of shards is not complete" % (key,))

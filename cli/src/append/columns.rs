@@ -48,8 +48,8 @@ impl Columns {
             return Err(format!("line {line} names two columns {twice:?}; rename one of them"));
         }
         let index_of = |wanted: &String| {
-            let place = names.iter().position(|name| name == wanted);
-            place.ok_or_else(|| {
+            let index = names.iter().position(|name| name == wanted);
+            index.ok_or_else(|| {
                 format!("there is no column {wanted:?}; line {line} names {}", names.join(", "))
             })
         };

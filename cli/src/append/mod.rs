@@ -169,8 +169,8 @@ impl Append {
             .flow_control_bytes(IN_FLIGHT_BYTES)
             .delivery_timeout(waiting::DELIVERY_TIMEOUT)
             .set("compression", self.compression.as_str())?;
-        if let Some((pause, tries)) = self.retry {
-            producer = producer.retry_pauses(pause, pause).retry_max_attempts(tries);
+        if let Some((delay, tries)) = self.retry {
+            producer = producer.retry_pauses(delay, delay).retry_max_attempts(tries);
         }
         let producer = producer.build().await.map_err(|error| match error.kind() {
             ErrorKind::NotFound => anyhow!("{error}; `hstream stream create {}` creates it", self.stream),

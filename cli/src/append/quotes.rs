@@ -16,7 +16,7 @@ enum ParseState {
     /// After a quote, which closes the cell unless another quote follows.
     Closed { opened: u64 },
     /// After a closing quote and a space.
-    Behind { opened: u64 },
+    AfterClosed { opened: u64 },
 }
 
 /// A reader that normalises row endings to LF. It fails before a row that has an unclosed quote or is too long.
@@ -63,11 +63,11 @@ impl<R: Read> Rows<R> {
             (_, b'\n') => ParseState::Start,
             (_, byte) if byte == self.delimiter => ParseState::Start,
             (ParseState::Start, b'"') => ParseState::Quoted { opened: self.line },
-            (ParseState::Closed { opened } | ParseState::Behind { opened }, b' ' | b'\r') => {
-                ParseState::Behind { opened }
+            (ParseState::Closed { opened } | ParseState::AfterClosed { opened }, b' ' | b'\r') => {
+                ParseState::AfterClosed { opened }
             }
             // Text after a multi-line cell means that its closing quote really opened another cell.
-            (ParseState::Closed { opened } | ParseState::Behind { opened }, _) if opened < self.line => {
+            (ParseState::Closed { opened } | ParseState::AfterClosed { opened }, _) if opened < self.line => {
                 return Err(opened);
             }
             _ => ParseState::Plain,

@@ -59,8 +59,8 @@ impl Tally {
             }
             if is_about_the_record(error) {
                 self.is_input_wrong = true;
-                let told = reasons.entry((unclear, error.to_string())).or_default();
-                lines.iter().for_each(|line| told.add(*line));
+                let tally_entry = reasons.entry((unclear, error.to_string())).or_default();
+                lines.iter().for_each(|line| tally_entry.add(*line));
             } else {
                 // This error ends the run and fails all in-flight records. Print the reason once, and the lines at the end.
                 hopeful = false;

@@ -86,7 +86,7 @@ impl Load {
 }
 
 /// The time that this many records take at `rate`. Zero if the rate is unlimited.
-pub(super) fn pause(records: usize, rate: u64) -> Duration {
+pub(super) fn send_interval(records: usize, rate: u64) -> Duration {
     if rate == 0 { Duration::ZERO } else { Duration::from_secs_f64(records as f64 / rate as f64) }
 }
 

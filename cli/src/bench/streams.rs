@@ -29,8 +29,8 @@ impl Streams {
         let mut options = StreamOptions::new()
             .backlog_duration_secs(self.stream_backlog_duration)
             .shard_count(self.shard_count);
-        if let Some(copies) = self.stream_replication_factor {
-            options = options.replication_factor(copies);
+        if let Some(replicas) = self.stream_replication_factor {
+            options = options.replication_factor(replicas);
         }
         let mut names = Vec::new();
         for number in 0..count {

@@ -1,6 +1,6 @@
 //! `hstream bench write`: measures append throughput.
 
-use super::load::{Load, pause, seconds};
+use super::load::{Load, seconds, send_interval};
 use super::meter::{Measured, Meter};
 use super::streams::{Streams, delete};
 use crate::show::Show;
@@ -104,7 +104,7 @@ async fn append(load: Load, producers: Vec<Producer>, mut record: Record, rate: 
     for producer in producers.iter().cycle() {
         let batch = load.batch(&mut record, sent);
         sent += batch.len() as u64;
-        due += pause(batch.len(), rate);
+        due += send_interval(batch.len(), rate);
         sleep_until(due).await;
         // The producer's callback counts all batches, including failed ones.
         if producer.append_many(batch).await.is_err() {

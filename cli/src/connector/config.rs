@@ -52,15 +52,15 @@ impl Configuration {
     /// # Errors
     /// The file cannot be read, or does not contain a JSON object.
     pub(crate) fn read(&self) -> Result<Option<String>> {
-        let (text, place) = match (&self.config, &self.config_path) {
+        let (text, origin) = match (&self.config, &self.config_path) {
             (Some(text), _) => (text.clone(), "--config".to_owned()),
             (None, Some(path)) => (text_in(path)?, path.display().to_string()),
             (None, None) => return Ok(None),
         };
         match serde_json::from_str(&text) {
             Ok(Value::Object(_)) => Ok(Some(text)),
-            Ok(_) => bail!("{place}: a configuration must be a JSON object, as {{\"count\": 5}}"),
-            Err(error) => Err(error).with_context(|| format!("{place} is not valid JSON")),
+            Ok(_) => bail!("{origin}: a configuration must be a JSON object, as {{\"count\": 5}}"),
+            Err(error) => Err(error).with_context(|| format!("{origin} is not valid JSON")),
         }
     }
 }
@@ -119,17 +119,17 @@ impl Settings {
     pub(crate) fn around(&self, kind: &ConnectorKind, config: Option<String>) -> Result<String> {
         let given = self.given();
         let config = config.unwrap_or_else(|| "{}".to_owned());
-        let mut members = fields(&config)?;
-        if given.is_empty() && is_whole(&members) {
+        let mut entries = fields(&config)?;
+        if given.is_empty() && is_whole(&entries) {
             return Ok(config);
         }
-        let mut whole = if is_whole(&members) {
-            members
+        let mut whole = if is_whole(&entries) {
+            entries
         } else if *kind == ConnectorKind::Sink
             && !given.contains_key("streams")
-            && let Some(stream) = members.remove("stream")
+            && let Some(stream) = entries.remove("stream")
         {
-            let own = serde_json::value::to_raw_value(&members)?;
+            let own = serde_json::value::to_raw_value(&entries)?;
             BTreeMap::from([("config".to_owned(), own), ("stream".to_owned(), stream)])
         } else {
             BTreeMap::from([("config".to_owned(), RawValue::from_string(config)?)])
@@ -150,14 +150,14 @@ impl Settings {
     /// # Errors
     /// The configuration is not a JSON object.
     pub(crate) fn misplaced(&self, kind: &ConnectorKind, config: &str) -> Result<Vec<Misplaced>> {
-        let members = fields(config)?;
-        if is_whole(&members) {
+        let entries = fields(config)?;
+        if is_whole(&entries) {
             return Ok(Vec::new());
         }
         let given = self.given();
         let known = if *kind == ConnectorKind::Sink { &SINK_SETTINGS[..] } else { &SOURCE_SETTINGS };
         let misplaced =
-            known.iter().filter(|(name, _)| members.contains_key(*name) && !given.contains_key(*name));
+            known.iter().filter(|(name, _)| entries.contains_key(*name) && !given.contains_key(*name));
         Ok(misplaced.map(|(name, option)| Misplaced { name, option }).collect())
     }
 
@@ -182,8 +182,8 @@ fn fields(config: &str) -> Result<Fields> {
 }
 
 /// Whether the configuration is already wrapped in settings.
-fn is_whole(members: &Fields) -> bool {
-    members.get("config").is_some_and(|inner| inner.get().trim_start().starts_with('{'))
+fn is_whole(entries: &Fields) -> bool {
+    entries.get("config").is_some_and(|inner| inner.get().trim_start().starts_with('{'))
 }
 
 /// A configuration field that has the name of a server setting.
@@ -201,7 +201,7 @@ pub(crate) fn check_fields(misplaced: &[Misplaced], spec: &str) -> Result<()> {
         ["oneOf", "anyOf", "allOf"].iter().filter_map(|key| spec.get(key)?.as_array()).flatten();
     let described: Vec<_> = alternatives.chain([&spec]).filter_map(|part| part.get("properties")).collect();
     for Misplaced { name, option } in misplaced {
-        if !described.iter().any(|members| members.get(name).is_some()) {
+        if !described.iter().any(|entries| entries.get(name).is_some()) {
             bail!(
                 "{name:?} is a setting of the server, and its program does not know it: write {option} instead. If the program has \
                  to get it, write the configuration as {{\"config\": {{\"{name}\": …}}}}"
@@ -261,7 +261,7 @@ mod tests {
         let none = settings(&[], None, &[]);
         let config = r#"{"count":5,"interval":"60s","schema":"public"}"#;
         let found = misplaced(&none, &SOURCE, config);
-        let spec = |members: &str| format!(r#"{{"properties":{{{members}}}}}"#);
+        let spec = |entries: &str| format!(r#"{{"properties":{{{entries}}}}}"#);
         let error = check_fields(&found, &spec(r#""count":{}"#)).unwrap_err().to_string();
         assert!(error.contains("--interval 60s") && error.contains(r#"{"config": {"interval""#), "{error}");
         check_fields(&found, &spec(r#""interval":{}"#)).unwrap();

@@ -40,7 +40,7 @@ impl Lines {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 // A connector that has moved to another node has a new log there.
                 let now = client.connector_logs(name, 1, 1).await?;
-                if is_another(&first, &now) {
+                if is_different_log(&first, &now) {
                     begin = 1;
                 }
                 first = now;
@@ -68,7 +68,7 @@ fn oldest(page: &str) -> Option<u32> {
 }
 
 /// Whether the first line shows that this is a different log. A log that has only lost its oldest lines is the same log.
-fn is_another(first: &str, now: &str) -> bool {
+fn is_different_log(first: &str, now: &str) -> bool {
     !first.is_empty() && !now.is_empty() && oldest(now).is_none() && first != now
 }
 
@@ -84,10 +84,10 @@ mod tests {
 
     #[test]
     fn a_log_that_begins_anew_is_read_from_its_beginning() {
-        assert!(is_another("10:00 INFO starts", "10:05 INFO starts"));
+        assert!(is_different_log("10:00 INFO starts", "10:05 INFO starts"));
         for now in ["10:00 INFO starts", "", "[lines 1 to 4 are gone, the oldest line is 5]"] {
-            assert!(!is_another("10:00 INFO starts", now), "{now}");
+            assert!(!is_different_log("10:00 INFO starts", now), "{now}");
         }
-        assert!(!is_another("", "10:00 INFO starts"));
+        assert!(!is_different_log("", "10:00 INFO starts"));
     }
 }

@@ -244,8 +244,8 @@ fn list(mut connectors: Vec<ConnectorInfo>) -> String {
 
 fn describe(connector: &ConnectorInfo) -> String {
     let offsets = connector.offsets.iter().map(|row| {
-        let members = row.iter().map(|(name, value)| format!("{name}: {}", text_of(value)));
-        members.collect::<Vec<_>>().join(", ")
+        let fields = row.iter().map(|(name, value)| format!("{name}: {}", text_of(value)));
+        fields.collect::<Vec<_>>().join(", ")
     });
     let offsets = offsets.collect::<Vec<_>>().join("\n");
     let rows = [

@@ -29,8 +29,8 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usiz
     let is_quoted = typed.is_some_and(|typed| typed.kind == Kind::Quoted);
     let before: Vec<&Token<'_>> =
         pieces.iter().filter(|token| !token.kind.is_idle() && token.start < start).collect();
-    let names = names_behind(&before);
-    let words = if is_quoted { Vec::new() } else { words_behind(&before, names.is_some(), &beginning) };
+    let names = names_after(&before);
+    let words = if is_quoted { Vec::new() } else { words_after(&before, names.is_some(), &beginning) };
     let names = names.or((!beginning.is_empty()).then_some(&[Names::Streams][..]));
     let mut proposals: Vec<String> = words
         .into_iter()
@@ -70,7 +70,7 @@ enum Names {
 }
 
 /// The kinds of names that must follow these tokens, or `None` if other words can follow too.
-fn names_behind(before: &[&Token<'_>]) -> Option<&'static [Names]> {
+fn names_after(before: &[&Token<'_>]) -> Option<&'static [Names]> {
     use Names::{Connectors, Queries, Streams, Views};
     let (last, before) = before.split_last()?;
     let is_window = |token: &&&Token<'_>| WINDOWS.iter().any(|window| token.is(window));
@@ -85,7 +85,7 @@ fn names_behind(before: &[&Token<'_>]) -> Option<&'static [Names]> {
     }
 }
 
-fn words_behind(before: &[&Token<'_>], has_names: bool, beginning: &str) -> Vec<&'static str> {
+fn words_after(before: &[&Token<'_>], has_names: bool, beginning: &str) -> Vec<&'static str> {
     let Some(last) = before.last().filter(|last| last.text != ";") else {
         return STATEMENT_KEYWORDS.to_vec();
     };

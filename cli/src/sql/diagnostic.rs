@@ -13,7 +13,7 @@ const LEADING_CHARS: usize = 60;
 
 /// Prints the error on stderr. Text output includes the failing line, with a marker at the position that the server reports.
 pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
-    let (text, place) = message(error, statement);
+    let (text, location) = message(error, statement);
     if show.json {
         let mut json = crate::error::as_json(error);
         if let Some(message) = json.pointer_mut("/error/message") {
@@ -23,7 +23,7 @@ pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
         return;
     }
     let mut text = format!("hstream: {}", plain(&text));
-    if let Some((line, column)) = place {
+    if let Some((line, column)) = location {
         let line = statement.text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
         let _ = write!(text, "\n{}", marked(line, column));
     }
@@ -46,19 +46,19 @@ fn message(error: &Error, statement: &Statement) -> (String, Option<(usize, usiz
             return (text, Some((line, column)));
         }
     }
-    let place = match input {
+    let location = match input {
         Some(input) => format!("{input}: line {}: ", statement.line),
         None if statement.line > 1 => format!("line {}: ", statement.line),
         None => String::new(),
     };
-    (format!("{place}{}", crate::error::message(error)), None)
+    (format!("{location}{}", crate::error::message(error)), None)
 }
 
 /// Splits a text at `<line 2, column 8>`.
 fn split_at_position(text: &str) -> Option<(&str, (usize, usize), &str)> {
     let (before, rest) = text.split_once("<line ")?;
-    let (place, behind) = rest.split_once('>')?;
-    let (line, column) = place.split_once(", column ")?;
+    let (location, behind) = rest.split_once('>')?;
+    let (line, column) = location.split_once(", column ")?;
     Some((before, (line.parse().ok()?, column.parse().ok()?), behind))
 }
 
@@ -97,14 +97,18 @@ mod tests {
     #[test]
     fn places_are_those_of_the_input() {
         let said = |text: &str, input| message(&refused(text), &statement(input));
-        let (text, place) = said("Parse exception at <line 2, column 7>: found FORM", Some("a.sql"));
+        let (text, location) = said("Parse exception at <line 2, column 7>: found FORM", Some("a.sql"));
         assert_eq!(text, "a.sql: Parse exception at <line 13, column 7>: found FORM");
-        assert_eq!(place, Some((2, 7)));
+        assert_eq!(location, Some((2, 7)));
         let (text, _) = said("Parse exception at <line 1, column 8>: no", None);
         assert_eq!(text, "Parse exception at <line 12, column 22>: no");
         for odd in ["at <line x, column 2>", "<line 1", "<line 99999999999999999999, column 1>"] {
-            let (text, place) = said(odd, Some("a.sql"));
-            assert_eq!((text.starts_with("a.sql: line 12: execute query: "), place), (true, None), "{text}");
+            let (text, location) = said(odd, Some("a.sql"));
+            assert_eq!(
+                (text.starts_with("a.sql: line 12: execute query: "), location),
+                (true, None),
+                "{text}"
+            );
         }
     }
 

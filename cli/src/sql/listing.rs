@@ -68,7 +68,7 @@ pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
     let (_, columns) = LISTS.iter().find(|(of, _)| *of == label)?;
     let rows = things.iter().map(|thing| {
         let cells =
-            columns.iter().map(|(_, member, form)| cell(thing.get(member).unwrap_or(&Json::Null), *form));
+            columns.iter().map(|(_, field, form)| cell(thing.get(field).unwrap_or(&Json::Null), *form));
         cells.collect::<Vec<_>>()
     });
     let drawn = table(columns.iter().map(|(title, ..)| *title).collect::<Vec<_>>(), rows);

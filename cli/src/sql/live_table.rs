@@ -46,11 +46,11 @@ impl LiveTable {
         if is_first {
             // Use SELECT order. Other columns go at the position of `*`, or last.
             let all = self.selected.iter().position(|name| name == "*").unwrap_or(usize::MAX);
-            let place = |column: &Column| {
+            let index = |column: &Column| {
                 let name: String = column.name.split_whitespace().collect();
                 self.selected.iter().position(|selected| *selected == name).unwrap_or(all)
             };
-            self.columns.sort_by_key(place);
+            self.columns.sort_by_key(index);
         }
         let wanted: Vec<usize> = self.columns.iter().map(|column| column.wanted).collect();
         match shared(&wanted, terminal) {
@@ -110,8 +110,8 @@ impl LiveTable {
     }
 
     fn draw_alone(&self, row: &Row) -> String {
-        let members = self.columns.iter().filter_map(|column| row.get_key_value(&column.name));
-        table(["Column", "Value"], members.map(|(name, value)| [plain(name), text_of(value)]))
+        let fields = self.columns.iter().filter_map(|column| row.get_key_value(&column.name));
+        table(["Column", "Value"], fields.map(|(name, value)| [plain(name), text_of(value)]))
     }
 }
 

@@ -223,8 +223,8 @@ mod tests {
         let found = split(text).unwrap();
         let texts: Vec<_> = found.iter().map(|found| found.text.as_str()).collect();
         assert_eq!(texts, ["SELECT ';''', \"b;\" -- c;\n FROM s", "SHOW STREAMS", "DROP VIEW\n\tv"]);
-        let places: Vec<_> = found.iter().map(|found| (found.line, found.column)).collect();
-        assert_eq!(places, [(1, 10), (4, 4), (5, 1)]);
+        let positions: Vec<_> = found.iter().map(|found| (found.line, found.column)).collect();
+        assert_eq!(positions, [(1, 10), (4, 4), (5, 1)]);
         assert_eq!(found[1].sql(), "SHOW STREAMS;");
         assert_eq!(split("\n -- only this\n/* and\nthis */ ;").unwrap(), []);
     }

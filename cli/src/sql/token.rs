@@ -68,7 +68,7 @@ fn is_of_word(character: char) -> bool {
 
 /// Finds the end of a quoted token. A doubled quote is an escaped quote.
 fn closing(text: &str, quote: char) -> Option<usize> {
-    let mut quotes = text.match_indices(quote).map(|(place, _)| place + 1).peekable();
+    let mut quotes = text.match_indices(quote).map(|(index, _)| index + 1).peekable();
     while let Some(end) = quotes.next() {
         if quotes.next_if_eq(&(end + 1)).is_none() {
             return Some(end);

@@ -86,7 +86,7 @@ impl Arrivals {
     }
 
     /// Median, 99th percentile and longest pause in milliseconds, as JSON.
-    pub fn figures(mut self) -> String {
+    pub fn summary(mut self) -> String {
         self.took.sort();
         let at = |part: f64| self.took[((self.took.len() - 1) as f64 * part) as usize];
         let figures = [at(0.5), at(0.99), self.pause].map(|time| time.as_secs_f64() * 1000.0);

@@ -82,14 +82,14 @@ impl Client {
             target
         )
         .await
-        .map_err(unread)?;
+        .map_err(mark_usage_error)?;
         Ok(response.result)
     }
 }
 
 /// Marks a usage error as not applied. Servers respond to a command that they cannot parse with INTERNAL and the
 /// usage text.
-fn unread(error: Error) -> Error {
+fn mark_usage_error(error: Error) -> Error {
     let text = error.message();
     let is_usage = error.kind() == ErrorKind::Internal
         && error.code().is_none()

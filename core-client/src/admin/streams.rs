@@ -58,8 +58,8 @@ impl StreamOptions {
     ///
     /// By default the server decides; upstream servers keep one. A server may keep more replicas than requested, or
     /// fewer if it cannot place that many. [`StreamInfo::replication_factor`] has the actual number.
-    pub fn replication_factor(mut self, copies: u32) -> Self {
-        self.replication_factor = Some(copies);
+    pub fn replication_factor(mut self, replicas: u32) -> Self {
+        self.replication_factor = Some(replicas);
         self
     }
 

@@ -320,9 +320,9 @@ impl Fields {
     }
 
     fn value(&mut self, field: &str) -> Result<Value> {
-        let place = self.given.iter().position(|(name, _)| snake_case(name) == field);
-        place
-            .map(|place| self.given.swap_remove(place).1)
+        let found_at = self.given.iter().position(|(name, _)| snake_case(name) == field);
+        found_at
+            .map(|found_at| self.given.swap_remove(found_at).1)
             .ok_or_else(|| self.of.refuse(&format!("{} is missing", typed(field))))
     }
 

@@ -27,7 +27,7 @@ impl NamedArguments {
     pub fn take<T: Argument>(&mut self, argument: &'static str, default: Option<T>) -> Result<T> {
         let name = Name { call: self.call, argument };
         match self.values.iter().position(|(given, _)| snake_case(given) == argument) {
-            Some(place) => T::from_value(self.values.swap_remove(place).1, name),
+            Some(index) => T::from_value(self.values.swap_remove(index).1, name),
             None => default.or_else(T::absent).ok_or_else(|| name.refuse("it is missing")),
         }
     }

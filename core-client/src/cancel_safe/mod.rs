@@ -46,7 +46,7 @@ struct DeliveryState {
     batch_returned: Notify,
     /// Held from before a pull until its result is confirmed or returned, so that a later call cannot overtake a
     /// returned batch. Calls acquire it in FIFO order.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    pull_lock: Arc<tokio::sync::Mutex<()>>,
     in_flight: Mutex<Option<InFlight>>,
     /// The position after the last confirmed batch. `None` if the source has no positions.
     position: Option<Mutex<StreamPosition>>,
@@ -57,7 +57,7 @@ struct DeliveryState {
 struct InFlight {
     number: u64,
     since: Instant,
-    _turn: OwnedMutexGuard<()>,
+    _pull_guard: OwnedMutexGuard<()>,
 }
 
 #[derive(Default)]
@@ -71,11 +71,11 @@ struct Returned {
 
 impl DeliveryState {
     /// Waits until the previous delivery is confirmed or returned, or has exceeded [`DELIVERY_TIMEOUT`].
-    async fn turn(&self) -> OwnedMutexGuard<()> {
-        let mut turn = pin!(self.turn.clone().lock_owned());
+    async fn pull_lock(&self) -> OwnedMutexGuard<()> {
+        let mut pull_lock = pin!(self.pull_lock.clone().lock_owned());
         loop {
             let since = self.in_flight.lock().as_ref().map_or_else(Instant::now, |given| given.since);
-            if let Ok(taken) = timeout_at(since + DELIVERY_TIMEOUT, &mut turn).await {
+            if let Ok(taken) = timeout_at(since + DELIVERY_TIMEOUT, &mut pull_lock).await {
                 return taken;
             }
             // Releasing the turn wakes the call that has waited longest.
@@ -113,8 +113,8 @@ impl DeliveryState {
     fn put_back(&self, number: u64, given: PullResult) {
         let mut returned = self.returned.lock();
         if !returned.closed {
-            let place = returned.queue.partition_point(|(other, _)| *other < number);
-            returned.queue.insert(place, (number, given));
+            let index = returned.queue.partition_point(|(other, _)| *other < number);
+            returned.queue.insert(index, (number, given));
             drop(returned);
             self.batch_returned.notify_one();
         }
@@ -153,7 +153,7 @@ impl<S: Source> CancelSafe<S> {
 
     async fn hand(&self, max_batches: u32) -> PendingDelivery {
         let max_batches = max_batches.max(S::LEAST);
-        let turn = self.state.turn().await;
+        let pull_lock = self.state.pull_lock().await;
         let (number, given) = loop {
             // Pass a limit of 0 on to the source, which rejects it.
             let limit = usize::try_from(max_batches).unwrap_or(usize::MAX);
@@ -166,12 +166,13 @@ impl<S: Source> CancelSafe<S> {
                 given = self.source.pull(max_batches) => break (self.state.number(&given), given),
             }
         };
-        let comes_again = match &given {
+        let is_redelivered = match &given {
             Ok(batches) => !batches.is_empty(),
             Err(error) => S::is_reported_once(error),
         };
-        *self.state.in_flight.lock() = Some(InFlight { number, since: Instant::now(), _turn: turn });
-        PendingDelivery { given: Some(given), comes_again, number, state: self.state.clone() }
+        *self.state.in_flight.lock() =
+            Some(InFlight { number, since: Instant::now(), _pull_guard: pull_lock });
+        PendingDelivery { given: Some(given), is_redelivered, number, state: self.state.clone() }
     }
 
     /// Discards undelivered batches, including those returned later. Call it before closing the source.
@@ -220,7 +221,7 @@ impl<S> fmt::Debug for CancelSafe<S> {
 #[must_use = "if dropped, the result goes to the next caller"]
 pub struct PendingDelivery {
     given: Option<PullResult>,
-    comes_again: bool,
+    is_redelivered: bool,
     number: u64,
     state: Arc<DeliveryState>,
 }
@@ -284,12 +285,12 @@ fn advance(position: &mut StreamPosition, batches: &[ReceivedBatch]) {
 
 impl Drop for PendingDelivery {
     fn drop(&mut self) {
-        if let Some(given) = self.given.take().filter(|_| self.comes_again) {
+        if let Some(given) = self.given.take().filter(|_| self.is_redelivered) {
             self.state.put_back(self.number, given);
         }
         // Release the turn, unless this delivery timed out and another call holds it.
-        let turn = self.state.in_flight.lock().take_if(|given| given.number == self.number);
-        drop(turn);
+        let pull_lock = self.state.in_flight.lock().take_if(|given| given.number == self.number);
+        drop(pull_lock);
     }
 }
 

@@ -62,17 +62,17 @@ fn ids(handed: &PendingDelivery) -> Vec<u64> {
 async fn whatever_callers_give_up_everything_arrives_once_and_in_order() {
     for seed in 0..50 {
         let mut random = StdRng::seed_from_u64(seed);
-        let handout = numbers(60, Duration::from_millis(3));
+        let source = numbers(60, Duration::from_millis(3));
         let mut got = Vec::new();
         let error = loop {
             let wanted = random.random_range(1..4);
-            let patience = Duration::from_millis(random.random_range(0..8));
+            let wait = Duration::from_millis(random.random_range(0..8));
             // The caller cancels before a batch is available, or while it is in transit.
-            let Ok(handed) = timeout(patience, handout.hand(wanted)).await else { continue };
+            let Ok(handed) = timeout(wait, source.hand(wanted)).await else { continue };
             if random.random_range(0..3) == 0 {
                 continue;
             }
-            assert_eq!(handout.state.position().last_read(1).map(|id| id.batch_id), got.last().copied());
+            assert_eq!(source.state.position().last_read(1).map(|id| id.batch_id), got.last().copied());
             match handed.take() {
                 Ok(batches) => {
                     assert!((1..=wanted as usize).contains(&batches.len()), "seed {seed}");
@@ -83,23 +83,23 @@ async fn whatever_callers_give_up_everything_arrives_once_and_in_order() {
         };
         assert_eq!(got, (0..60).collect::<Vec<_>>(), "seed {seed}");
         assert_eq!(error.kind(), ErrorKind::NotFound);
-        assert!(handout.next().await.take().unwrap().is_empty(), "the error is told once");
+        assert!(source.next().await.take().unwrap().is_empty(), "the error is told once");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_next_call_waits_for_a_batch_on_its_way_but_not_for_a_lost_caller() {
-    let handout = numbers(10, Duration::ZERO);
-    let first = handout.next().await;
-    let mut second = pin!(handout.next());
+    let source = numbers(10, Duration::ZERO);
+    let first = source.next().await;
+    let mut second = pin!(source.next());
     assert!(poll!(&mut second).is_pending());
     drop(first);
     assert_eq!(ids(&second.await), [0], "it came back");
-    assert_eq!(ids(&handout.read(0).await), [0], "a reader gives one at least");
+    assert_eq!(ids(&source.read(0).await), [0], "a reader gives one at least");
 
-    let lost = handout.next().await;
+    let lost = source.next().await;
     let started = Instant::now();
-    let third = handout.next().await;
+    let third = source.next().await;
     assert_eq!((ids(&lost), ids(&third)), (vec![0], vec![1]));
     assert!(
         started.elapsed() >= DELIVERY_TIMEOUT
@@ -107,34 +107,34 @@ async fn the_next_call_waits_for_a_batch_on_its_way_but_not_for_a_lost_caller() 
     );
     third.arrived();
     let started = Instant::now();
-    handout.next().await.arrived();
+    source.next().await.arrived();
     assert_eq!(started.elapsed(), Duration::ZERO, "it is waited for once");
     drop(lost);
-    assert_eq!(ids(&handout.next().await), [0], "it was heard of again");
+    assert_eq!(ids(&source.next().await), [0], "it was heard of again");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_source_that_takes_long_is_no_lost_caller() {
-    let handout = numbers(10, 4 * DELIVERY_TIMEOUT);
+    let source = numbers(10, 4 * DELIVERY_TIMEOUT);
     let (first, second) = tokio::join!(
         async {
-            let handed = handout.next().await;
+            let handed = source.next().await;
             let got = ids(&handed);
             sleep(DELIVERY_TIMEOUT / 2).await;
             handed.arrived();
             got
         },
-        async { ids(&handout.next().await) }
+        async { ids(&source.next().await) }
     );
     assert_eq!((first, second), (vec![0], vec![1]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn calls_keep_their_order_however_long_the_source_takes() {
-    let handout = numbers(10, DELIVERY_TIMEOUT * 13 / 10);
+    let source = numbers(10, DELIVERY_TIMEOUT * 13 / 10);
     let call = async |after| {
         sleep(Duration::from_secs(after)).await;
-        let handed = handout.next().await;
+        let handed = source.next().await;
         let got = ids(&handed);
         handed.arrived();
         got
@@ -144,12 +144,12 @@ async fn calls_keep_their_order_however_long_the_source_takes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_caller_that_is_heard_of_again_changes_no_order() {
-    let handout = numbers(10, Duration::ZERO);
-    let lost = handout.next().await;
-    let mut second = pin!(handout.next());
+    let source = numbers(10, Duration::ZERO);
+    let lost = source.next().await;
+    let mut second = pin!(source.next());
     assert!(poll!(&mut second).is_pending());
     sleep(DELIVERY_TIMEOUT / 2).await;
-    let mut third = pin!(handout.next());
+    let mut third = pin!(source.next());
     assert!(poll!(&mut third).is_pending());
     let second = second.await;
     assert_eq!(ids(&second), [1]);
@@ -158,29 +158,29 @@ async fn a_lost_caller_that_is_heard_of_again_changes_no_order() {
     drop(second);
     assert_eq!(ids(&third.await), [1]);
 
-    let (lost, late) = (handout.next().await, handout.next().await);
+    let (lost, late) = (source.next().await, source.next().await);
     assert_eq!((ids(&lost), ids(&late)), (vec![1], vec![2]));
     drop(lost);
     drop(late);
-    assert_eq!(ids(&handout.next().await), [1]);
+    assert_eq!(ids(&source.next().await), [1]);
 }
 
 #[tokio::test]
 async fn nothing_is_kept_after_the_close() {
-    let handout = numbers(10, Duration::ZERO);
-    let in_flight = handout.next().await;
-    handout.close();
+    let source = numbers(10, Duration::ZERO);
+    let in_flight = source.next().await;
+    source.close();
     drop(in_flight);
-    assert_eq!(ids(&handout.next().await), [1]);
+    assert_eq!(ids(&source.next().await), [1]);
 }
 
 #[tokio::test]
 async fn a_caller_that_asks_at_once_is_told_the_position_behind_its_batch() {
-    let handout = numbers(3, Duration::ZERO);
+    let source = numbers(3, Duration::ZERO);
     for last in 0..3 {
-        let (state, (begun, has_begun)) = (handout.state.clone(), std::sync::mpsc::channel());
+        let (state, (begun, has_begun)) = (source.state.clone(), std::sync::mpsc::channel());
         let mut asking = None;
-        handout.next().await.deliver(|_| {
+        source.next().await.deliver(|_| {
             asking = Some(std::thread::spawn(move || {
                 begun.send(()).unwrap();
                 state.position()
@@ -190,6 +190,6 @@ async fn a_caller_that_asks_at_once_is_told_the_position_behind_its_batch() {
         let position = asking.unwrap().join().unwrap();
         assert_eq!(position.last_read(1).map(|id| id.batch_id), Some(last));
     }
-    handout.next().await.deliver(|_| false);
-    assert!(handout.next().await.result().is_err(), "what was not delivered comes again");
+    source.next().await.deliver(|_| false);
+    assert!(source.next().await.result().is_err(), "what was not delivered comes again");
 }

@@ -41,7 +41,7 @@ pub(super) struct Admission(Mutex<HashMap<(NodeAddress, AdmissionKind), Weak<Sem
 
 impl Admission {
     /// Waits for a permit to call the node.
-    pub(super) async fn turn(
+    pub(super) async fn acquire(
         &self,
         address: &NodeAddress,
         what: AdmissionKind,
@@ -73,19 +73,19 @@ mod tests {
     async fn each_node_has_its_own_turns_and_forgets_them() {
         let (admission, what) = (Admission::default(), AdmissionKind::Session);
         let (a, b) = (NodeAddress::new("a", 1), NodeAddress::new("b", 1));
-        let mut turns = Vec::new();
+        let mut held = Vec::new();
         for _ in 0..what.permits() {
-            turns.push(admission.turn(&a, what).now_or_never().unwrap());
+            held.push(admission.acquire(&a, what).now_or_never().unwrap());
         }
-        let next = admission.turn(&a, what);
+        let next = admission.acquire(&a, what);
         tokio::pin!(next);
         assert!(next.as_mut().now_or_never().is_none());
-        assert!(admission.turn(&b, what).now_or_never().is_some());
-        assert!(admission.turn(&a, AdmissionKind::Call).now_or_never().is_some());
-        turns.pop();
+        assert!(admission.acquire(&b, what).now_or_never().is_some());
+        assert!(admission.acquire(&a, AdmissionKind::Call).now_or_never().is_some());
+        held.pop();
         let last = next.now_or_never().unwrap();
-        drop((turns, last));
-        admission.turn(&b, what).await;
+        drop((held, last));
+        admission.acquire(&b, what).await;
         assert_eq!(admission.0.lock().len(), 1);
     }
 }

@@ -97,7 +97,7 @@ impl Cluster {
         F: Fn(ApiClient) -> Fut + Sync,
         Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
-        self.call_contact(operation, resource, target, |contact| f(contact.client.clone())).await
+        self.call_contact(operation, resource, target, |node_client| f(node_client.client.clone())).await
     }
 
     /// Like [`call_response`](Self::call_response), for calls that the generated client does not have.
@@ -114,8 +114,8 @@ impl Cluster {
         Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         let answer = Mutex::new(None);
-        let try_it = |contact: &NodeClient| -> Attempt<'_> {
-            let (call, answer) = (f(contact), &answer);
+        let try_it = |node_client: &NodeClient| -> Attempt<'_> {
+            let (call, answer) = (f(node_client), &answer);
             Box::pin(async move {
                 *answer.lock() = Some(call.await?);
                 Ok(())
@@ -202,7 +202,7 @@ impl Cluster {
                 .with_message("the caller's timeout expired before anything was sent")
                 .with_retryable(true));
         }
-        let mut pauses = self.backoff();
+        let mut delays = self.backoff();
         let mut tried: Vec<NodeAddress> = Vec::new();
         let mut last_failure: Option<Error> = None;
         let most = self.retry_policy().max_attempts;
@@ -213,9 +213,9 @@ impl Cluster {
             let repeatable = operation.effect != Effect::Once
                 && (target.has_owner() || !matches!(target, Target::Node(_)) && tries - looks < most);
             let policy = match (operation.min_timeout.is_zero(), repeatable) {
-                (true, true) => SilencePolicy::Brief,
-                (true, false) => SilencePolicy::Stays,
-                (false, repeatable) => SilencePolicy::Program { repeatable },
+                (true, true) => SilencePolicy::FailOver,
+                (true, false) => SilencePolicy::WaitForDeadline,
+                (false, repeatable) => SilencePolicy::LongRunning { repeatable },
             };
             let limit = self.try_timeout(operation, total).min(total.saturating_sub(started.elapsed()));
             let progress = Progress::default();
@@ -223,10 +223,10 @@ impl Cluster {
             let mut has_finished = false;
             let result = tokio::select! {
                 biased;
-                () = self.closed() => Err(self.closed_in(operation, &progress)),
+                () = self.closed() => Err(self.closed_error_for(operation, &progress)),
                 result = progress.within(limit, started + total, attempt) => {
                     has_finished = result.is_some();
-                    result.unwrap_or_else(|| Err(self.too_late(operation, &progress, limit, last_failure.as_ref())))
+                    result.unwrap_or_else(|| Err(self.timeout_error(operation, &progress, limit, last_failure.as_ref())))
                 }
             };
             let (node, stage) = progress.get();
@@ -251,9 +251,9 @@ impl Cluster {
                     // This does not count as an attempt: the call waits for the cluster to fail over.
                     Some(owner) if stage == Stage::Silent && target.has_owner() => {
                         looks += 1;
-                        self.may_look_again(target, &owner, left()).await
+                        self.wait_for_owner_change(target, &owner, left()).await
                     }
-                    node => self.may_try_again(target, node, &mut tried, &mut pauses, left).await,
+                    node => self.may_try_again(target, node, &mut tried, &mut delays, left).await,
                 };
             if !again {
                 return Err(retry::conclude(operation.effect, error)
@@ -273,7 +273,7 @@ impl Cluster {
         target: &Target<'_>,
         node: Option<NodeAddress>,
         tried: &mut Vec<NodeAddress>,
-        pauses: &mut impl Iterator<Item = Duration>,
+        delays: &mut impl Iterator<Item = Duration>,
         left: impl Fn() -> Duration,
     ) -> bool {
         if let Some(owned) = target.resource() {
@@ -285,20 +285,20 @@ impl Cluster {
                 tried.push(node);
             }
         }
-        let Some(pause) = pauses.next() else { return false };
+        let Some(delay) = delays.next() else { return false };
         // An untried node is available, so skip the back-off.
         let elsewhere = matches!(target, Target::Any | Target::Shard(_))
             && self.candidates().iter().any(|node| !tried.contains(node) && !self.is_suspect(node));
         if elsewhere {
             return !left().is_zero();
         }
-        if pause >= left() {
+        if delay >= left() {
             return false;
         }
         tokio::select! {
             biased;
             () = self.closed() => {}
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
         }
         // After the back-off, all nodes may be tried again.
         tried.clear();
@@ -306,19 +306,19 @@ impl Cluster {
     }
 
     /// Waits until the owner may have changed or recovered. Returns `false` if no time is left.
-    async fn may_look_again(&self, target: &Target<'_>, owner: &NodeAddress, left: Duration) -> bool {
+    async fn wait_for_owner_change(&self, target: &Target<'_>, owner: &NodeAddress, left: Duration) -> bool {
         if let Some(owned) = target.resource() {
             self.forget_owner(&owned);
         }
-        let pause = MAX_OWNER_LOOKUP_DELAY.mul_f64(0.5 + 0.5 * self.random_unit());
-        if pause >= left {
+        let delay = MAX_OWNER_LOOKUP_DELAY.mul_f64(0.5 + 0.5 * self.random_unit());
+        if delay >= left {
             return false;
         }
         tokio::select! {
             biased;
             () = self.closed() => {}
             () = self.status_changed(owner) => {}
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
         }
         true
     }
@@ -345,26 +345,26 @@ impl Cluster {
             }
         }
         // Long-running calls bypass admission, so that they do not block others.
-        let mut turn = None;
+        let mut permit = None;
         if operation.min_timeout.is_zero() {
             progress.at(&node, Stage::Queued);
-            turn = match target {
+            permit = match target {
                 // The call cannot move to another node.
-                Target::Node(_) => self.0.admission.turn(&node, AdmissionKind::Call).await,
-                _ => Some(self.turn(&node, AdmissionKind::Call).await.inspect_err(|_| {
+                Target::Node(_) => self.0.admission.acquire(&node, AdmissionKind::Call).await,
+                _ => Some(self.admission_permit(&node, AdmissionKind::Call).await.inspect_err(|_| {
                     progress.at(&node, Stage::Silent);
                 })?),
             };
         }
         progress.at(&node, Stage::Connecting);
-        let contact = self.reached(&node, self.0.pool.client(&node, limit)).await?;
+        let node_client = self.await_connection(&node, self.0.pool.client(&node, limit)).await?;
         progress.at(&node, Stage::Sent);
         let changes = operation.effect != Effect::Read;
         if changes {
             SideEffects::begin();
         }
-        let answer = self.answered(&node, &contact, policy, f(&contact)).await;
-        drop(turn);
+        let answer = self.await_response(&node, &node_client, policy, f(&node_client)).await;
+        drop(permit);
         let answer = answer.inspect_err(|_| progress.at(&node, Stage::Silent));
         match answer.map_err(|error| error.with_operation(operation.name))? {
             Ok(()) => {
@@ -393,7 +393,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn too_late(
+    pub(super) fn timeout_error(
         &self,
         operation: Operation,
         progress: &Progress,
@@ -427,7 +427,7 @@ impl Cluster {
         }
     }
 
-    fn closed_in(&self, operation: Operation, progress: &Progress) -> Error {
+    fn closed_error_for(&self, operation: Operation, progress: &Progress) -> Error {
         let (_, stage) = progress.get();
         let error = self.closed_error(operation.name).with_retryable(false);
         error.with_may_have_been_applied(stage == Stage::Sent)

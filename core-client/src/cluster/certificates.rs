@@ -33,7 +33,7 @@ impl Certificates {
 
     /// Returns the configuration for a new connection: from the current files if they are valid, otherwise
     /// the last valid one.
-    pub(super) async fn present(self: &Arc<Self>) -> ClientTlsConfig {
+    pub(super) async fn current(self: &Arc<Self>) -> ClientTlsConfig {
         if self.settings.has_files() {
             let certificates = self.clone();
             // If the runtime is shutting down, the connection fails anyway.
@@ -65,8 +65,8 @@ impl Certificates {
                 (state.config, state.refused) = (config, None);
             }
             Err(error) => {
-                let is_news = state.refused.as_ref().is_none_or(|known| known.message() != error.message());
-                if is_news {
+                let is_new = state.refused.as_ref().is_none_or(|known| known.message() != error.message());
+                if is_new {
                     tracing::warn!(%error, "the renewed certificates cannot be used; keeping the previous ones");
                 }
                 state.refused = Some(error);
@@ -104,18 +104,18 @@ mod tests {
         };
         let certificates = Arc::new(Certificates::new(settings).unwrap());
         let shown = |config: ClientTlsConfig| format!("{config:?}");
-        let first = shown(certificates.present().await);
+        let first = shown(certificates.current().await);
 
         write_pair(directory.path(), true, false);
-        assert_eq!(shown(certificates.present().await), first, "the key is of the former certificate");
+        assert_eq!(shown(certificates.current().await), first, "the key is of the former certificate");
         let refusal = certificates.refusal().unwrap().to_string();
         assert!(refusal.contains("cannot be used"), "{refusal}");
         fs::remove_file(directory.path().join("tls.key")).unwrap();
-        assert_eq!(shown(certificates.present().await), first);
+        assert_eq!(shown(certificates.current().await), first);
         assert!(certificates.refusal().unwrap().to_string().contains("tls.key"));
 
         write_pair(directory.path(), true, true);
-        certificates.present().await;
+        certificates.current().await;
         assert!(certificates.refusal().is_none());
         let texts = certificates.settings.read().unwrap();
         assert!(certificates.state.lock().texts.as_ref() == Some(&texts));

@@ -48,7 +48,7 @@ pub(crate) struct CallPermit(Arc<NodeQueue>);
 
 impl Drop for CallPermit {
     fn drop(&mut self) {
-        self.0.gathered.lock().calls -= 1;
+        self.0.pending.lock().calls -= 1;
         self.0.ended.notify_one();
     }
 }
@@ -58,13 +58,13 @@ impl Drop for CallPermit {
 struct PendingBatch {
     batch: ShardBatch,
     /// Receives `None` if the node rejected the coalesced call.
-    told: oneshot::Sender<Option<Result<AppendOutcome>>>,
+    reply: oneshot::Sender<Option<Result<AppendOutcome>>>,
 }
 
 /// The batches for one node.
 #[derive(Debug, Default)]
 struct NodeQueue {
-    gathered: Mutex<PendingBatches>,
+    pending: Mutex<PendingBatches>,
     /// Notified when a call ends.
     ended: Notify,
 }
@@ -77,7 +77,7 @@ struct PendingBatches {
     /// Number of in-flight calls.
     calls: usize,
     /// Whether a task is waiting to send the queued batches.
-    is_attended: bool,
+    has_flush_task: bool,
 }
 
 /// The batches of a call, and its permit.
@@ -86,31 +86,31 @@ type ReadyCall = (Vec<PendingBatch>, CallPermit);
 impl NodeQueue {
     /// Returns a permit if a batch can be sent without queueing.
     fn enter(self: &Arc<Self>) -> Option<CallPermit> {
-        let mut gathered = self.gathered.lock();
-        let is_free = gathered.calls < MAX_CALLS_IN_FLIGHT && gathered.waiting.is_empty();
-        is_free.then(|| self.begin(&mut gathered))
+        let mut pending = self.pending.lock();
+        let is_free = pending.calls < MAX_CALLS_IN_FLIGHT && pending.waiting.is_empty();
+        is_free.then(|| self.begin(&mut pending))
     }
 
-    fn begin(self: &Arc<Self>, gathered: &mut PendingBatches) -> CallPermit {
-        gathered.calls += 1;
+    fn begin(self: &Arc<Self>, pending: &mut PendingBatches) -> CallPermit {
+        pending.calls += 1;
         CallPermit(self.clone())
     }
 
     /// Queues a batch. Returns a call if the queue is full, and whether the caller must start a task for the
     /// queued batches.
     fn add(self: &Arc<Self>, waiting: PendingBatch) -> (Option<ReadyCall>, bool) {
-        let mut gathered = self.gathered.lock();
-        gathered.bytes += waiting.batch.records.len();
-        gathered.waiting.push(waiting);
-        if gathered.waiting.len() == MAX_BATCHES || gathered.bytes >= MAX_BYTES {
-            return (Some(self.take_call(&mut gathered)), false);
+        let mut pending = self.pending.lock();
+        pending.bytes += waiting.batch.records.len();
+        pending.waiting.push(waiting);
+        if pending.waiting.len() == MAX_BATCHES || pending.bytes >= MAX_BYTES {
+            return (Some(self.take_call(&mut pending)), false);
         }
-        (None, !std::mem::replace(&mut gathered.is_attended, true))
+        (None, !std::mem::replace(&mut pending.has_flush_task, true))
     }
 
-    fn take_call(self: &Arc<Self>, gathered: &mut PendingBatches) -> ReadyCall {
-        gathered.bytes = 0;
-        (std::mem::take(&mut gathered.waiting), self.begin(gathered))
+    fn take_call(self: &Arc<Self>, pending: &mut PendingBatches) -> ReadyCall {
+        pending.bytes = 0;
+        (std::mem::take(&mut pending.waiting), self.begin(pending))
     }
 
     /// Takes the queued batches once a call slot is free or the linger time has passed.
@@ -118,11 +118,11 @@ impl NodeQueue {
         let until = Instant::now() + MAX_LINGER;
         loop {
             let ended = timeout_at(until, self.ended.notified()).await;
-            let mut gathered = self.gathered.lock();
-            if gathered.calls < MAX_CALLS_IN_FLIGHT || ended.is_err() {
-                gathered.is_attended = false;
+            let mut pending = self.pending.lock();
+            if pending.calls < MAX_CALLS_IN_FLIGHT || ended.is_err() {
+                pending.has_flush_task = false;
                 // A full call may have emptied the queue already.
-                return (!gathered.waiting.is_empty()).then(|| self.take_call(&mut gathered));
+                return (!pending.waiting.is_empty()).then(|| self.take_call(&mut pending));
             }
         }
     }
@@ -143,10 +143,10 @@ impl Coalescing {
         if let Some(known) = nodes.get(&key).and_then(Weak::upgrade) {
             return known;
         }
-        nodes.retain(|_, gathering| gathering.strong_count() > 0);
-        let gathering = Arc::<NodeQueue>::default();
-        nodes.insert(key, Arc::downgrade(&gathering));
-        gathering
+        nodes.retain(|_, queue| queue.strong_count() > 0);
+        let queue = Arc::<NodeQueue>::default();
+        nodes.insert(key, Arc::downgrade(&queue));
+        queue
     }
 
     /// Detaches the current queues. Their batches are still sent; new batches use new queues.
@@ -171,19 +171,21 @@ impl Cluster {
         if self.0.coalescing.is_refused(node) {
             return CoalesceOutcome::Alone(None);
         }
-        let gathering = self.0.coalescing.of(node, limit);
-        if let Some(place) = gathering.enter() {
-            return CoalesceOutcome::Alone(Some(place));
+        let queue = self.0.coalescing.of(node, limit);
+        if let Some(call_permit) = queue.enter() {
+            return CoalesceOutcome::Alone(Some(call_permit));
         }
-        let (told, outcome) = oneshot::channel();
-        let (full, unattended) = gathering.add(PendingBatch { batch: batch(), told });
+        let (reply, outcome) = oneshot::channel();
+        let (full, needs_flush_task) = queue.add(PendingBatch { batch: batch(), reply });
         let (cluster, node) = (self.clone(), node.clone());
-        if let Some((full, place)) = full {
-            self.0.background.spawn(async move { cluster.append_coalesced(&node, limit, full, place).await });
-        } else if unattended {
+        if let Some((full, call_permit)) = full {
+            self.0
+                .background
+                .spawn(async move { cluster.append_coalesced(&node, limit, full, call_permit).await });
+        } else if needs_flush_task {
             self.0.background.spawn(async move {
-                if let Some((gathered, place)) = gathering.next_call().await {
-                    cluster.append_coalesced(&node, limit, gathered, place).await;
+                if let Some((pending, call_permit)) = queue.next_call().await {
+                    cluster.append_coalesced(&node, limit, pending, call_permit).await;
                 }
             });
         }
@@ -201,12 +203,12 @@ impl Cluster {
         &self,
         node: &NodeAddress,
         limit: Duration,
-        gathered: Vec<PendingBatch>,
-        _place: CallPermit,
+        pending: Vec<PendingBatch>,
+        _call_permit: CallPermit,
     ) {
-        let (batches, mut told): (Vec<_>, Vec<_>) =
-            gathered.into_iter().map(|PendingBatch { batch, told }| (batch, Some(told))).unzip();
-        let error = match self.append_batches(node, limit, batches, &mut told).await {
+        let (batches, mut reply): (Vec<_>, Vec<_>) =
+            pending.into_iter().map(|PendingBatch { batch, reply }| (batch, Some(reply))).unzip();
+        let error = match self.append_batches(node, limit, batches, &mut reply).await {
             Ok(()) => Error::from_status(
                 "append",
                 &Status::unavailable("the response ended without an outcome for the batch"),
@@ -219,9 +221,9 @@ impl Cluster {
         if is_refused {
             self.0.coalescing.refused.lock().insert(node.clone(), Instant::now());
         }
-        for told in told.into_iter().flatten() {
+        for reply in reply.into_iter().flatten() {
             // The caller may have stopped waiting.
-            let _ = told.send((!is_refused).then(|| Err(error.clone())));
+            let _ = reply.send((!is_refused).then(|| Err(error.clone())));
         }
     }
 
@@ -230,11 +232,11 @@ impl Cluster {
         node: &NodeAddress,
         limit: Duration,
         batches: Vec<ShardBatch>,
-        told: &mut [Option<oneshot::Sender<Option<Result<AppendOutcome>>>>],
+        reply: &mut [Option<oneshot::Sender<Option<Result<AppendOutcome>>>>],
     ) -> Result<()> {
-        let _turn = self.turn(node, AdmissionKind::Append).await?;
-        let contact = self.channel_with_deadline(node, limit).await?;
-        let mut calls = tonic::client::Grpc::new(contact.channel.clone());
+        let _permit = self.admission_permit(node, AdmissionKind::Append).await?;
+        let node_client = self.channel_with_deadline(node, limit).await?;
+        let mut calls = tonic::client::Grpc::new(node_client.channel.clone());
         let call = async {
             calls.ready().await.map_err(Status::from_error)?;
             let codec = ProstCodec::<AppendBatchesRequest, AppendBatchesResponse>::default();
@@ -245,14 +247,14 @@ impl Cluster {
             let mut answer = response.into_inner();
             while let Some(AppendBatchesResponse { outcomes }) = answer.message().await? {
                 for outcome in outcomes {
-                    let waiting = told.get_mut(outcome.batch as usize).and_then(Option::take);
+                    let waiting = reply.get_mut(outcome.batch as usize).and_then(Option::take);
                     let Some(waiting) = waiting else { continue };
                     let _ = waiting.send(Some(outcome_to_result(node, outcome)));
                 }
             }
             Ok(())
         };
-        self.appended(node, &contact, SilencePolicy::Brief, limit, call).await
+        self.await_append(node, &node_client, SilencePolicy::FailOver, limit, call).await
     }
 }
 
@@ -268,50 +270,49 @@ mod tests {
     use super::*;
 
     fn waiting() -> PendingBatch {
-        PendingBatch { batch: ShardBatch::default(), told: oneshot::channel().0 }
+        PendingBatch { batch: ShardBatch::default(), reply: oneshot::channel().0 }
     }
 
     #[tokio::test(start_paused = true)]
     async fn what_gathers_leaves_when_a_call_has_ended() {
-        let gathering = Arc::<NodeQueue>::default();
-        let mut places: Vec<CallPermit> =
-            (0..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
-        assert!(gathering.enter().is_none());
-        assert!(matches!(gathering.add(waiting()), (None, true)));
-        assert!(matches!(gathering.add(waiting()), (None, false)), "somebody attends to both");
-        drop(places.pop());
-        assert!(gathering.enter().is_none(), "nobody overtakes them");
+        let queue = Arc::<NodeQueue>::default();
+        let mut permits: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| queue.enter().unwrap()).collect();
+        assert!(queue.enter().is_none());
+        assert!(matches!(queue.add(waiting()), (None, true)));
+        assert!(matches!(queue.add(waiting()), (None, false)), "one flush task sends both");
+        drop(permits.pop());
+        assert!(queue.enter().is_none(), "no call overtakes them");
         let began = Instant::now();
-        let (batches, place) = gathering.next_call().await.unwrap();
+        let (batches, call_permit) = queue.next_call().await.unwrap();
         assert_eq!((batches.len(), began.elapsed()), (2, Duration::ZERO));
-        assert!(gathering.enter().is_none(), "their call is under way");
-        drop(place);
-        assert!(gathering.enter().is_some());
+        assert!(queue.enter().is_none(), "their call is under way");
+        drop(call_permit);
+        assert!(queue.enter().is_some());
     }
 
     #[tokio::test(start_paused = true)]
     async fn batches_wait_for_a_moment_at_most() {
-        let gathering = Arc::<NodeQueue>::default();
-        let _places: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
-        gathering.add(waiting());
+        let queue = Arc::<NodeQueue>::default();
+        let _permits: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| queue.enter().unwrap()).collect();
+        queue.add(waiting());
         let began = Instant::now();
-        assert_eq!(gathering.next_call().await.unwrap().0.len(), 1);
+        assert_eq!(queue.next_call().await.unwrap().0.len(), 1);
         assert!((MAX_LINGER..MAX_LINGER * 2).contains(&began.elapsed()));
     }
 
     #[test]
     fn enough_for_a_call_leaves_at_once_and_counts_as_one() {
-        let gathering = Arc::<NodeQueue>::default();
-        let places: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
+        let queue = Arc::<NodeQueue>::default();
+        let permits: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| queue.enter().unwrap()).collect();
         for _ in 1..MAX_BATCHES {
-            assert!(gathering.add(waiting()).0.is_none());
+            assert!(queue.add(waiting()).0.is_none());
         }
-        let (batches, place) = gathering.add(waiting()).0.unwrap();
+        let (batches, call_permit) = queue.add(waiting()).0.unwrap();
         assert_eq!(batches.len(), MAX_BATCHES);
-        drop(places);
-        let _others: Vec<CallPermit> = (1..MAX_CALLS_IN_FLIGHT).map(|_| gathering.enter().unwrap()).collect();
-        assert!(gathering.enter().is_none());
-        drop(place);
-        assert!(gathering.enter().is_some());
+        drop(permits);
+        let _others: Vec<CallPermit> = (1..MAX_CALLS_IN_FLIGHT).map(|_| queue.enter().unwrap()).collect();
+        assert!(queue.enter().is_none());
+        drop(call_permit);
+        assert!(queue.enter().is_some());
     }
 }

@@ -50,7 +50,7 @@ impl ConnectionTracker {
     pub(crate) fn mark_unconfirmed(&self, address: &NodeAddress, lately: Duration) {
         let nodes = self.nodes.lock();
         if let Some(last_heard) = nodes.get(address).and_then(Weak::upgrade)
-            && last_heard.heard().elapsed() >= lately
+            && last_heard.received_at().elapsed() >= lately
         {
             last_heard.mark_unconfirmed();
         }
@@ -80,7 +80,7 @@ impl ConnectionTracker {
 #[derive(Debug)]
 pub(crate) struct ConnectionState {
     address: NodeAddress,
-    lines: Arc<ConnectionTracker>,
+    tracker: Arc<ConnectionTracker>,
     open: AtomicUsize,
     opened: AtomicUsize,
     trusted: AtomicBool,
@@ -95,13 +95,13 @@ const UNKNOWN_ROUND_TRIP: u64 = u64::MAX;
 
 impl ConnectionState {
     /// With `tls`, received data counts as a response only after [`ConnectionState::trust`].
-    pub(crate) fn new(address: NodeAddress, lines: Arc<ConnectionTracker>, tls: bool) -> Arc<Self> {
+    pub(crate) fn new(address: NodeAddress, tracker: Arc<ConnectionTracker>, tls: bool) -> Arc<Self> {
         Arc::new(ConnectionState {
             last_heard: LastHeard::new(),
-            node: lines.last_heard_of(&address),
+            node: tracker.last_heard_of(&address),
             fastest: AtomicU64::new(UNKNOWN_ROUND_TRIP),
             address,
-            lines,
+            tracker,
             open: AtomicUsize::new(0),
             opened: AtomicUsize::new(0),
             trusted: AtomicBool::new(!tls),
@@ -124,7 +124,7 @@ impl ConnectionState {
     }
 
     /// Records the duration of a connection attempt or a call.
-    pub(crate) fn took(&self, time: Duration) {
+    pub(crate) fn record_round_trip(&self, time: Duration) {
         self.fastest
             .fetch_min(u64::try_from(time.as_micros()).unwrap_or(UNKNOWN_ROUND_TRIP), Ordering::Relaxed);
     }
@@ -146,7 +146,7 @@ impl ConnectionState {
     pub(crate) fn watch<S>(self: &Arc<Self>, socket: S) -> (MonitoredSocket<S>, bool) {
         self.open.fetch_add(1, Ordering::AcqRel);
         let first = self.opened.fetch_add(1, Ordering::AcqRel) == 0;
-        (MonitoredSocket { socket, line: self.clone(), answered: false }, first)
+        (MonitoredSocket { socket, state: self.clone(), answered: false }, first)
     }
 }
 
@@ -154,15 +154,15 @@ impl ConnectionState {
 #[derive(Debug)]
 pub(crate) struct MonitoredSocket<S> {
     socket: S,
-    line: Arc<ConnectionState>,
+    state: Arc<ConnectionState>,
     answered: bool,
 }
 
 impl<S> Drop for MonitoredSocket<S> {
     fn drop(&mut self) {
-        self.line.open.fetch_sub(1, Ordering::AcqRel);
+        self.state.open.fetch_sub(1, Ordering::AcqRel);
         if self.answered {
-            self.line.lines.connection_closed(&self.line.address);
+            self.state.tracker.connection_closed(&self.state.address);
         }
     }
 }
@@ -176,11 +176,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for MonitoredSocket<S> {
         let before = buffer.filled().len();
         let result = Pin::new(&mut self.socket).poll_read(cx, buffer);
         if buffer.filled().len() > before {
-            self.line.last_heard.mark_heard();
-            self.line.node.mark_heard();
-            if !self.answered && self.line.trusted.load(Ordering::Relaxed) {
+            self.state.last_heard.mark_received();
+            self.state.node.mark_received();
+            if !self.answered && self.state.trusted.load(Ordering::Relaxed) {
                 self.answered = true;
-                self.line.lines.connection_opened(&self.line.address);
+                self.state.tracker.connection_opened(&self.state.address);
             }
         }
         result
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    async fn told(events: &mut super::super::event::Events) -> String {
+    async fn next_event(events: &mut super::super::event::Events) -> String {
         format!("{:?}", events.next().await.unwrap()).split(' ').next().unwrap().to_owned()
     }
 
@@ -226,22 +226,22 @@ mod tests {
     async fn a_connection_counts_from_the_first_answer_to_its_end() {
         let sender = EventSender::new();
         let mut events = sender.subscribe();
-        let lines = Arc::new(ConnectionTracker::new(sender));
-        let line = ConnectionState::new(NodeAddress::new("a", 1), lines, false);
-        assert!(!line.is_broken(), "nothing was there that could break");
+        let tracker = Arc::new(ConnectionTracker::new(sender));
+        let state = ConnectionState::new(NodeAddress::new("a", 1), tracker, false);
+        assert!(!state.is_broken(), "nothing was there that could break");
         let (mut far, near) = tokio::io::duplex(64);
-        let (mut near, first) = line.watch(near);
-        assert!(first && !line.is_broken());
+        let (mut near, first) = state.watch(near);
+        assert!(first && !state.is_broken());
         far.write_all(b"hello").await.unwrap();
         near.read_u8().await.unwrap();
         near.read_u8().await.unwrap();
         drop(near);
-        assert!(line.is_broken());
-        assert_eq!(told(&mut events).await, "Connected");
-        assert_eq!(told(&mut events).await, "Disconnected");
-        let (silent, first) = line.watch(tokio::io::duplex(64).0);
-        assert!(!first && !line.is_broken());
-        drop((silent, line));
+        assert!(state.is_broken());
+        assert_eq!(next_event(&mut events).await, "Connected");
+        assert_eq!(next_event(&mut events).await, "Disconnected");
+        let (silent, first) = state.watch(tokio::io::duplex(64).0);
+        assert!(!first && !state.is_broken());
+        drop((silent, state));
         assert!(events.next().await.is_none(), "what never answered is not told");
     }
 
@@ -249,13 +249,13 @@ mod tests {
     async fn bytes_before_the_end_of_a_tls_handshake_are_no_answer() {
         let sender = EventSender::new();
         let mut events = sender.subscribe();
-        let line =
+        let state =
             ConnectionState::new(NodeAddress::new("a", 1), Arc::new(ConnectionTracker::new(sender)), true);
         let (mut far, near) = tokio::io::duplex(64);
-        let (mut near, _) = line.watch(near);
+        let (mut near, _) = state.watch(near);
         far.write_all(b"hello").await.unwrap();
         near.read_u8().await.unwrap();
-        drop((near, line));
+        drop((near, state));
         assert!(events.next().await.is_none());
     }
 }

@@ -58,14 +58,14 @@ pub(crate) struct ConnectionSettings {
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub channel: Channel,
-    pub line: Arc<ConnectionState>,
+    pub state: Arc<ConnectionState>,
     pub made: Instant,
 }
 
 /// Opens connections.
 pub(crate) struct Dialer {
     pub settings: ConnectionSettings,
-    pub lines: Arc<ConnectionTracker>,
+    pub tracker: Arc<ConnectionTracker>,
     metrics: Arc<Metrics>,
     identity: Arc<Identity>,
 }
@@ -73,11 +73,11 @@ pub(crate) struct Dialer {
 impl Dialer {
     pub(super) fn new(
         settings: ConnectionSettings,
-        lines: ConnectionTracker,
+        tracker: ConnectionTracker,
         metrics: Arc<Metrics>,
         identity: Arc<Identity>,
     ) -> Self {
-        Dialer { settings, lines: Arc::new(lines), metrics, identity }
+        Dialer { settings, tracker: Arc::new(tracker), metrics, identity }
     }
 
     /// Resolves the host and connects, trying IPv4 and IPv6 addresses in parallel.
@@ -104,13 +104,13 @@ impl Dialer {
                 .with_transport(true)
         };
         let limit = self.settings.connect_timeout;
-        let line = ConnectionState::new(address.clone(), self.lines.clone(), self.settings.tls.is_some());
-        let connector = self.connector(line.clone());
+        let state = ConnectionState::new(address.clone(), self.tracker.clone(), self.settings.tls.is_some());
+        let connector = self.connector(state.clone());
         let started = Instant::now();
         // The timeout covers DNS, all addresses and the TLS handshake.
         let connecting = async {
             let tls = match &self.settings.tls {
-                Some(certificates) => Some(certificates.present().await),
+                Some(certificates) => Some(certificates.current().await),
                 None => None,
             };
             let endpoint = self.endpoint(address, tls)?.initial_stream_window_size(window);
@@ -119,10 +119,10 @@ impl Dialer {
         let result = tokio::time::timeout(limit, connecting).await;
         let error = match result {
             Ok(Ok(channel)) => {
-                line.trust();
-                line.took(started.elapsed());
+                state.trust();
+                state.record_round_trip(started.elapsed());
                 self.metrics.connects.add(1);
-                return Ok(Connection { channel, line, made: Instant::now() });
+                return Ok(Connection { channel, state, made: Instant::now() });
             }
             Ok(Err(error)) => {
                 let refusal = self.settings.tls.as_ref().and_then(|certificates| certificates.refusal());
@@ -159,7 +159,7 @@ impl Dialer {
         Ok(endpoint)
     }
 
-    fn connector(&self, line: Arc<ConnectionState>) -> Connector {
+    fn connector(&self, state: Arc<ConnectionState>) -> Connector {
         let mut http = HttpConnector::new_with_resolver(self.settings.names.clone());
         // TLS is layered on top.
         http.enforce_http(false);
@@ -171,7 +171,7 @@ impl Dialer {
         http.set_keepalive_retries(Some(TCP_KEEPALIVE_PROBES));
         #[cfg(any(target_os = "linux", target_os = "android"))]
         http.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT));
-        Connector { http, line, metrics: self.metrics.clone() }
+        Connector { http, state, metrics: self.metrics.clone() }
     }
 
     /// Wraps a channel with the client's headers and cluster id. `timeout` is sent to the server as the
@@ -189,7 +189,7 @@ impl Dialer {
 #[derive(Clone)]
 struct Connector {
     http: HttpConnector<Resolver>,
-    line: Arc<ConnectionState>,
+    state: Arc<ConnectionState>,
     metrics: Arc<Metrics>,
 }
 
@@ -207,10 +207,10 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.http.call(uri);
-        let (line, metrics) = (self.line.clone(), self.metrics.clone());
+        let (state, metrics) = (self.state.clone(), self.metrics.clone());
         Box::pin(async move {
             let socket = connecting.await?;
-            let (watched, first) = line.watch(socket.into_inner());
+            let (watched, first) = state.watch(socket.into_inner());
             if !first {
                 metrics.connects.add(1);
             }

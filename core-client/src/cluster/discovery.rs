@@ -50,13 +50,13 @@ impl Cluster {
             cluster.end().map_or(limit, |end| limit.min(end.saturating_duration_since(Instant::now())));
         let bootstrap = cluster.0.members.bootstrap().to_vec();
         let answer = first_response(bootstrap.clone(), Duration::ZERO, |address| async move {
-            timeout(limit, cluster.describe_once(&address, limit, SilencePolicy::Stays)).await.unwrap_or_else(
-                |_| {
+            timeout(limit, cluster.describe_once(&address, limit, SilencePolicy::WaitForDeadline))
+                .await
+                .unwrap_or_else(|_| {
                     Err(Error::new(ErrorKind::Unavailable, "connect")
                         .with_node(&address)
                         .with_message(format!("no answer within {limit:?}")))
-                },
-            )
+                })
         })
         .await;
         match answer {
@@ -64,7 +64,7 @@ impl Cluster {
                 // Drop the connections to the other bootstrap addresses.
                 cluster.0.pool.retain(|other| *other == address);
                 cluster.prefer(&address);
-                cluster.take_description(&response);
+                cluster.apply_description(&response);
                 cluster.start_discovery();
                 Ok(())
             }
@@ -85,15 +85,15 @@ impl Cluster {
                     Cluster::of(inner).choose_preferred_node().await;
                 }
                 loop {
-                    let following = weak.upgrade().is_some_and(|inner| inner.members.is_unsettled());
+                    let following = weak.upgrade().is_some_and(|inner| inner.members.is_failover_pending());
                     tokio::select! {
                         () = tokio::time::sleep(FAILOVER_REFRESH_INTERVAL.min(interval)), if following => {}
                         () = tokio::time::sleep(interval), if !following => {}
                         // A node failed. Refresh soon, but no faster than the membership can change.
                         () = refresh.notified(), if !following => {
-                            let following = weak.upgrade().is_some_and(|inner| inner.members.is_unsettled());
-                            let pause = if following { FAILOVER_REFRESH_INTERVAL } else { MIN_INTERVAL };
-                            tokio::time::sleep(pause.min(interval)).await;
+                            let following = weak.upgrade().is_some_and(|inner| inner.members.is_failover_pending());
+                            let delay = if following { FAILOVER_REFRESH_INTERVAL } else { MIN_INTERVAL };
+                            tokio::time::sleep(delay.min(interval)).await;
                         }
                     }
                     let Some(inner) = Weak::<Inner>::upgrade(&weak) else { return };
@@ -116,10 +116,10 @@ impl Cluster {
     async fn choose_preferred_node(&self) {
         let chance = (self.random_unit() * 1024.0) as usize;
         let Some(candidate) = self.0.members.random_other_node(chance) else { return };
-        match self.describe_in_time(&candidate, SilencePolicy::Brief).await {
+        match self.describe_in_time(&candidate, SilencePolicy::FailOver).await {
             Ok(response) => {
                 self.prefer(&candidate);
-                self.take_description(&response);
+                self.apply_description(&response);
             }
             Err(error) if error.is_transport() => self.mark_suspect(&candidate, &error),
             Err(error) => {
@@ -136,7 +136,7 @@ impl Cluster {
         self.metrics().discovery_refreshes.add(1);
         let last = &Mutex::new(None);
         let asked = first_response(self.0.members.candidates(0), REFRESH_HEDGE_DELAY, |address| async move {
-            let answer = self.describe_in_time(&address, SilencePolicy::Brief).await;
+            let answer = self.describe_in_time(&address, SilencePolicy::FailOver).await;
             if let Err(error) = &answer {
                 if error.is_transport() {
                     self.mark_suspect(&address, error);
@@ -149,7 +149,7 @@ impl Cluster {
             biased;
             () = self.closed() => return Err(self.closed_error("refresh nodes")),
             answer = asked => answer,
-            () = self.time_is_over() => {
+            () = self.wait_for_deadline() => {
                 let last = last.lock().take();
                 let last = last.map(|error| format!("; the last failure was {error}")).unwrap_or_default();
                 return Err(Error::new(ErrorKind::Timeout, "refresh nodes")
@@ -161,14 +161,14 @@ impl Cluster {
             Ok((address, response)) => {
                 // Keep the preferred node: this one only happened to respond.
                 self.trust(&address);
-                self.take_description(&response);
+                self.apply_description(&response);
                 Ok(())
             }
             Err(failures) => {
-                let stranger = failures
+                let foreign_node = failures
                     .iter()
-                    .find(|(address, error)| error.is_other_cluster() && self.is_given(address));
-                if let Some((address, _)) = stranger
+                    .find(|(address, error)| error.is_other_cluster() && self.is_bootstrap_address(address));
+                if let Some((address, _)) = foreign_node
                     && self.follow(address).await.is_ok()
                 {
                     return Ok(());
@@ -239,7 +239,7 @@ impl Cluster {
         policy: SilencePolicy,
     ) -> Result<DescribeClusterResponse> {
         let response = self.ask_to_describe(address, limit, policy).await?;
-        if !self.0.identity.admits(reported_id(response.metadata()), self.is_given(address)) {
+        if !self.0.identity.admits(reported_id(response.metadata()), self.is_bootstrap_address(address)) {
             return Err(Error::other_cluster("describe cluster").with_node(address));
         }
         self.note_capabilities(address, response.metadata());
@@ -253,10 +253,10 @@ impl Cluster {
         limit: Duration,
         policy: SilencePolicy,
     ) -> Result<Response<DescribeClusterResponse>> {
-        let contact = self.0.pool.client(address, limit).await?;
-        let mut client = HStreamApiClient::new(contact.channel.clone().for_any_cluster())
+        let node_client = self.0.pool.client(address, limit).await?;
+        let mut client = HStreamApiClient::new(node_client.channel.clone().for_any_cluster())
             .max_decoding_message_size(self.settings().connection.max_receive_bytes);
-        let answer = self.answered(address, &contact, policy, client.describe_cluster(())).await?;
+        let answer = self.await_response(address, &node_client, policy, client.describe_cluster(())).await?;
         answer.map_err(|status| {
             Error::from_status("describe cluster", &status)
                 .with_node(address)
@@ -273,11 +273,11 @@ impl Cluster {
             .await?;
         self.note_capabilities(&address, response.metadata());
         let response = response.into_inner();
-        self.take_description(&response);
+        self.apply_description(&response);
         Ok(response)
     }
 
-    pub(super) fn take_description(&self, response: &DescribeClusterResponse) {
+    pub(super) fn apply_description(&self, response: &DescribeClusterResponse) {
         self.discovery_works();
         let nodes = nodes_of(response, &self.settings().host_mapping);
         if nodes.is_empty() {

@@ -40,9 +40,9 @@ pub(super) struct Identity {
     /// `None` until a node reports an id. Upstream servers never do.
     known: RwLock<Option<HeaderValue>>,
     /// Held while checking whether to switch to another cluster at a bootstrap address.
-    turn: tokio::sync::Mutex<()>,
+    switch_lock: tokio::sync::Mutex<()>,
     /// Whether a task is running that check.
-    deciding: AtomicBool,
+    is_checking: AtomicBool,
 }
 
 impl Identity {
@@ -72,37 +72,37 @@ impl Identity {
     }
 }
 
-/// Clears `deciding` when the cluster check ends or is dropped.
+/// Clears `is_checking` when the cluster check ends or is dropped.
 struct ClusterCheckGuard(Arc<Identity>);
 
 impl Drop for ClusterCheckGuard {
     fn drop(&mut self) {
-        self.0.deciding.store(false, Ordering::Release);
+        self.0.is_checking.store(false, Ordering::Release);
     }
 }
 
 impl Cluster {
     /// Whether the address is a bootstrap address.
-    pub(super) fn is_given(&self, address: &NodeAddress) -> bool {
+    pub(super) fn is_bootstrap_address(&self, address: &NodeAddress) -> bool {
         self.0.members.bootstrap().contains(address)
     }
 
     /// Handles a response from a node of another cluster.
-    pub(super) fn on_foreign_node(&self, address: &NodeAddress, is_news: bool) {
-        if is_news {
+    pub(super) fn on_foreign_node(&self, address: &NodeAddress, is_new: bool) {
+        if is_new {
             tracing::warn!(
                 node = %address,
                 "another cluster answers at this address; using other addresses; set a host mapping to reach the right node"
             );
         }
-        if !self.is_given(address) || self.0.identity.deciding.swap(true, Ordering::AcqRel) {
+        if !self.is_bootstrap_address(address) || self.0.identity.is_checking.swap(true, Ordering::AcqRel) {
             return;
         }
         let (weak, closed, address) = (Arc::downgrade(&self.0), self.0.closed.clone(), address.clone());
         let decision = ClusterCheckGuard(self.0.identity.clone());
         self.0.background.spawn(async move {
             let _decision = decision;
-            let deciding = async {
+            let is_checking = async {
                 let Some(inner) = Weak::<Inner>::upgrade(&weak) else { return };
                 let cluster = Cluster::of(inner);
                 if let Err(error) = cluster.follow(&address).await {
@@ -112,7 +112,7 @@ impl Cluster {
             tokio::select! {
                 biased;
                 () = closed.cancelled() => {}
-                () = deciding => {}
+                () = is_checking => {}
             }
         });
     }
@@ -122,16 +122,17 @@ impl Cluster {
     /// # Errors
     /// `Unavailable` if no node responds.
     pub(super) async fn follow(&self, address: &NodeAddress) -> Result<()> {
-        let _turn = self.0.identity.turn.lock().await;
+        let _guard = self.0.identity.switch_lock.lock().await;
         let others = self.0.members.candidates(0).into_iter().filter(|other| other != address).collect();
         let asked = first_response(others, Duration::ZERO, |other| async move {
-            self.describe_in_time(&other, SilencePolicy::Stays).await
+            self.describe_in_time(&other, SilencePolicy::WaitForDeadline).await
         });
         if let Ok(Ok(_)) = timeout(CLUSTER_SWITCH_GRACE, asked).await {
             return Ok(());
         }
         let limit = self.request_timeout();
-        let asked = timeout(limit, self.ask_to_describe(address, limit, SilencePolicy::Stays)).await;
+        let asked =
+            timeout(limit, self.ask_to_describe(address, limit, SilencePolicy::WaitForDeadline)).await;
         let response = asked.unwrap_or_else(|_| {
             Err(Error::new(ErrorKind::Unavailable, "describe cluster")
                 .with_node(address)
@@ -152,7 +153,7 @@ impl Cluster {
         self.0.capabilities.lock().clear();
         self.note_capabilities(address, response.metadata());
         self.prefer(address);
-        self.take_description(response.get_ref());
+        self.apply_description(response.get_ref());
         Ok(())
     }
 }

@@ -16,12 +16,12 @@ const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) struct LastHeard {
     base: Instant,
     /// When data last arrived, in microseconds after `base`.
-    heard: AtomicU64,
+    received_micros: AtomicU64,
     /// When the last probe was sent, in the same unit plus one; 0 means never.
-    asked: AtomicU64,
+    probed_at: AtomicU64,
     /// The earliest time of the next probe, in microseconds after `base`.
-    turn: AtomicU64,
-    /// When the node last became unconfirmed, encoded like `asked`.
+    probe_slot: AtomicU64,
+    /// When the node last became unconfirmed, encoded like `probed_at`.
     unconfirmed_at: AtomicU64,
 }
 
@@ -30,9 +30,9 @@ impl LastHeard {
     pub(crate) fn new() -> Self {
         LastHeard {
             base: Instant::now(),
-            heard: AtomicU64::new(0),
-            asked: AtomicU64::new(0),
-            turn: AtomicU64::new(0),
+            received_micros: AtomicU64::new(0),
+            probed_at: AtomicU64::new(0),
+            probe_slot: AtomicU64::new(0),
             unconfirmed_at: AtomicU64::new(0),
         }
     }
@@ -46,27 +46,27 @@ impl LastHeard {
     }
 
     /// Records that data arrived.
-    pub(crate) fn mark_heard(&self) {
-        self.heard.fetch_max(self.micros(), Ordering::AcqRel);
+    pub(crate) fn mark_received(&self) {
+        self.received_micros.fetch_max(self.micros(), Ordering::AcqRel);
     }
 
     /// Returns when data last arrived.
-    pub(crate) fn heard(&self) -> Instant {
-        self.at(self.heard.load(Ordering::Acquire))
+    pub(crate) fn received_at(&self) -> Instant {
+        self.at(self.received_micros.load(Ordering::Acquire))
     }
 
     /// Elects one caller to send the first probe after `since`. Returns the probe's time and whether this
     /// caller was elected.
     pub(crate) fn claim_probe(&self, since: Instant) -> (Instant, bool) {
-        let mut known = self.asked.load(Ordering::Acquire);
+        let mut known = self.probed_at.load(Ordering::Acquire);
         loop {
-            if let Some(asked) = known.checked_sub(1)
-                && self.at(asked) >= since
+            if let Some(probed_at) = known.checked_sub(1)
+                && self.at(probed_at) >= since
             {
-                return (self.at(asked), false);
+                return (self.at(probed_at), false);
             }
             let now = self.micros();
-            match self.asked.compare_exchange(known, now + 1, Ordering::AcqRel, Ordering::Acquire) {
+            match self.probed_at.compare_exchange(known, now + 1, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return (self.at(now), true),
                 Err(other) => known = other,
             }
@@ -74,12 +74,12 @@ impl LastHeard {
     }
 
     /// Reserves the next probe slot and returns its time.
-    pub(crate) fn turn(&self) -> Instant {
+    pub(crate) fn next_probe_slot(&self) -> Instant {
         let (now, apart) = (self.micros(), MIN_PROBE_INTERVAL.as_micros() as u64);
-        let mut next = self.turn.load(Ordering::Acquire);
+        let mut next = self.probe_slot.load(Ordering::Acquire);
         loop {
             let mine = next.max(now);
-            match self.turn.compare_exchange(next, mine + apart, Ordering::AcqRel, Ordering::Acquire) {
+            match self.probe_slot.compare_exchange(next, mine + apart, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return self.at(mine),
                 Err(other) => next = other,
             }
@@ -97,9 +97,9 @@ impl LastHeard {
     }
 
     /// Returns the time of the last data or the last probe, whichever is later.
-    pub(crate) fn heard_or_asked(&self) -> Instant {
-        let asked = self.asked.load(Ordering::Acquire).saturating_sub(1);
-        self.at(asked.max(self.heard.load(Ordering::Acquire)))
+    pub(crate) fn last_activity(&self) -> Instant {
+        let probed_at = self.probed_at.load(Ordering::Acquire).saturating_sub(1);
+        self.at(probed_at.max(self.received_micros.load(Ordering::Acquire)))
     }
 }
 
@@ -125,10 +125,10 @@ mod tests {
     async fn many_questions_come_one_after_the_other() {
         let last_heard = LastHeard::new();
         let start = Instant::now();
-        let turns: Vec<_> = (0..4).map(|_| last_heard.turn() - start).collect();
-        assert_eq!(turns, [0, 1, 2, 3].map(|before| MIN_PROBE_INTERVAL * before));
+        let slots: Vec<_> = (0..4).map(|_| last_heard.next_probe_slot() - start).collect();
+        assert_eq!(slots, [0, 1, 2, 3].map(|before| MIN_PROBE_INTERVAL * before));
         advance(SECOND).await;
-        assert_eq!(last_heard.turn(), start + SECOND, "a lone one does not wait");
+        assert_eq!(last_heard.next_probe_slot(), start + SECOND, "a lone one does not wait");
         assert_eq!(last_heard.unconfirmed_at(), None);
         last_heard.mark_unconfirmed();
         assert_eq!(last_heard.unconfirmed_at(), Some(start + SECOND));
@@ -138,14 +138,14 @@ mod tests {
     async fn what_came_last_counts() {
         let last_heard = LastHeard::new();
         let start = Instant::now();
-        assert_eq!((last_heard.heard(), last_heard.heard_or_asked()), (start, start));
+        assert_eq!((last_heard.received_at(), last_heard.last_activity()), (start, start));
         advance(SECOND).await;
         last_heard.claim_probe(start);
-        assert_eq!((last_heard.heard(), last_heard.heard_or_asked()), (start, start + SECOND));
+        assert_eq!((last_heard.received_at(), last_heard.last_activity()), (start, start + SECOND));
         advance(SECOND).await;
-        last_heard.mark_heard();
+        last_heard.mark_received();
         assert_eq!(
-            (last_heard.heard(), last_heard.heard_or_asked()),
+            (last_heard.received_at(), last_heard.last_activity()),
             (start + 2 * SECOND, start + 2 * SECOND)
         );
     }

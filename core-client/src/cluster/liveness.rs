@@ -32,37 +32,37 @@ const SLEEP_STEPS: u32 = 5;
 #[derive(Debug)]
 pub(crate) enum ProbeAction {
     /// Probe the node over the call's own connection.
-    Ask,
+    Probe,
     /// Abandon the call: the node is silent on all connections despite a probe, and another node is
     /// available.
-    Leave(Error),
+    Abandon(Error),
 }
 
 /// The reaction of a call to a silent node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SilencePolicy {
     /// Retry on another node as soon as this one is silent.
-    Brief,
-    /// Like `Brief`, but with a longer silence timeout.
+    FailOver,
+    /// Like `FailOver`, but with a longer silence timeout.
     Session,
     /// Mark the node as suspect but wait for the deadline, because the call cannot be retried elsewhere.
-    Stays,
+    WaitForDeadline,
     /// A long-running call, which fails before its deadline if the silence persists.
-    Program {
+    LongRunning {
         /// Whether to retry on another node as soon as this one is silent.
         repeatable: bool,
     },
 }
 
 impl Cluster {
-    /// Awaits a call on `contact`, and abandons it if the node falls silent and `policy` allows.
+    /// Awaits a call on `node_client`, and abandons it if the node falls silent and `policy` allows.
     ///
     /// # Errors
     /// `Unavailable` if the call was abandoned. It may have been applied, and the node is marked as suspect.
-    pub(crate) async fn answered<F: Future>(
+    pub(crate) async fn await_response<F: Future>(
         &self,
         node: &NodeAddress,
-        contact: &NodeClient,
+        node_client: &NodeClient,
         policy: SilencePolicy,
         call: F,
     ) -> Result<F::Output> {
@@ -77,30 +77,30 @@ impl Cluster {
             tokio::select! {
                 biased;
                 answer = &mut call => {
-                    contact.line.took(started.elapsed());
+                    node_client.state.record_round_trip(started.elapsed());
                     return Ok(answer);
                 }
-                () = self.silence(contact, since, limit) => {}
+                () = self.wait_for_silence(node_client, since, limit) => {}
             }
             // The node has responded since, but on another connection.
-            let line_is_dead = found && !self.is_suspect(node);
-            let error = silent(node, contact.line.adjusted_limit(limit));
+            let connection_is_dead = found && !self.is_suspect(node);
+            let error = silence_error(node, node_client.state.adjusted_limit(limit));
             self.mark_suspect(node, &error);
             found = true;
             let lost = Instant::now() + NODE_LOST_TIMEOUT;
-            let leaves = match policy {
-                SilencePolicy::Brief | SilencePolicy::Session => true,
-                SilencePolicy::Stays => false,
-                SilencePolicy::Program { repeatable } => repeatable,
+            let may_fail_over = match policy {
+                SilencePolicy::FailOver | SilencePolicy::Session => true,
+                SilencePolicy::WaitForDeadline => false,
+                SilencePolicy::LongRunning { repeatable } => repeatable,
             };
             loop {
-                if leaves && (line_is_dead || self.has_other(node)) {
+                if may_fail_over && (connection_is_dead || self.has_other(node)) {
                     return Err(error);
                 }
                 tokio::select! {
                     biased;
                     answer = &mut call => return Ok(answer),
-                    () = sleep_until(lost), if matches!(policy, SilencePolicy::Program { .. }) => return Err(error),
+                    () = sleep_until(lost), if matches!(policy, SilencePolicy::LongRunning { .. }) => return Err(error),
                     changed = status_changes.changed() => if changed.is_err() { return Ok(call.await) },
                 }
                 if !self.is_suspect(node) {
@@ -111,16 +111,16 @@ impl Cluster {
         }
     }
 
-    /// Like [`answered`](Self::answered) for an append, which also ends after `limit` or when the client
+    /// Like [`await_response`](Self::await_response) for an append, which also ends after `limit` or when the client
     /// closes.
     ///
     /// # Errors
     /// The node's error, `Unavailable`, `Timeout` or `Closed`. Each says whether the append may have been
     /// applied.
-    pub(crate) async fn appended<T>(
+    pub(crate) async fn await_append<T>(
         &self,
         node: &NodeAddress,
-        contact: &NodeClient,
+        node_client: &NodeClient,
         policy: SilencePolicy,
         limit: Duration,
         call: impl Future<Output = Result<T, Status>>,
@@ -128,7 +128,7 @@ impl Cluster {
         let sent = tokio::select! {
             biased;
             () = self.closed() => return Err(self.closed_error("append").with_may_have_been_applied(true)),
-            sent = timeout(limit, self.answered(node, contact, policy, call)) => sent,
+            sent = timeout(limit, self.await_response(node, node_client, policy, call)) => sent,
         };
         match sent {
             Ok(Ok(Ok(answer))) => Ok(answer),
@@ -146,43 +146,45 @@ impl Cluster {
     fn silence_limit(&self, policy: SilencePolicy) -> Duration {
         let limit = self.settings().silence_timeout;
         match policy {
-            SilencePolicy::Brief | SilencePolicy::Stays | SilencePolicy::Program { .. } => limit,
+            SilencePolicy::FailOver | SilencePolicy::WaitForDeadline | SilencePolicy::LongRunning { .. } => {
+                limit
+            }
             SilencePolicy::Session => limit.saturating_mul(SESSION_FACTOR),
         }
     }
 
     /// Waits until the connection has been silent for `limit`, despite a probe halfway through. All calls on
     /// the connection share that probe.
-    async fn silence(&self, contact: &NodeClient, since: Instant, limit: Duration) {
+    async fn wait_for_silence(&self, node_client: &NodeClient, since: Instant, limit: Duration) {
         if limit.is_zero() {
             return std::future::pending().await;
         }
-        let line = &contact.line;
-        let half = line.adjusted_limit(limit) / 2;
+        let state = &node_client.state;
+        let half = state.adjusted_limit(limit) / 2;
         let mut backoff = ExactBackoff::doubling(half, half.saturating_mul(MAX_PROBE_BACKOFF_FACTOR));
-        let mut pause = backoff.next_delay();
+        let mut delay = backoff.next_delay();
         loop {
-            let from = line.last_heard().heard().max(since);
-            sleep_until(from + pause).await;
-            if line.last_heard().heard() > from {
+            let from = state.last_heard().received_at().max(since);
+            sleep_until(from + delay).await;
+            if state.last_heard().received_at() > from {
                 continue;
             }
-            let (asked, first) = line.last_heard().claim_probe(from);
+            let (probed_at, first) = state.last_heard().claim_probe(from);
             if first {
-                self.ask(contact);
+                self.send_probe(node_client);
             }
-            sleep_excluding_stalls(half.saturating_sub(asked.elapsed())).await;
-            if line.last_heard().heard() <= from {
+            sleep_excluding_stalls(half.saturating_sub(probed_at.elapsed())).await;
+            if state.last_heard().received_at() <= from {
                 return;
             }
-            pause = backoff.next_delay();
+            delay = backoff.next_delay();
         }
     }
 
     /// Sends a probe. Its response counts as activity for all calls on the connection.
-    fn ask(&self, contact: &NodeClient) {
+    fn send_probe(&self, node_client: &NodeClient) {
         self.metrics().line_checks.add(1);
-        let (mut client, limit) = (contact.client.clone(), self.request_timeout());
+        let (mut client, limit) = (node_client.client.clone(), self.request_timeout());
         self.0.background.spawn(async move {
             let _ = timeout(limit, client.echo(EchoRequest { msg: String::new() })).await;
         });
@@ -190,7 +192,7 @@ impl Cluster {
 
     /// Awaits a connection, but fails early if it is slow and another node is available. A pooled connection
     /// keeps opening in the background.
-    pub(super) async fn reached<T>(
+    pub(super) async fn await_connection<T>(
         &self,
         node: &NodeAddress,
         connecting: impl Future<Output = Result<T>>,
@@ -219,51 +221,51 @@ impl Cluster {
             .with_transport(true))
     }
 
-    /// Waits until an idle streaming call on `line` has to probe or abandon its node.
+    /// Waits until an idle streaming call on `state` has to probe or abandon its node.
     ///
     /// One of the calls on a silent node is elected to probe it, which costs one small call per node and
     /// interval. The same applies after a transport failure. Once the node responds again, each connection
     /// that has been silent since is probed in turn.
-    pub(crate) async fn listen(&self, node: &NodeAddress, line: &ConnectionState) -> ProbeAction {
+    pub(crate) async fn listen(&self, node: &NodeAddress, state: &ConnectionState) -> ProbeAction {
         let interval = self.settings().node_check_interval;
         if interval.is_zero() {
             return std::future::pending().await;
         }
-        let limit = line.adjusted_limit(self.silence_limit(SilencePolicy::Session));
+        let limit = state.adjusted_limit(self.silence_limit(SilencePolicy::Session));
         let mut status_changes = self.0.members.status_changes();
-        let last_heard = line.node_last_heard();
+        let last_heard = state.node_last_heard();
         loop {
             if let Some(unconfirmed_at) = last_heard.unconfirmed_at()
-                && line.last_heard().heard() < unconfirmed_at
+                && state.last_heard().received_at() < unconfirmed_at
             {
                 if !self.is_suspect(node) {
-                    sleep_until(last_heard.turn()).await;
-                    if line.last_heard().heard() < unconfirmed_at && !self.is_suspect(node) {
-                        return ProbeAction::Ask;
+                    sleep_until(last_heard.next_probe_slot()).await;
+                    if state.last_heard().received_at() < unconfirmed_at && !self.is_suspect(node) {
+                        return ProbeAction::Probe;
                     }
                     continue;
                 }
                 if last_heard.claim_probe(unconfirmed_at).1 {
-                    return ProbeAction::Ask;
+                    return ProbeAction::Probe;
                 }
                 tokio::select! {
                     biased;
                     () = self.status_changed(node) => continue,
                     () = sleep_excluding_stalls(limit) => {}
                 }
-                if last_heard.heard() < unconfirmed_at && self.has_other(node) {
-                    return ProbeAction::Leave(silent(node, limit));
+                if last_heard.received_at() < unconfirmed_at && self.has_other(node) {
+                    return ProbeAction::Abandon(silence_error(node, limit));
                 }
                 if status_changes.changed().await.is_err() {
                     return std::future::pending().await;
                 }
                 continue;
             }
-            let due = last_heard.heard_or_asked() + interval;
+            let due = last_heard.last_activity() + interval;
             tokio::select! {
                 () = sleep_until(due) => {
-                    if last_heard.heard_or_asked() + interval <= Instant::now() && last_heard.claim_probe(due).1 {
-                        return ProbeAction::Ask;
+                    if last_heard.last_activity() + interval <= Instant::now() && last_heard.claim_probe(due).1 {
+                        return ProbeAction::Probe;
                     }
                 }
                 changed = status_changes.changed() => if changed.is_err() { return std::future::pending().await },
@@ -272,9 +274,9 @@ impl Cluster {
     }
 
     /// Like [`listen`](Self::listen), for a caller that always probes instead of abandoning the node.
-    pub(crate) async fn next_probe_action(&self, node: &NodeAddress, line: &ConnectionState) {
-        if let ProbeAction::Leave(_) = self.listen(node, line).await {
-            sleep_until(line.node_last_heard().turn()).await;
+    pub(crate) async fn next_probe_action(&self, node: &NodeAddress, state: &ConnectionState) {
+        if let ProbeAction::Abandon(_) = self.listen(node, state).await {
+            sleep_until(state.node_last_heard().next_probe_slot()).await;
         }
     }
 }
@@ -287,7 +289,7 @@ async fn sleep_excluding_stalls(time: Duration) {
     }
 }
 
-fn silent(node: &NodeAddress, limit: Duration) -> Error {
+fn silence_error(node: &NodeAddress, limit: Duration) -> Error {
     Error::new(ErrorKind::Unavailable, "call")
         .with_node(node)
         .with_message(format!("the node sent no data for {limit:?} and did not answer a probe"))

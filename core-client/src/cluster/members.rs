@@ -131,14 +131,14 @@ struct State {
     suspicions: u64,
     preferred: Option<NodeAddress>,
     /// Addresses that have responded to this client.
-    met: HashSet<NodeAddress>,
+    responded: HashSet<NodeAddress>,
 }
 
 impl State {
     /// Records a response, and returns whether the node was suspect.
-    fn heard(&mut self, address: &NodeAddress) -> bool {
-        if !self.met.contains(address) {
-            self.met.insert(address.clone());
+    fn record_response(&mut self, address: &NodeAddress) -> bool {
+        if !self.responded.contains(address) {
+            self.responded.insert(address.clone());
         }
         !self.suspects.is_empty() && self.suspects.remove(address).is_some()
     }
@@ -186,8 +186,8 @@ impl Members {
         let suspects = state.suspects.len();
         state.suspects.retain(|address, _| self.bootstrap.contains(address) || is_open(&nodes, address));
         let is_known = |address: &NodeAddress| nodes.iter().any(|node| node.address == *address);
-        state.met.retain(|address| self.bootstrap.contains(address) || is_known(address));
-        let is_news = nodes != state.nodes || suspects != state.suspects.len();
+        state.responded.retain(|address| self.bootstrap.contains(address) || is_known(address));
+        let changed = nodes != state.nodes || suspects != state.suspects.len();
         // Stop preferring a node that is no longer running.
         let is_down = |address: &NodeAddress| {
             nodes.iter().any(|node| node.address == *address) && !serves(&nodes, address)
@@ -197,7 +197,7 @@ impl Members {
         }
         state.nodes = nodes;
         drop(state);
-        if is_news {
+        if changed {
             self.status_changes.send_replace(());
         }
         changes
@@ -239,7 +239,7 @@ impl Members {
 
     /// Whether a recently suspected node is still listed as running or unavailable, so that its failover is
     /// pending.
-    pub(crate) fn is_unsettled(&self) -> bool {
+    pub(crate) fn is_failover_pending(&self) -> bool {
         let state = self.state.lock();
         let suspects = state.suspects.iter().filter(|(_, suspicion)| suspicion.is_new());
         suspects.into_iter().any(|(address, _)| is_open(&state.nodes, address))
@@ -266,7 +266,7 @@ impl Members {
         if state.preferred.is_none() {
             state.preferred = Some(address.clone());
         }
-        let was_suspect = state.heard(address);
+        let was_suspect = state.record_response(address);
         drop(state);
         self.ended(was_suspect)
     }
@@ -282,7 +282,7 @@ impl Members {
     /// Records a response from the node. Returns whether it was suspect.
     pub(crate) fn trust(&self, address: &NodeAddress) -> bool {
         let mut state = self.state.lock();
-        let was_suspect = state.heard(address);
+        let was_suspect = state.record_response(address);
         drop(state);
         self.ended(was_suspect)
     }
@@ -312,7 +312,7 @@ impl Members {
     }
 
     /// Whether the suspicion with this number is still active.
-    pub(crate) fn stands(&self, address: &NodeAddress, number: u64) -> bool {
+    pub(crate) fn is_suspicion_active(&self, address: &NodeAddress, number: u64) -> bool {
         self.state.lock().suspects.get(address).is_some_and(|suspicion| suspicion.number == number)
     }
 
@@ -375,11 +375,13 @@ impl Members {
         let candidates = self.candidates(0);
         let state = self.state.lock();
         let suspicion = state.suspects.get(address)?;
-        let is_out_of_reach = !suspicion.is_new() || !state.met.contains(address);
+        let is_out_of_reach = !suspicion.is_new() || !state.responded.contains(address);
         if !is_out_of_reach || !serves(&state.nodes, address) {
             return None;
         }
-        candidates.into_iter().find(|other| state.met.contains(other) && !state.suspects.contains_key(other))
+        candidates
+            .into_iter()
+            .find(|other| state.responded.contains(other) && !state.suspects.contains_key(other))
     }
 
     /// Returns the bootstrap addresses, which are never dropped.
@@ -433,11 +435,14 @@ mod tests {
         let number = members.suspect(&address("b")).unwrap();
         assert_eq!(members.suspect(&address("b")), None);
         assert_eq!(names(&members, 0), ["a", "boot", "b"]);
-        assert!(members.stands(&address("b"), number));
+        assert!(members.is_suspicion_active(&address("b"), number));
         assert!(members.trust(&address("b")) && !members.trust(&address("b")));
         assert!(!members.is_suspect(&address("b")));
         let again = members.suspect(&address("b")).unwrap();
-        assert!(!members.stands(&address("b"), number) && members.stands(&address("b"), again));
+        assert!(
+            !members.is_suspicion_active(&address("b"), number)
+                && members.is_suspicion_active(&address("b"), again)
+        );
     }
 
     #[test]

@@ -232,7 +232,7 @@ impl Cluster {
     }
 
     /// Waits until the caller's deadline, or forever if there is none.
-    async fn time_is_over(&self) {
+    async fn wait_for_deadline(&self) {
         match self.end() {
             Some(end) => sleep_until(end).await,
             None => pending().await,
@@ -303,7 +303,7 @@ impl Cluster {
     /// # Errors
     /// As [`channel_with_deadline`](Self::channel_with_deadline).
     pub(crate) async fn dedicated(&self, address: &NodeAddress) -> Result<NodeClient> {
-        let _turn = self.turn(address, AdmissionKind::Session).await?;
+        let _permit = self.admission_permit(address, AdmissionKind::Session).await?;
         self.dedicated_with_window(address, None).await
     }
 
@@ -311,14 +311,14 @@ impl Cluster {
     ///
     /// # Errors
     /// `Unavailable` if the node is suspect and another is available, or `Closed`. Nothing was sent.
-    pub(crate) async fn turn(
+    pub(crate) async fn admission_permit(
         &self,
         address: &NodeAddress,
         what: AdmissionKind,
     ) -> Result<OwnedSemaphorePermit> {
         tokio::select! {
             biased;
-            Some(turn) = self.0.admission.turn(address, what) => Ok(turn),
+            Some(permit) = self.0.admission.acquire(address, what) => Ok(permit),
             () = self.closed() => Err(self.closed_error("connect")),
             () = self.until_abandoned(address) => Err(Error::new(ErrorKind::Unavailable, "connect")
                 .with_node(address)
@@ -339,7 +339,7 @@ impl Cluster {
         tokio::select! {
             biased;
             () = self.closed() => Err(self.closed_error("connect")),
-            client = self.reached(address, self.0.pool.dedicated(address, window)) => {
+            client = self.await_connection(address, self.0.pool.dedicated(address, window)) => {
                 if let Err(error) = &client {
                     self.mark_suspect(address, error);
                 }
@@ -352,7 +352,7 @@ impl Cluster {
         tokio::select! {
             biased;
             () = self.closed() => Err(self.closed_error("connect")),
-            client = self.reached(address, self.0.pool.client(address, timeout)) => {
+            client = self.await_connection(address, self.0.pool.client(address, timeout)) => {
                 if let Err(error) = &client {
                     self.mark_suspect(address, error);
                 }
@@ -402,25 +402,25 @@ impl Cluster {
     /// Records a response from the node, which ends any suspicion.
     pub(crate) fn trust(&self, address: &NodeAddress) {
         if self.0.members.trust(address) {
-            self.trusted_again(address);
+            self.on_node_recovered(address);
         }
     }
 
     /// Records a response from the node, and makes it the preferred node if there is none.
     fn prefer_if_free(&self, address: &NodeAddress) {
         if self.0.members.prefer_if_free(address) {
-            self.trusted_again(address);
+            self.on_node_recovered(address);
         }
     }
 
     /// Records a response from the node, and makes it the preferred node.
     fn prefer(&self, address: &NodeAddress) {
         if self.0.members.prefer(address) {
-            self.trusted_again(address);
+            self.on_node_recovered(address);
         }
     }
 
-    fn trusted_again(&self, address: &NodeAddress) {
+    fn on_node_recovered(&self, address: &NodeAddress) {
         self.0.outage_cause.ends(address);
         self.0.metrics.node_trusts.add(1);
         tracing::debug!(node = %address, "node is trusted again");

@@ -29,10 +29,10 @@ impl OutageCause {
 
     /// Adds the last failure, if any, to the error of a caller that timed out.
     pub(crate) fn explain(&self, error: Error) -> Error {
-        let told = "nothing arrived within the caller's timeout";
+        let message = "nothing arrived within the caller's timeout";
         error.with_retryable(true).with_message(match &*self.0.lock() {
-            Some((_, failure)) => format!("{told}; the last failure was {failure}"),
-            None => told.to_owned(),
+            Some((_, failure)) => format!("{message}; the last failure was {failure}"),
+            None => message.to_owned(),
         })
     }
 }
@@ -55,7 +55,7 @@ pub(crate) enum OutageEvent {
     /// The first failure.
     Began,
     /// A summary: the duration so far and the number of failures.
-    Lasts(Duration, u64),
+    Continues(Duration, u64),
 }
 
 impl Outage {
@@ -72,7 +72,7 @@ impl Outage {
             return None;
         }
         ongoing.summary = now + ongoing.intervals.next_delay();
-        Some(OutageEvent::Lasts(now - ongoing.since, ongoing.failures))
+        Some(OutageEvent::Continues(now - ongoing.since, ongoing.failures))
     }
 
     /// Ends the outage and returns its duration, if there was one.
@@ -96,10 +96,10 @@ struct State {
 impl Cluster {
     /// Logs that no node described the cluster.
     pub(super) fn discovery_fails(&self, error: &Error) {
-        let news = self.0.outages.0.lock().discovery.failed(Instant::now());
-        match news {
+        let event = self.0.outages.0.lock().discovery.failed(Instant::now());
+        match event {
             Some(OutageEvent::Began) => tracing::warn!(%error, "no node answers; the client keeps retrying"),
-            Some(OutageEvent::Lasts(since, tries)) => {
+            Some(OutageEvent::Continues(since, tries)) => {
                 tracing::warn!(%error, ?since, tries, "still no node answers; the client keeps retrying");
             }
             None => tracing::debug!(%error, "no node answers"),
@@ -127,20 +127,20 @@ pub(crate) struct SessionOutageGuard(Cluster);
 
 impl SessionOutageGuard {
     /// Logs a lost session or a failed attempt to attach.
-    pub(crate) fn failed(&self, subscription: &str, error: &Error, pause: Duration) {
-        let (news, consumers) = {
+    pub(crate) fn failed(&self, subscription: &str, error: &Error, delay: Duration) {
+        let (event, consumers) = {
             let mut state = self.0.0.outages.0.lock();
             (state.sessions.failed(Instant::now()), state.lost)
         };
-        match news {
+        match event {
             Some(OutageEvent::Began) => {
-                tracing::warn!(subscription, %error, ?pause, "a consumer lost its session and attaches again");
+                tracing::warn!(subscription, %error, pause = ?delay, "a consumer lost its session and attaches again");
             }
-            Some(OutageEvent::Lasts(since, tries)) => tracing::warn!(
+            Some(OutageEvent::Continues(since, tries)) => tracing::warn!(
                 consumers, ?since, tries, subscription, %error,
                 "consumers are still reconnecting; the error is from the last attempt"
             ),
-            None => tracing::debug!(subscription, %error, ?pause, "a consumer attaches again"),
+            None => tracing::debug!(subscription, %error, pause = ?delay, "a consumer attaches again"),
         }
     }
 }
@@ -165,20 +165,20 @@ mod tests {
     async fn a_lasting_failure_is_told_ever_more_seldom() {
         let (mut outage, start) = (Outage::default(), Instant::now());
         assert_eq!(outage.over(start), None);
-        let mut told = Vec::new();
+        let mut message = Vec::new();
         // Twice a second for three hours.
         for half_seconds in 0..3 * 3600 * 2 {
             let at = Duration::from_millis(500 * half_seconds);
             match outage.failed(start + at) {
-                Some(OutageEvent::Began) => told.push(0),
-                Some(OutageEvent::Lasts(lasted, failures)) => {
+                Some(OutageEvent::Began) => message.push(0),
+                Some(OutageEvent::Continues(lasted, failures)) => {
                     assert_eq!((lasted, failures), (at, half_seconds + 1));
-                    told.push(lasted.as_secs() / 60);
+                    message.push(lasted.as_secs() / 60);
                 }
                 None => {}
             }
         }
-        assert_eq!(told, [0, 1, 3, 7, 15, 31, 61, 91, 121, 151]);
+        assert_eq!(message, [0, 1, 3, 7, 15, 31, 61, 91, 121, 151]);
         assert_eq!(outage.over(start + Duration::from_secs(9)), Some(Duration::from_secs(9)));
         assert_eq!(outage.failed(start), Some(OutageEvent::Began), "the next one is told at once");
     }

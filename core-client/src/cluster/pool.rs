@@ -25,7 +25,7 @@ pub(crate) struct NodeClient {
     pub client: ApiClient,
     /// For calls outside the upstream protocol.
     pub channel: Authorized,
-    pub line: Arc<ConnectionState>,
+    pub state: Arc<ConnectionState>,
 }
 
 /// A connection attempt shared by all callers. It runs in its own task, so cancelling one caller does not
@@ -82,12 +82,12 @@ impl Pool {
         if channels.slots.len() < count {
             channels.slots.resize_with(count, || Slot::Empty);
         }
-        let turn = channels.next % count;
+        let index = channels.next % count;
         channels.next = channels.next.wrapping_add(1);
-        let Some(slot) = channels.slots.get_mut(turn) else { return Err(self.open(address)) };
+        let Some(slot) = channels.slots.get_mut(index) else { return Err(self.open(address)) };
         match slot {
             // Replace a connection that broke while idle, before a call fails on it.
-            Slot::Open(connection) if !connection.line.is_broken() => return Ok(connection.clone()),
+            Slot::Open(connection) if !connection.state.is_broken() => return Ok(connection.clone()),
             // A failed attempt stays in its slot if all its callers were cancelled.
             Slot::Opening(opening) if !matches!(opening.peek(), Some(Err(_))) => return Err(opening.clone()),
             _ => {}
@@ -139,12 +139,12 @@ impl Pool {
         let client = HStreamApiClient::new(channel.clone())
             .max_decoding_message_size(self.dialer.settings.max_receive_bytes)
             .max_encoding_message_size(usize::MAX);
-        NodeClient { client, channel, line: connection.line }
+        NodeClient { client, channel, state: connection.state }
     }
 
     /// Records a transport failure; see [`ConnectionTracker::mark_unconfirmed`].
     pub(crate) fn mark_unconfirmed(&self, address: &NodeAddress, lately: Duration) {
-        self.dialer.lines.mark_unconfirmed(address, lately);
+        self.dialer.tracker.mark_unconfirmed(address, lately);
     }
 
     /// Drops the node's connections that are at least `age` old. Calls in progress keep theirs.

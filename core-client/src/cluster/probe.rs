@@ -16,10 +16,10 @@ impl Cluster {
     /// Probes the node while this suspicion is active. Probes reconnect, so the host name is resolved again.
     pub(super) fn start_probing(&self, address: NodeAddress, suspicion: u64) {
         let (weak, closed) = (Arc::downgrade(&self.0), self.0.closed.clone());
-        let pauses = PROBE_BACKOFF.backoff(rand::random::<f64>);
+        let delays = PROBE_BACKOFF.backoff(rand::random::<f64>);
         let probing = async move {
-            for pause in pauses {
-                tokio::time::sleep(pause).await;
+            for delay in delays {
+                tokio::time::sleep(delay).await;
                 let Some(inner) = Weak::<Inner>::upgrade(&weak) else { return };
                 if Cluster::of(inner).probe(&address, suspicion).await {
                     return;
@@ -37,21 +37,21 @@ impl Cluster {
 
     /// Probes once, and returns whether probing can stop.
     async fn probe(&self, address: &NodeAddress, suspicion: u64) -> bool {
-        if !self.0.members.stands(address, suspicion) {
+        if !self.0.members.is_suspicion_active(address, suspicion) {
             return true;
         }
         self.metrics().node_probes.add(1);
-        match self.describe_in_time(address, SilencePolicy::Stays).await {
+        match self.describe_in_time(address, SilencePolicy::WaitForDeadline).await {
             Ok(response) => {
                 self.trust(address);
-                self.take_description(&response);
+                self.apply_description(&response);
                 true
             }
             Err(error) if error.is_transport() => {
                 // Only probes use this connection. Drop it so that the next probe resolves the name again.
                 self.0.pool.discard(address, Duration::ZERO);
                 tracing::debug!(node = %address, %error, "suspect node does not answer");
-                !self.0.members.stands(address, suspicion)
+                !self.0.members.is_suspicion_active(address, suspicion)
             }
             // An error response shows that the node is alive.
             Err(_) => {

@@ -86,16 +86,16 @@ impl RouteState {
 
 impl Progress {
     pub(super) fn at(&self, address: &NodeAddress, stage: Stage) {
-        let mut place = self.0.lock();
-        place.waited = place.waited();
-        place.queued = (stage == Stage::Queued).then(Instant::now);
-        place.node = Some(address.clone());
-        place.stage = stage;
+        let mut state = self.0.lock();
+        state.waited = state.waited();
+        state.queued = (stage == Stage::Queued).then(Instant::now);
+        state.node = Some(address.clone());
+        state.stage = stage;
     }
 
     pub(super) fn get(&self) -> (Option<NodeAddress>, Stage) {
-        let place = self.0.lock();
-        (place.node.clone(), place.stage)
+        let state = self.0.lock();
+        (state.node.clone(), state.stage)
     }
 
     /// Awaits `attempt` for at most `limit`, not counting waits for permits, and never beyond `last`.
@@ -225,8 +225,8 @@ impl Cluster {
         resource: &Resource,
         limit: Duration,
     ) -> Result<NodeAddress> {
-        let contact = self.reached(node, self.0.pool.client(node, limit)).await?;
-        let mut client = contact.client.clone();
+        let node_client = self.await_connection(node, self.0.pool.client(node, limit)).await?;
+        let mut client = node_client.client.clone();
         let call = async {
             match resource {
                 Resource::Shard(id) => client
@@ -243,7 +243,10 @@ impl Cluster {
                     .map(|response| Some(response.into_inner())),
             }
         };
-        let owner = self.answered(node, &contact, SilencePolicy::Brief, call).await.map_err(not_applied)?;
+        let owner = self
+            .await_response(node, &node_client, SilencePolicy::FailOver, call)
+            .await
+            .map_err(not_applied)?;
         // A lookup has no side effects.
         let owner = owner.map_err(|status| {
             Error::from_status("look up owner", &status).with_node(node).with_may_have_been_applied(false)
@@ -290,7 +293,7 @@ impl Cluster {
             biased;
             () = self.closed() => Err(self.closed_error("look up shard")),
             result = routed => result.unwrap_or_else(|_| {
-                let error = self.too_late(Operation::read("look up shard"), &progress, limit, None);
+                let error = self.timeout_error(Operation::read("look up shard"), &progress, limit, None);
                 if let (Some(node), _) = progress.get() {
                     self.mark_suspect(&node, &error);
                 }

@@ -84,7 +84,7 @@ impl TokenProvider {
 /// Caches a client's current token.
 pub(crate) struct TokenSource {
     provider: TokenProvider,
-    present: Mutex<Arc<TokenRequest>>,
+    current: Mutex<Arc<TokenRequest>>,
 }
 
 /// One token, from its request to its replacement. Concurrent callers share the request.
@@ -94,7 +94,7 @@ struct TokenRequest {
     /// Whether a server has accepted the token.
     accepted: AtomicBool,
     /// Whether the token replaces a rejected one.
-    second: bool,
+    is_replacement: bool,
 }
 
 struct IssuedToken {
@@ -110,7 +110,7 @@ pub(crate) struct Token {
 
 impl TokenSource {
     pub(crate) fn new(provider: TokenProvider) -> Self {
-        TokenSource { provider, present: Mutex::default() }
+        TokenSource { provider, current: Mutex::default() }
     }
 
     /// Returns the current token, fetching one if there is none or it expires soon. The provider is never
@@ -120,12 +120,12 @@ impl TokenSource {
     /// The provider's error, or `InvalidArgument` if the token is not a valid header value.
     pub(crate) async fn token(&self) -> Result<Token> {
         let issue = {
-            let mut present = self.present.lock();
-            let ends = present.token.get().and_then(|token| token.replace_at);
+            let mut current = self.current.lock();
+            let ends = current.token.get().and_then(|token| token.replace_at);
             if ends.is_some_and(|ends| Instant::now() >= ends) {
-                *present = Arc::default();
+                *current = Arc::default();
             }
-            present.clone()
+            current.clone()
         };
         let issued = issue.token.get_or_try_init(|| self.ask()).await?;
         Ok(Token { header: issued.header.clone(), issue: issue.clone() })
@@ -155,13 +155,13 @@ impl TokenSource {
     /// Discards a rejected token. Returns whether a new one may succeed: false if this one replaced a
     /// rejected token and was never accepted.
     pub(crate) fn refused(&self, token: &Token) -> bool {
-        let mut present = self.present.lock();
-        if !Arc::ptr_eq(&present, &token.issue) {
+        let mut current = self.current.lock();
+        if !Arc::ptr_eq(&current, &token.issue) {
             // Another call has already replaced it.
             return true;
         }
-        let again = !token.issue.second || token.issue.accepted.load(Ordering::Relaxed);
-        *present = Arc::new(TokenRequest { second: again, ..TokenRequest::default() });
+        let again = !token.issue.is_replacement || token.issue.accepted.load(Ordering::Relaxed);
+        *current = Arc::new(TokenRequest { is_replacement: again, ..TokenRequest::default() });
         again
     }
 }
@@ -224,8 +224,8 @@ mod tests {
         assert!(source.refused(&first));
         // Another call that was rejected with the same token may also retry with the next one.
         assert!(source.refused(&same));
-        let second = source.token().await.unwrap();
-        assert!(!source.refused(&second), "two in a row are refused: a third would be, too");
+        let is_replacement = source.token().await.unwrap();
+        assert!(!source.refused(&is_replacement), "two in a row are refused: a third would be, too");
         assert!(source.refused(&source.token().await.unwrap()), "a later call begins afresh");
         let taken = source.token().await.unwrap();
         source.accepted(&taken);

@@ -53,7 +53,7 @@ impl Stream {
         match self.replication_factor {
             // The upstream API cannot express "unset", so 1 lets the server decide.
             1 => options,
-            copies => options.replication_factor(copies),
+            replicas => options.replication_factor(replicas),
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Backlog {
     shards: HashMap<u64, VecDeque<QueuedBatch>>,
     /// The shards by the number of their oldest batch.
     oldest: BTreeMap<u64, u64>,
-    came: u64,
+    received: u64,
     batches: usize,
     bytes: usize,
 }
@@ -37,8 +37,8 @@ impl Backlog {
     }
 
     pub fn push(&mut self, batch: ReceivedBatch, bytes: usize) {
-        let (shard, number) = (batch.shard_id(), self.came);
-        self.came += 1;
+        let (shard, number) = (batch.shard_id(), self.received);
+        self.received += 1;
         self.batches += 1;
         self.bytes += bytes;
         let queue = self.shards.entry(shard).or_default();

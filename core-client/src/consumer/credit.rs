@@ -13,7 +13,7 @@ pub(super) struct Credit {
     step: u64,
     /// Total number of batches allowed in this call, as last sent to the server.
     allowed: u64,
-    came: u64,
+    received: u64,
     /// Whether the server honours the credit.
     pub is_kept: bool,
 }
@@ -22,7 +22,12 @@ impl Credit {
     /// Creates the credit of a new call, for a buffer of `limit` batches with `vacancies` free slots.
     pub fn new(limit: usize, vacancies: usize) -> Self {
         // A credit of 0 would mean no limit.
-        Credit { step: (limit as u64 / 4).max(1), allowed: vacancies.max(1) as u64, came: 0, is_kept: false }
+        Credit {
+            step: (limit as u64 / 4).max(1),
+            allowed: vacancies.max(1) as u64,
+            received: 0,
+            is_kept: false,
+        }
     }
 
     /// Returns the credit that the call starts with.
@@ -31,13 +36,13 @@ impl Credit {
     }
 
     /// Counts a received batch.
-    pub fn came(&mut self) {
-        self.came += 1;
+    pub fn record_received(&mut self) {
+        self.received += 1;
     }
 
     /// Returns the number of free slots at which a credit update is worth sending.
     pub fn update_threshold(&self) -> Option<usize> {
-        let known = self.allowed.saturating_sub(self.came);
+        let known = self.allowed.saturating_sub(self.received);
         self.is_kept.then(|| usize::try_from(known.saturating_add(self.step)).unwrap_or(usize::MAX))
     }
 
@@ -46,7 +51,7 @@ impl Credit {
         if self.update_threshold().is_none_or(|worth| vacancies < worth) {
             return None;
         }
-        let allowed = self.came + vacancies as u64;
+        let allowed = self.received + vacancies as u64;
         self.allowed = allowed;
         // No shard has the id 0.
         Some(api::RecordId { shard_id: 0, batch_id: allowed, batch_index: 0 })
@@ -63,7 +68,7 @@ mod tests {
         assert_eq!((credit.allowed(), credit.update_threshold(), credit.raise(20)), (10, None, None));
         credit.is_kept = true;
         assert_eq!(credit.raise(10), None, "the server knows");
-        (0..8).for_each(|_| credit.came());
+        (0..8).for_each(|_| credit.record_received());
         assert_eq!((credit.update_threshold(), credit.raise(3)), (Some(2 + 2), None));
         let more = credit.raise(7).unwrap();
         assert_eq!((more.shard_id, more.batch_id, credit.allowed()), (0, 15, 15));
@@ -71,7 +76,7 @@ mod tests {
         let mut one = Credit::new(1, 0);
         assert_eq!(one.allowed(), 1);
         one.is_kept = true;
-        one.came();
+        one.record_received();
         assert_eq!((one.update_threshold(), one.raise(1).map(|more| more.batch_id)), (Some(1), Some(2)));
     }
 }

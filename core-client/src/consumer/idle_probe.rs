@@ -39,7 +39,7 @@ impl IdleProbe {
     }
 
     /// Records activity on the session.
-    pub fn heard(&mut self, now: Instant) {
+    pub fn on_activity(&mut self, now: Instant) {
         self.since = now;
         self.asked = 0;
         self.unanswered = 0;
@@ -63,7 +63,7 @@ impl IdleProbe {
     }
 
     /// Records an answered probe.
-    pub fn answered(&mut self, now: Instant) {
+    pub fn await_response(&mut self, now: Instant) {
         self.since = now;
         self.unanswered = 0;
     }
@@ -95,9 +95,9 @@ mod tests {
         let start = Instant::now();
         let mut idle_probe = IdleProbe::new(INTERVAL, start);
         assert_eq!(idle_probe.due(), Some(start + INTERVAL));
-        idle_probe.heard(start + INTERVAL / 2);
+        idle_probe.on_activity(start + INTERVAL / 2);
         assert_eq!(idle_probe.due(), Some(start + INTERVAL / 2 + INTERVAL));
-        idle_probe.answered(start + 2 * INTERVAL);
+        idle_probe.await_response(start + 2 * INTERVAL);
         assert_eq!(idle_probe.due(), Some(start + 3 * INTERVAL));
         assert_eq!(IdleProbe::new(Duration::ZERO, start).due(), None);
     }
@@ -110,7 +110,7 @@ mod tests {
         assert!(!idle_probe.unanswered(later));
         assert_eq!(idle_probe.due(), Some(later), "the second follows at once");
         assert!(idle_probe.unanswered(later));
-        idle_probe.answered(later);
+        idle_probe.await_response(later);
         assert!(!idle_probe.unanswered(later), "an answer starts over");
     }
 
@@ -120,7 +120,7 @@ mod tests {
         let asked: Vec<_> = (0..8).map(|_| idle_probe.ask(false)).collect();
         let lists = asked.iter().filter(|question| **question == ProbeKind::Attached).count();
         assert_eq!((lists, asked[0], asked[3]), (2, ProbeKind::Subscription, ProbeKind::Attached));
-        idle_probe.heard(Instant::now());
+        idle_probe.on_activity(Instant::now());
         assert_eq!(idle_probe.ask(true), ProbeKind::Attached, "a call that was never answered");
         assert_eq!(idle_probe.ask(false), ProbeKind::Subscription);
     }

@@ -17,18 +17,18 @@ const MAX_ATTACH_POLLS: u32 = 100;
 #[derive(Debug)]
 pub(super) struct IncarnationCheck {
     next: Option<(ProbeKind, Instant)>,
-    not_yet: u32,
+    attach_polls: u32,
 }
 
 impl IncarnationCheck {
     /// Creates a check that has already passed.
     pub fn none() -> Self {
-        IncarnationCheck { next: None, not_yet: 0 }
+        IncarnationCheck { next: None, attach_polls: 0 }
     }
 
     /// Starts a check at `now`.
     pub fn from(now: Instant) -> Self {
-        IncarnationCheck { next: Some((ProbeKind::Attached, now)), not_yet: 0 }
+        IncarnationCheck { next: Some((ProbeKind::Attached, now)), attach_polls: 0 }
     }
 
     /// Whether the check is pending. If so, the session must not send acknowledgements or accept batches.
@@ -47,10 +47,10 @@ impl IncarnationCheck {
     }
 
     /// Records that the consumer is not attached yet. Returns true if the check keeps polling.
-    pub fn not_yet(&mut self, now: Instant) -> bool {
-        self.not_yet += 1;
+    pub fn record_attach_poll(&mut self, now: Instant) -> bool {
+        self.attach_polls += 1;
         match &mut self.next {
-            Some((ProbeKind::Attached, at)) if self.not_yet < MAX_ATTACH_POLLS => {
+            Some((ProbeKind::Attached, at)) if self.attach_polls < MAX_ATTACH_POLLS => {
                 *at = now + ATTACH_POLL_INTERVAL;
                 true
             }
@@ -59,7 +59,7 @@ impl IncarnationCheck {
     }
 
     /// Advances after any other response, including "unimplemented".
-    pub fn answered(&mut self, now: Instant) {
+    pub fn await_response(&mut self, now: Instant) {
         self.next = match self.next {
             Some((ProbeKind::Attached, _)) => Some((ProbeKind::Subscription, now)),
             Some((ProbeKind::Subscription | ProbeKind::Alive, _)) | None => None,
@@ -76,15 +76,15 @@ mod tests {
         let now = Instant::now();
         let mut incarnation_check = IncarnationCheck::from(now);
         assert_eq!((incarnation_check.ask(), incarnation_check.due()), (ProbeKind::Attached, Some(now)));
-        assert!(incarnation_check.not_yet(now));
+        assert!(incarnation_check.record_attach_poll(now));
         assert_eq!(
             (incarnation_check.ask(), incarnation_check.due()),
             (ProbeKind::Attached, Some(now + ATTACH_POLL_INTERVAL))
         );
-        incarnation_check.answered(now);
+        incarnation_check.await_response(now);
         assert_eq!((incarnation_check.ask(), incarnation_check.is_open()), (ProbeKind::Subscription, true));
-        assert!(!incarnation_check.not_yet(now), "attached it was");
-        incarnation_check.answered(now);
+        assert!(!incarnation_check.record_attach_poll(now), "attached it was");
+        incarnation_check.await_response(now);
         assert!(!incarnation_check.is_open() && incarnation_check.due().is_none());
     }
 
@@ -92,8 +92,8 @@ mod tests {
     async fn a_consumer_that_never_gets_attached_is_not_waited_for_for_ever() {
         let now = Instant::now();
         let mut incarnation_check = IncarnationCheck::from(now);
-        let waits = (0..1000).take_while(|_| incarnation_check.not_yet(now)).count();
+        let waits = (0..1000).take_while(|_| incarnation_check.record_attach_poll(now)).count();
         assert_eq!(waits, MAX_ATTACH_POLLS as usize - 1);
-        assert!(!IncarnationCheck::none().not_yet(now));
+        assert!(!IncarnationCheck::none().record_attach_poll(now));
     }
 }

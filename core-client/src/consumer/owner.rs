@@ -21,7 +21,7 @@ pub(super) enum ProbeResponse {
     /// The node is alive.
     Alive,
     /// Another node owns the subscription, but this node forwards its consumers.
-    PassesOn,
+    Forwards,
 }
 
 /// The subscription's owner, reached over the session's connection. Any response shows that the connection
@@ -29,7 +29,7 @@ pub(super) enum ProbeResponse {
 #[derive(Clone)]
 pub(super) struct Owner {
     pub cluster: Cluster,
-    pub contact: NodeClient,
+    pub node_client: NodeClient,
     pub address: NodeAddress,
     pub subscription: String,
     /// Timeout of one probe.
@@ -41,7 +41,7 @@ pub(super) struct Owner {
 impl Owner {
     /// Sends a probe. `name` is the consumer's name.
     pub fn ask(&self, question: ProbeKind, name: String) -> BoxFuture<'static, Result<ProbeResponse>> {
-        let (mut client, id) = (self.contact.client.clone(), self.subscription.clone());
+        let (mut client, id) = (self.node_client.client.clone(), self.subscription.clone());
         match question {
             ProbeKind::Subscription => self.within("get subscription", async move {
                 let answer = client.get_subscription(GetSubscriptionRequest { id }).await?;
@@ -71,7 +71,7 @@ impl Owner {
         Box::pin(async move {
             match asked.await {
                 Err(error) if error.kind() == ErrorKind::Routing && (passes_on || named.await) => {
-                    Ok(ProbeResponse::PassesOn)
+                    Ok(ProbeResponse::Forwards)
                 }
                 answer => answer,
             }
@@ -80,7 +80,7 @@ impl Owner {
 
     /// Whether a subscription lookup on this node returns the node itself.
     fn names_itself(&self) -> impl Future<Output = bool> + Send + 'static {
-        let (mut client, timeout) = (self.contact.client.clone(), self.timeout);
+        let (mut client, timeout) = (self.node_client.client.clone(), self.timeout);
         let (cluster, address) = (self.cluster.clone(), self.address.clone());
         let request = LookupSubscriptionRequest { subscription_id: self.subscription.clone() };
         async move {
@@ -93,7 +93,7 @@ impl Owner {
     /// Waits until the node has been silent for too long, or another call to it has failed.
     pub fn next_probe_action(&self) -> BoxFuture<'static, ProbeAction> {
         let (cluster, address) = (self.cluster.clone(), self.address.clone());
-        let line = self.contact.line.clone();
+        let line = self.node_client.state.clone();
         Box::pin(async move { cluster.listen(&address, &line).await })
     }
 
@@ -105,7 +105,7 @@ impl Owner {
             loop {
                 tokio::select! {
                     () = sleep_until(idle_probe.due()) => {}
-                    word = owner.next_probe_action() => if let ProbeAction::Leave(error) = word {
+                    action = owner.next_probe_action() => if let ProbeAction::Abandon(error) = action {
                         return error.with_operation("consume").with_resource(owner.subscription);
                     }
                 }
@@ -118,7 +118,7 @@ impl Owner {
                         }
                     }
                     Err(error) if error.is_transport() => return error,
-                    Ok(_) | Err(_) => idle_probe.answered(now),
+                    Ok(_) | Err(_) => idle_probe.await_response(now),
                 }
             }
         })
@@ -131,9 +131,9 @@ impl Owner {
     ) -> BoxFuture<'static, Result<ProbeResponse>> {
         let (timeout, address, subscription) =
             (self.timeout, self.address.clone(), self.subscription.clone());
-        let (cluster, contact) = (self.cluster.clone(), self.contact.clone());
+        let (cluster, node_client) = (self.cluster.clone(), self.node_client.clone());
         Box::pin(async move {
-            let answered = cluster.answered(&address, &contact, SilencePolicy::Session, call);
+            let answered = cluster.await_response(&address, &node_client, SilencePolicy::Session, call);
             let error = match tokio::time::timeout(timeout, answered).await {
                 Ok(Ok(Ok(answer))) => {
                     cluster.trust(&address);

@@ -17,9 +17,9 @@ use tokio::sync::Notify;
 pub(crate) struct Prefetch {
     state: Mutex<PrefetchState>,
     items: Notify,
-    lanes: Vec<Notify>,
-    max_lane_batches: usize,
-    max_lane_bytes: usize,
+    space_available: Vec<Notify>,
+    max_queue_batches: usize,
+    max_queue_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ struct PrefetchState {
     /// Number of batches that may still be taken.
     budget: Option<u64>,
     /// Multiplier for the batch limit. Raised while an idle caller can use none of the buffered batches.
-    reach: usize,
+    limit_factor: usize,
 }
 
 #[derive(Debug, Default)]
@@ -42,28 +42,28 @@ struct PrefetchQueue {
     backlog: Backlog,
     finished: bool,
     /// Minimum number of free slots at which the source is woken.
-    worth_waking: usize,
+    wake_threshold: usize,
 }
 
 impl Prefetch {
     /// Creates a buffer whose lanes share `max_batches` and `max_bytes` evenly. A lane may exceed its byte
     /// limit by one batch. The buffer closes after `budget` batches have been taken.
-    pub fn new(lanes: usize, max_batches: usize, max_bytes: usize, budget: Option<u64>) -> Self {
-        let count = lanes.max(1);
+    pub fn new(space_available: usize, max_batches: usize, max_bytes: usize, budget: Option<u64>) -> Self {
+        let count = space_available.max(1);
         Prefetch {
             state: Mutex::new(PrefetchState {
-                queues: (0..lanes).map(|_| PrefetchQueue::default()).collect(),
+                queues: (0..space_available).map(|_| PrefetchQueue::default()).collect(),
                 ready: VecDeque::new(),
-                open: lanes,
+                open: space_available,
                 error: None,
                 closed: budget == Some(0),
                 budget,
-                reach: 1,
+                limit_factor: 1,
             }),
             items: Notify::new(),
-            lanes: (0..lanes).map(|_| Notify::new()).collect(),
-            max_lane_batches: (max_batches / count).max(1),
-            max_lane_bytes: (max_bytes / count).max(1),
+            space_available: (0..space_available).map(|_| Notify::new()).collect(),
+            max_queue_batches: (max_batches / count).max(1),
+            max_queue_bytes: (max_bytes / count).max(1),
         }
     }
 
@@ -86,39 +86,43 @@ impl Prefetch {
     }
 
     /// Whether the lane can accept a batch.
-    pub fn has_room(&self, lane: usize) -> bool {
+    pub fn has_room(&self, queue_index: usize) -> bool {
         let state = self.state.lock();
-        let most = self.max_lane_batches.saturating_mul(state.reach);
+        let most = self.max_queue_batches.saturating_mul(state.limit_factor);
         !state.closed
-            && state.queues.get(lane).is_some_and(|lane| {
-                lane.backlog.batches() < most && lane.backlog.bytes() < self.max_lane_bytes
+            && state.queues.get(queue_index).is_some_and(|queue_index| {
+                queue_index.backlog.batches() < most && queue_index.backlog.bytes() < self.max_queue_bytes
             })
     }
 
     /// Whether the lane is below its byte limit, ignoring the batch limit.
-    pub fn has_room_in_bytes(&self, lane: usize) -> bool {
+    pub fn has_room_in_bytes(&self, queue_index: usize) -> bool {
         let state = self.state.lock();
-        !state.closed && state.queues.get(lane).is_some_and(|lane| lane.backlog.bytes() < self.max_lane_bytes)
+        !state.closed
+            && state
+                .queues
+                .get(queue_index)
+                .is_some_and(|queue_index| queue_index.backlog.bytes() < self.max_queue_bytes)
     }
 
     /// Returns the lane's free batch slots, ignoring the byte limit.
-    pub fn vacancies(&self, lane: usize) -> usize {
+    pub fn vacancies(&self, queue_index: usize) -> usize {
         let state = self.state.lock();
-        let most = self.max_lane_batches.saturating_mul(state.reach);
-        let waiting = state.queues.get(lane).map_or(most, |lane| lane.backlog.batches());
+        let most = self.max_queue_batches.saturating_mul(state.limit_factor);
+        let waiting = state.queues.get(queue_index).map_or(most, |queue_index| queue_index.backlog.batches());
         if state.closed { 0 } else { most.saturating_sub(waiting) }
     }
 
     /// Waits for space in the lane. Returns false once the buffer is closed. Supports one waiter per lane.
-    pub async fn room(&self, lane: usize) -> bool {
-        let Some(notify) = self.lanes.get(lane) else { return false };
+    pub async fn room(&self, queue_index: usize) -> bool {
+        let Some(notify) = self.space_available.get(queue_index) else { return false };
         loop {
             let notified = notify.notified();
-            self.wake_for(lane, 0);
+            self.wake_for(queue_index, 0);
             if self.is_closed() {
                 return false;
             }
-            if self.has_room(lane) {
+            if self.has_room(queue_index) {
                 return true;
             }
             notified.await;
@@ -127,35 +131,35 @@ impl Prefetch {
 
     /// Waits until the lane has `batches` free slots. Shares the lane's single waiter with
     /// [`room`](Self::room).
-    pub async fn vacant(&self, lane: usize, batches: usize) {
-        let Some(notify) = self.lanes.get(lane) else { return std::future::pending().await };
+    pub async fn vacant(&self, queue_index: usize, batches: usize) {
+        let Some(notify) = self.space_available.get(queue_index) else { return std::future::pending().await };
         loop {
             let notified = notify.notified();
-            self.wake_for(lane, batches);
-            if self.vacancies(lane) >= batches {
+            self.wake_for(queue_index, batches);
+            if self.vacancies(queue_index) >= batches {
                 return;
             }
             notified.await;
         }
     }
 
-    fn wake_for(&self, lane: usize, vacancies: usize) {
-        if let Some(lane) = self.state.lock().queues.get_mut(lane) {
-            lane.worth_waking = vacancies;
+    fn wake_for(&self, queue_index: usize, vacancies: usize) {
+        if let Some(queue_index) = self.state.lock().queues.get_mut(queue_index) {
+            queue_index.wake_threshold = vacancies;
         }
     }
 
     /// Adds a received batch, even if the lane is full. After a close, the batch is dropped.
-    pub fn push(&self, lane: usize, batch: ReceivedBatch) {
+    pub fn push(&self, queue_index: usize, batch: ReceivedBatch) {
         let mut state = self.state.lock();
         if state.closed {
             return;
         }
-        let Some(queue) = state.queues.get_mut(lane) else { return };
+        let Some(queue) = state.queues.get_mut(queue_index) else { return };
         let bytes = cost(&batch);
         queue.backlog.push(batch, bytes);
         if queue.backlog.batches() == 1 {
-            state.ready.push_back(lane);
+            state.ready.push_back(queue_index);
         }
         drop(state);
         // Wake all callers: not every caller can take every batch.
@@ -163,31 +167,31 @@ impl Prefetch {
     }
 
     /// Handles a redelivery; see [`Backlog::renew`].
-    pub fn renew(&self, lane: usize, ids: &[RecordId]) -> bool {
+    pub fn renew(&self, queue_index: usize, ids: &[RecordId]) -> bool {
         let mut state = self.state.lock();
-        let Some(queue) = state.queues.get_mut(lane) else { return false };
+        let Some(queue) = state.queues.get_mut(queue_index) else { return false };
         let waits = queue.backlog.renew(ids);
         if queue.backlog.batches() == 0 {
-            state.ready.retain(|ready| *ready != lane);
+            state.ready.retain(|ready| *ready != queue_index);
         }
         waits
     }
 
     /// Drops the batches of a shard from a lane, and returns the number of their records.
-    pub fn remove_shard(&self, lane: usize, shard: u64) -> u64 {
+    pub fn remove_shard(&self, queue_index: usize, shard: u64) -> u64 {
         let mut state = self.state.lock();
-        let Some(queue) = state.queues.get_mut(lane) else { return 0 };
+        let Some(queue) = state.queues.get_mut(queue_index) else { return 0 };
         let records = queue.backlog.remove_shard(shard);
         if queue.backlog.batches() == 0 {
-            state.ready.retain(|ready| *ready != lane);
+            state.ready.retain(|ready| *ready != queue_index);
         }
         records
     }
 
     /// Marks the lane as finished. The buffer ends with its last lane.
-    pub fn finish(&self, lane: usize) {
+    pub fn finish(&self, queue_index: usize) {
         let mut state = self.state.lock();
-        match state.queues.get_mut(lane) {
+        match state.queues.get_mut(queue_index) {
             Some(queue) if !queue.finished => queue.finished = true,
             _ => return,
         }
@@ -213,7 +217,7 @@ impl Prefetch {
         }
         drop(state);
         self.items.notify_waiters();
-        self.wake_lanes();
+        self.wake_sources();
     }
 
     /// Whether the buffer has failed, is closed, or has no open lane.
@@ -233,7 +237,7 @@ impl Prefetch {
         state.open = 0;
         drop(state);
         self.items.notify_waiters();
-        self.wake_lanes();
+        self.wake_sources();
     }
 
     /// Wakes the callers that wait for a batch, because other shards may be free now.
@@ -241,9 +245,9 @@ impl Prefetch {
         self.items.notify_waiters();
     }
 
-    fn wake_lanes(&self) {
-        for lane in &self.lanes {
-            lane.notify_one();
+    fn wake_sources(&self) {
+        for queue_index in &self.space_available {
+            queue_index.notify_one();
         }
     }
 
@@ -260,7 +264,7 @@ impl Prefetch {
     /// Returns the number of buffered batches and bytes.
     pub fn buffered(&self) -> (usize, usize) {
         let state = self.state.lock();
-        let backlogs = || state.queues.iter().map(|lane| &lane.backlog);
+        let backlogs = || state.queues.iter().map(|queue_index| &queue_index.backlog);
         (backlogs().map(Backlog::batches).sum(), backlogs().map(Backlog::bytes).sum())
     }
 
@@ -270,18 +274,18 @@ impl Prefetch {
     }
 
     /// Waits for the next batch of a `free` shard. While only other shards are buffered, the batch limit is
-    /// multiplied by `reach`.
+    /// multiplied by `limit_factor`.
     pub(super) async fn next_of(
         &self,
         free: impl Fn(u64) -> bool,
-        reach: impl Fn() -> usize,
+        limit_factor: impl Fn() -> usize,
     ) -> Result<Option<QueuedBatch>> {
         loop {
             let notified = self.items.notified();
             tokio::pin!(notified);
             // Register before checking, so that no notification is missed.
             notified.as_mut().enable();
-            if let Some(result) = self.try_next(&free, reach()) {
+            if let Some(result) = self.try_next(&free, limit_factor()) {
                 return result;
             }
             notified.await;
@@ -299,17 +303,17 @@ impl Prefetch {
         mut state: MutexGuard<'a, PrefetchState>,
         free: &impl Fn(u64) -> bool,
     ) -> Result<QueuedBatch, MutexGuard<'a, PrefetchState>> {
-        for turn in 0..state.ready.len() {
-            let Some(&lane) = state.ready.get(turn) else { break };
-            let Some(queue) = state.queues.get_mut(lane) else { break };
+        for step in 0..state.ready.len() {
+            let Some(&queue_index) = state.ready.get(step) else { break };
+            let Some(queue) = state.queues.get_mut(queue_index) else { break };
             let Some(taken) = queue.backlog.take(free) else { continue };
             let waiting = queue.backlog.batches();
-            let wakes = self.max_lane_batches.saturating_sub(waiting) >= queue.worth_waking;
-            state.ready.remove(turn);
+            let wakes = self.max_queue_batches.saturating_sub(waiting) >= queue.wake_threshold;
+            state.ready.remove(step);
             if waiting > 0 {
-                state.ready.push_back(lane);
+                state.ready.push_back(queue_index);
             }
-            state.reach = 1;
+            state.limit_factor = 1;
             let spent = match &mut state.budget {
                 Some(left) => {
                     *left -= 1;
@@ -318,7 +322,7 @@ impl Prefetch {
                 None => false,
             };
             drop(state);
-            if let Some(notify) = self.lanes.get(lane)
+            if let Some(notify) = self.space_available.get(queue_index)
                 && wakes
             {
                 notify.notify_one();
@@ -331,7 +335,11 @@ impl Prefetch {
         Err(state)
     }
 
-    fn try_next(&self, free: &impl Fn(u64) -> bool, reach: usize) -> Option<Result<Option<QueuedBatch>>> {
+    fn try_next(
+        &self,
+        free: &impl Fn(u64) -> bool,
+        limit_factor: usize,
+    ) -> Option<Result<Option<QueuedBatch>>> {
         let mut state = match self.take(self.state.lock(), free) {
             Ok(taken) => return Some(Ok(Some(taken))),
             Err(state) => state,
@@ -341,10 +349,10 @@ impl Prefetch {
         }
         if !state.ready.is_empty() {
             // Buffered batches come before the end.
-            if state.reach < reach {
-                state.reach = reach;
+            if state.limit_factor < limit_factor {
+                state.limit_factor = limit_factor;
                 drop(state);
-                self.wake_lanes();
+                self.wake_sources();
             }
             return None;
         }

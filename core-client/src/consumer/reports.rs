@@ -74,9 +74,9 @@ impl Pending {
         self.reports.extend(runs_of(ids).into_iter().map(|ends| (directive, Some(run(ends)))));
     }
 
-    /// Reports the records that the cursor at index `place` has passed since the last call.
-    fn sample(&mut self, place: usize) {
-        let Some((cursor, reported)) = self.cursors.get_mut(place) else { return };
+    /// Reports the records that the cursor at index `index` has passed since the last call.
+    fn sample(&mut self, index: usize) {
+        let Some((cursor, reported)) = self.cursors.get_mut(index) else { return };
         let (batch, handed) = (cursor.batch.clone(), cursor.handed.load(Ordering::Relaxed));
         let from = std::mem::replace(reported, handed.max(*reported));
         self.push(Directive::Started, batch.ids().get(from..handed).unwrap_or_default());
@@ -166,9 +166,9 @@ impl Reports {
 
     pub fn close(&self, cursor: &Arc<Cursor>) {
         let mut pending = self.pending.lock();
-        if let Some(place) = pending.cursors.iter().position(|(open, _)| Arc::ptr_eq(open, cursor)) {
-            pending.sample(place);
-            pending.cursors.swap_remove(place);
+        if let Some(index) = pending.cursors.iter().position(|(open, _)| Arc::ptr_eq(open, cursor)) {
+            pending.sample(index);
+            pending.cursors.swap_remove(index);
         }
     }
 
@@ -201,7 +201,7 @@ impl Reports {
     /// Takes the reports for one message, and returns whether more are queued.
     pub fn take(&self) -> (Vec<Report>, bool) {
         let mut pending = self.pending.lock();
-        (0..pending.cursors.len()).for_each(|place| pending.sample(place));
+        (0..pending.cursors.len()).for_each(|index| pending.sample(index));
         let count = pending.reports.len().min(MAX_REPORTS_PER_MESSAGE);
         let taken = pending.reports.drain(..count).collect();
         let more = !pending.reports.is_empty();

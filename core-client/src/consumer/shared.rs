@@ -89,7 +89,7 @@ pub(super) struct ConsumerShared {
     /// The subscription's ack timeout in seconds; 0 while unknown.
     pub ack_timeout_secs: AtomicU32,
     /// This consumer's contribution to the gauge of pending acknowledgements.
-    pending_shown: Mutex<i64>,
+    pending_gauge_share: Mutex<i64>,
     name: Mutex<String>,
     ack_state: Mutex<AckState>,
     sink: Option<Arc<dyn ConsumerSink>>,
@@ -151,7 +151,7 @@ impl ConsumerShared {
             reconnects: AtomicU64::new(0),
             overdue: AtomicU64::new(0),
             ack_timeout_secs: AtomicU32::new(0),
-            pending_shown: Mutex::new(0),
+            pending_gauge_share: Mutex::new(0),
             name: Mutex::new(name),
             ack_state: Mutex::new(AckState {
                 pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
@@ -214,7 +214,7 @@ impl ConsumerShared {
     /// Updates the gauge of pending acknowledgements.
     pub fn show_pending(&self, pending: u64) {
         let pending = i64::try_from(pending).unwrap_or(i64::MAX);
-        let mut shown = self.pending_shown.lock();
+        let mut shown = self.pending_gauge_share.lock();
         self.metrics.consumer_pending_acks.change(pending - *shown);
         *shown = pending;
     }

@@ -69,7 +69,7 @@ impl Worker {
     pub async fn run(mut self) {
         let mut finish = Finish { shared: Arc::clone(&self.shared), clean: false };
         let policy = self.cluster.retry_policy().unlimited();
-        let mut pauses = policy.backoff(rand::random::<f64>);
+        let mut delays = policy.backoff(rand::random::<f64>);
         // Failures since the last healthy session, and the time of the first.
         let (mut failures, mut failing_since) = (0u32, None);
         loop {
@@ -94,7 +94,7 @@ impl Worker {
                 return;
             }
             if delivered || started.elapsed() >= HEALTHY_SESSION_AGE {
-                pauses = policy.backoff(rand::random::<f64>);
+                delays = policy.backoff(rand::random::<f64>);
                 (failures, failing_since) = (0, None);
             }
             let since = *failing_since.get_or_insert_with(Instant::now);
@@ -105,7 +105,7 @@ impl Worker {
                 self.shared.prefetch.fail(error.with_tries(failures.max(1), since.elapsed()));
                 return;
             }
-            let mut delay = pauses.next().unwrap_or(policy.max);
+            let mut delay = delays.next().unwrap_or(policy.max);
             if self.passed_over {
                 delay = delay.min(MAX_OWNER_LOOKUP_DELAY);
             }
@@ -199,17 +199,17 @@ impl Worker {
         }
         // Held until the call is answered or a short timeout passes, so that many consumers do not attach at
         // once.
-        let _turn = self
+        let _permit = self
             .cluster
-            .turn(&node, AdmissionKind::Session)
+            .admission_permit(&node, AdmissionKind::Session)
             .await
             .inspect_err(|_| self.passed_over = true)?;
         let able = self.cluster.likely_capabilities(&node);
         let window = window(&shared.settings, able.is_none_or(|able| able.batch_credit));
-        let contact = self.cluster.dedicated_with_window(&node, u32::try_from(window).ok()).await?;
+        let node_client = self.cluster.dedicated_with_window(&node, u32::try_from(window).ok()).await?;
         let owner = Owner {
             cluster: self.cluster.clone(),
-            contact: contact.clone(),
+            node_client: node_client.clone(),
             address: node,
             subscription: shared.subscription.to_string(),
             timeout: self.cluster.request_timeout(),
@@ -235,7 +235,7 @@ impl Worker {
         let (requests, outgoing) = mpsc::channel(MAX_QUEUED_REQUESTS);
         // The channel is empty, so there is room.
         let _ = requests.try_send(first_message(&shared));
-        let mut client = contact.client;
+        let mut client = node_client.client;
         let mut request = Request::new(ReceiverStream::new(outgoing));
         request.metadata_mut().insert(metadata::ACK_CONFIRMATION, MetadataValue::from_static("1"));
         request.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
@@ -403,7 +403,7 @@ mod tests {
     use hstreamdb_proto::error_body::ErrorBody;
     use tonic::{Code, Status};
 
-    fn verdict(code: Code, body: Option<(ErrorCode, &str)>) -> bool {
+    fn is_final_error(code: Code, body: Option<(ErrorCode, &str)>) -> bool {
         let message =
             body.map_or("log not found".into(), |(error, class)| ErrorBody::new(error, class, "").to_json());
         is_final(&Error::from_status("consume", &Status::new(code, message)))
@@ -428,19 +428,22 @@ mod tests {
     #[test]
     fn only_what_cannot_heal_is_final() {
         for code in [Code::NotFound, Code::InvalidArgument, Code::Unauthenticated, Code::PermissionDenied] {
-            assert!(verdict(code, None), "{code:?}");
+            assert!(is_final_error(code, None), "{code:?}");
         }
-        assert!(verdict(Code::NotFound, Some((ErrorCode::SubscriptionNotFound, "SubscriptionNotFound"))));
-        assert!(verdict(Code::Aborted, Some((ErrorCode::InternalError, DELETING))));
-        assert!(!verdict(Code::Aborted, Some((ErrorCode::InternalError, "SubscriptionInvalidError"))));
-        assert!(!verdict(Code::Aborted, Some((ErrorCode::InternalError, "ConsumerInvalidError"))));
-        assert!(!verdict(Code::AlreadyExists, Some((ErrorCode::InternalError, "ConsumerExists"))));
-        assert!(!verdict(Code::FailedPrecondition, Some((ErrorCode::WrongServer, "WrongServer"))));
-        assert!(!verdict(Code::NotFound, Some((ErrorCode::InternalError, NO_NODES))));
+        assert!(is_final_error(
+            Code::NotFound,
+            Some((ErrorCode::SubscriptionNotFound, "SubscriptionNotFound"))
+        ));
+        assert!(is_final_error(Code::Aborted, Some((ErrorCode::InternalError, DELETING))));
+        assert!(!is_final_error(Code::Aborted, Some((ErrorCode::InternalError, "SubscriptionInvalidError"))));
+        assert!(!is_final_error(Code::Aborted, Some((ErrorCode::InternalError, "ConsumerInvalidError"))));
+        assert!(!is_final_error(Code::AlreadyExists, Some((ErrorCode::InternalError, "ConsumerExists"))));
+        assert!(!is_final_error(Code::FailedPrecondition, Some((ErrorCode::WrongServer, "WrongServer"))));
+        assert!(!is_final_error(Code::NotFound, Some((ErrorCode::InternalError, NO_NODES))));
         for code in
             [Code::Unavailable, Code::Cancelled, Code::Internal, Code::Unknown, Code::DeadlineExceeded]
         {
-            assert!(!verdict(code, None), "{code:?}");
+            assert!(!is_final_error(code, None), "{code:?}");
         }
     }
 }

@@ -115,7 +115,7 @@ struct FlushOutcome {
     /// The first error.
     error: OnceLock<Error>,
     /// Whether a flush has reported the error.
-    told: AtomicBool,
+    is_reported: AtomicBool,
 }
 
 impl Generation {
@@ -128,18 +128,18 @@ impl Generation {
 
 /// A flush's view of a generation.
 #[derive(Debug, Clone)]
-struct Watched {
+struct WatchedGeneration {
     alive: watch::Receiver<()>,
     flush_outcome: Arc<FlushOutcome>,
 }
 
-impl Watched {
+impl WatchedGeneration {
     fn is_over(&self) -> bool {
         self.alive.has_changed().is_err()
     }
 
     fn is_unreported(&self) -> bool {
-        self.flush_outcome.error.get().is_some() && !self.flush_outcome.told.load(Ordering::Acquire)
+        self.flush_outcome.error.get().is_some() && !self.flush_outcome.is_reported.load(Ordering::Acquire)
     }
 }
 
@@ -149,7 +149,7 @@ pub(super) struct Generations {
     /// The generation that new batches join.
     current: Option<Arc<Generation>>,
     /// Generations with unresolved batches, plus at most one finished generation with an unreported failure.
-    known: Vec<Watched>,
+    known: Vec<WatchedGeneration>,
 }
 
 impl Generations {
@@ -159,8 +159,11 @@ impl Generations {
             return current.clone();
         }
         let new = Arc::new(Generation { alive: watch::Sender::new(()), flush_outcome: Arc::default() });
-        self.tidy();
-        self.known.push(Watched { alive: new.alive.subscribe(), flush_outcome: new.flush_outcome.clone() });
+        self.prune();
+        self.known.push(WatchedGeneration {
+            alive: new.alive.subscribe(),
+            flush_outcome: new.flush_outcome.clone(),
+        });
         self.current = Some(new.clone());
         new
     }
@@ -169,7 +172,7 @@ impl Generations {
     pub fn wait_for_all(&mut self, wait: &mut FlushWait) {
         // From now on only its batches keep the generation alive.
         self.current = None;
-        self.tidy();
+        self.prune();
         wait.0.extend_from_slice(&self.known);
     }
 
@@ -177,10 +180,10 @@ impl Generations {
     pub fn adopt(&mut self, other: Generations) {
         self.known.extend(other.known);
         drop(other.current);
-        self.tidy();
+        self.prune();
     }
 
-    fn tidy(&mut self) {
+    fn prune(&mut self) {
         let mut has_failure = false;
         self.known.retain(|generation| {
             !generation.is_over()
@@ -191,7 +194,7 @@ impl Generations {
 
 /// Waits for the batches opened before a flush. If it is dropped early, the next flush reports their errors.
 #[derive(Debug, Default)]
-pub(super) struct FlushWait(Vec<Watched>);
+pub(super) struct FlushWait(Vec<WatchedGeneration>);
 
 impl FlushWait {
     /// Waits until all batches are resolved, and returns the first error.
@@ -200,9 +203,9 @@ impl FlushWait {
             while generation.alive.changed().await.is_ok() {}
         }
         let mut first = None;
-        for Watched { flush_outcome, .. } in &self.0 {
+        for WatchedGeneration { flush_outcome, .. } in &self.0 {
             if let Some(error) = flush_outcome.error.get() {
-                flush_outcome.told.store(true, Ordering::Release);
+                flush_outcome.is_reported.store(true, Ordering::Release);
                 first = first.or_else(|| Some(error.clone()));
             }
         }

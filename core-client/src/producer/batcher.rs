@@ -38,7 +38,7 @@ struct ShardQueue {
     ready: VecDeque<Batch>,
     generations: Generations,
     /// Length of the previous batch, used to preallocate the next buffer.
-    usual: usize,
+    last_batch_len: usize,
     wake: Arc<Notify>,
     /// Whether a pipeline serves it.
     served: bool,
@@ -70,14 +70,14 @@ pub(super) struct Intake {
     settings: Arc<ProducerSettings>,
     observer: Option<Observer>,
     shards: Fetched,
-    lanes: Vec<ShardQueue>,
+    queues: Vec<ShardQueue>,
     index: HashMap<u64, usize>,
     /// Queues of removed shards whose pipelines still run. A shard that reappears reuses its pipeline.
     retired: HashMap<u64, ShardQueue>,
     /// Generations of removed shards.
     gone: Generations,
     /// Whether appends are waiting for flow-control capacity.
-    is_room_wanted: bool,
+    has_blocked_appends: bool,
     closed: bool,
 }
 
@@ -87,7 +87,7 @@ pub(super) enum InFlight {
     /// Nothing is in flight: an open batch is sent immediately.
     Nothing,
     /// The pipeline was idle and has just started sending: the remaining batches follow immediately.
-    JustLeft,
+    JustStarted,
     /// Batches await responses: an open batch keeps collecting records.
     Batches,
 }
@@ -107,11 +107,11 @@ impl Intake {
             settings,
             observer,
             shards: shards.clone(),
-            lanes: Vec::new(),
+            queues: Vec::new(),
             index: HashMap::new(),
             retired: HashMap::new(),
             gone: Generations::default(),
-            is_room_wanted: false,
+            has_blocked_appends: false,
             closed: false,
         };
         // A new intake has no batches to return.
@@ -127,11 +127,11 @@ impl Intake {
     /// Records whether appends are waiting for capacity. When they start to, pipelines recheck their open
     /// batches.
     pub fn want_room(&mut self, is_wanted: bool) {
-        let begins = is_wanted && !self.is_room_wanted;
-        self.is_room_wanted = is_wanted;
+        let begins = is_wanted && !self.has_blocked_appends;
+        self.has_blocked_appends = is_wanted;
         if begins && self.settings.batch_max_age.is_some() {
-            let open = self.lanes.iter().filter(|lane| lane.open.is_some());
-            open.for_each(|lane| lane.wake.notify_one());
+            let open = self.queues.iter().filter(|queue_index| queue_index.open.is_some());
+            open.for_each(|queue_index| queue_index.wake.notify_one());
         }
     }
 
@@ -149,10 +149,10 @@ impl Intake {
         sender: oneshot::Sender<Result<RecordId>>,
         started: &mut Vec<NewShardQueue>,
     ) -> Result<()> {
-        let lane = self.queue_of(view.key)?;
-        let batch = self.place(lane, view, layout, permit, started)?;
+        let queue_index = self.queue_of(view.key)?;
+        let batch = self.push_record(queue_index, view, layout, permit, started)?;
         batch.waiters.push_one(sender);
-        self.seal_if_full(lane);
+        self.seal_if_full(queue_index);
         Ok(())
     }
 
@@ -168,27 +168,30 @@ impl Intake {
         started: &mut Vec<NewShardQueue>,
     ) -> Vec<(usize, Error)> {
         let mut refused = Vec::new();
-        let lanes = self.shards.map.indexes_for_keys(records.views().map(|view| view.key));
+        let queues = self.shards.map.indexes_for_keys(records.views().map(|view| view.key));
         // Cloned in bulk: each atomic increment stalls the CPU until earlier writes complete.
         let mut handles = Vec::new();
         for (at, view) in records.views().enumerate() {
-            if at % CACHE_PREFETCH_RECORDS == 0 && self.lanes.len() >= CACHE_PREFETCH_MIN_SHARDS {
-                self.touch(lanes.iter().skip(at).take(CACHE_PREFETCH_RECORDS));
-                handles.resize_with(CACHE_PREFETCH_RECORDS.min(lanes.len() - at), || call.clone());
+            if at % CACHE_PREFETCH_RECORDS == 0 && self.queues.len() >= CACHE_PREFETCH_MIN_SHARDS {
+                self.prefetch_buffers(queues.iter().skip(at).take(CACHE_PREFETCH_RECORDS));
+                handles.resize_with(CACHE_PREFETCH_RECORDS.min(queues.len() - at), || call.clone());
             }
             let position = offset + at;
-            let found = lanes.get(at).copied().flatten();
-            let placed = found.ok_or_else(|| no_shard(view.key)).and_then(|lane| {
+            let found = queues.get(at).copied().flatten();
+            let placed = found.ok_or_else(|| no_shard(view.key)).and_then(|queue_index| {
                 let layout = measure(&self.settings, &view)?;
-                let batch = self.place(lane, &view, layout, &mut permit, started)?;
+                let batch = self.push_record(queue_index, &view, layout, &mut permit, started)?;
                 batch.waiters.push_many(call, position, || handles.pop().unwrap_or_else(|| call.clone()));
-                self.seal_if_full(lane);
+                self.seal_if_full(queue_index);
                 Ok(())
             });
             if let Err(error) = placed {
                 let error = error.with_resource(format!("stream {stream:?}"));
-                let generations = found.and_then(|lane| self.lanes.get_mut(lane));
-                generations.map_or(&mut self.gone, |lane| &mut lane.generations).current().fail(&error);
+                let generations = found.and_then(|queue_index| self.queues.get_mut(queue_index));
+                generations
+                    .map_or(&mut self.gone, |queue_index| &mut queue_index.generations)
+                    .current()
+                    .fail(&error);
                 refused.push((position, error));
             }
         }
@@ -204,8 +207,10 @@ impl Intake {
     pub fn shards_of(&self, records: &RecordBatch) -> BTreeMap<u64, usize> {
         let mut counts = BTreeMap::new();
         for view in records.views() {
-            if let Some(lane) = self.queue_of(view.key).ok().and_then(|lane| self.lanes.get(lane)) {
-                *counts.entry(lane.shard_id).or_default() += 1;
+            if let Some(queue_index) =
+                self.queue_of(view.key).ok().and_then(|queue_index| self.queues.get(queue_index))
+            {
+                *counts.entry(queue_index.shard_id).or_default() += 1;
             }
         }
         counts
@@ -217,46 +222,52 @@ impl Intake {
 
     /// Prefetches the memory that the next records are written to. The CPU overlaps these loads, which it
     /// cannot do while it writes records one by one.
-    fn touch<'a>(&self, lanes: impl Iterator<Item = &'a Option<usize>> + Clone) {
-        let lanes = || lanes.clone().flatten().filter_map(|lane| self.lanes.get(*lane));
-        let open = || lanes().filter_map(|lane| lane.open.as_ref());
-        black_box(lanes().filter(|lane| lane.served).count());
+    fn prefetch_buffers<'a>(&self, queues: impl Iterator<Item = &'a Option<usize>> + Clone) {
+        let queues = || queues.clone().flatten().filter_map(|queue_index| self.queues.get(*queue_index));
+        let open = || queues().filter_map(|queue_index| queue_index.open.as_ref());
+        black_box(queues().filter(|queue_index| queue_index.served).count());
         black_box(open().map(|batch| batch.records).fold(0, usize::wrapping_add));
         black_box(open().map(Batch::touch).fold(0, usize::wrapping_add));
     }
 
     /// Writes the record to the shard's open batch, opening one if necessary.
-    fn place(
+    fn push_record(
         &mut self,
-        lane: usize,
+        queue_index: usize,
         view: &RecordView<'_>,
         layout: RecordLayout,
         permit: &mut Permit,
         started: &mut Vec<NewShardQueue>,
     ) -> Result<&mut Batch> {
         let unknown = || Error::new(ErrorKind::Internal, "append").with_message("the shard has no queue");
-        let lane = self.lanes.get_mut(lane).ok_or_else(unknown)?;
-        if lane
+        let queue_index = self.queues.get_mut(queue_index).ok_or_else(unknown)?;
+        if queue_index
             .open
             .as_ref()
             .is_some_and(|batch| batch.encoder.encoded_len_with(layout) > self.settings.batch_max_bytes)
         {
-            lane.seal();
+            queue_index.seal();
         }
-        if !lane.served {
-            lane.served = true;
-            started.push(NewShardQueue { shard_id: lane.shard_id, wake: lane.wake.clone() });
+        if !queue_index.served {
+            queue_index.served = true;
+            started.push(NewShardQueue { shard_id: queue_index.shard_id, wake: queue_index.wake.clone() });
         }
-        if lane.open.is_none() {
+        if queue_index.open.is_none() {
             // Wake the pipeline so that it sets the age timer.
-            lane.wake.notify_one();
+            queue_index.wake.notify_one();
         }
-        let batch = match &mut lane.open {
+        let batch = match &mut queue_index.open {
             Some(batch) => batch,
             none => {
-                let (generation, observer) = (lane.generations.current(), self.observer.clone());
-                let encoder = BatchEncoder::with_capacity(lane.usual);
-                none.insert(Batch::open(lane.shard_id, encoder, permit.split(0, 0), generation, observer))
+                let (generation, observer) = (queue_index.generations.current(), self.observer.clone());
+                let encoder = BatchEncoder::with_capacity(queue_index.last_batch_len);
+                none.insert(Batch::open(
+                    queue_index.shard_id,
+                    encoder,
+                    permit.split(0, 0),
+                    generation,
+                    observer,
+                ))
             }
         };
         batch.permit.absorb(permit, 1, view.flow_bytes());
@@ -266,46 +277,46 @@ impl Intake {
         Ok(batch)
     }
 
-    fn seal_if_full(&mut self, lane: usize) {
+    fn seal_if_full(&mut self, queue_index: usize) {
         let settings = &self.settings;
-        if let Some(lane) = self.lanes.get_mut(lane)
-            && lane.open.as_ref().is_some_and(|batch| {
+        if let Some(queue_index) = self.queues.get_mut(queue_index)
+            && queue_index.open.as_ref().is_some_and(|batch| {
                 batch.encoder.records() >= settings.batch_max_records
                     || batch.encoder.encoded_len() >= settings.batch_max_bytes
             })
         {
-            lane.seal();
+            queue_index.seal();
         }
     }
 
     /// Returns the shard's next batch that is full, flushed, old enough, or has no reason to wait.
     pub fn next(&mut self, shard_id: u64, in_flight: InFlight, now: Instant) -> Next {
         let age = match self.settings.batch_max_age {
-            Some(age) if self.is_room_wanted => Some(age.min(MAX_AGE_WHEN_FULL)),
+            Some(age) if self.has_blocked_appends => Some(age.min(MAX_AGE_WHEN_FULL)),
             age => age,
         };
         // Without an age limit, or without capacity for more records, a batch waits only for pending
         // responses.
         let leaves =
-            self.closed || (in_flight != InFlight::Batches && (age.is_none() || self.is_room_wanted));
+            self.closed || (in_flight != InFlight::Batches && (age.is_none() || self.has_blocked_appends));
         let closed = self.closed;
         // A pipeline with batches in flight is not finished.
         let finished = if in_flight == InFlight::Nothing { Next::Finished } else { Next::Idle };
-        let Some(lane) = self.queue_mut(shard_id) else {
+        let Some(queue_index) = self.queue_mut(shard_id) else {
             if in_flight == InFlight::Nothing {
                 // If the shard reappears, it gets a new pipeline.
                 self.retired.remove(&shard_id);
             }
             return finished;
         };
-        if let Some(batch) = lane.ready.pop_front() {
+        if let Some(batch) = queue_index.ready.pop_front() {
             return Next::Batch(batch);
         }
-        match &lane.open {
-            Some(_) if leaves => lane.take_open().map_or(Next::Idle, Next::Batch),
+        match &queue_index.open {
+            Some(_) if leaves => queue_index.take_open().map_or(Next::Idle, Next::Batch),
             Some(batch) => match age.and_then(|age| batch.opened.checked_add(age)) {
                 Some(due) if due > now => Next::At(due),
-                Some(_) => lane.take_open().map_or(Next::Idle, Next::Batch),
+                Some(_) => queue_index.take_open().map_or(Next::Idle, Next::Batch),
                 // No age limit, or one that overflows `Instant`: wait for a response, a flush or a close.
                 None => Next::Idle,
             },
@@ -317,8 +328,8 @@ impl Intake {
     /// Seals all open batches. The result waits for all records accepted so far.
     pub fn flush(&mut self) -> FlushWait {
         let mut wait = FlushWait::default();
-        for lane in &mut self.lanes {
-            lane.flush(&mut wait);
+        for queue_index in &mut self.queues {
+            queue_index.flush(&mut wait);
         }
         self.gone.wait_for_all(&mut wait);
         wait
@@ -327,9 +338,9 @@ impl Intake {
     /// Seals the open batch of the key's shard. The result waits for that shard's accepted records.
     pub fn flush_key(&mut self, key: &str) -> Result<FlushWait> {
         let mut wait = FlushWait::default();
-        let lane = self.queue_of(key)?;
-        if let Some(lane) = self.lanes.get_mut(lane) {
-            lane.flush(&mut wait);
+        let queue_index = self.queue_of(key)?;
+        if let Some(queue_index) = self.queues.get_mut(queue_index) {
+            queue_index.flush(&mut wait);
         }
         Ok(wait)
     }
@@ -337,12 +348,12 @@ impl Intake {
     /// Like [`flush_key`](Self::flush_key), but by shard id.
     pub fn flush_shard(&mut self, shard_id: u64) -> Result<FlushWait> {
         let mut wait = FlushWait::default();
-        let lane = self.queue_mut(shard_id).ok_or_else(|| {
+        let queue_index = self.queue_mut(shard_id).ok_or_else(|| {
             Error::new(ErrorKind::Routing, "flush")
                 .with_resource(format!("shard {shard_id}"))
                 .with_message("the stream has no such shard")
         })?;
-        lane.flush(&mut wait);
+        queue_index.flush(&mut wait);
         Ok(wait)
     }
 
@@ -352,17 +363,17 @@ impl Intake {
         if std::mem::replace(&mut self.closed, true) {
             return;
         }
-        for lane in &mut self.lanes {
-            lane.seal();
-            lane.wake.notify_one();
+        for queue_index in &mut self.queues {
+            queue_index.seal();
+            queue_index.wake.notify_one();
         }
     }
 
     /// Removes a shard's unsent batches. The caller resolves or drops them outside the lock.
     pub fn drain(&mut self, shard_id: u64) -> VecDeque<Batch> {
-        let Some(lane) = self.queue_mut(shard_id) else { return VecDeque::new() };
-        lane.seal();
-        std::mem::take(&mut lane.ready)
+        let Some(queue_index) = self.queue_mut(shard_id) else { return VecDeque::new() };
+        queue_index.seal();
+        std::mem::take(&mut queue_index.ready)
     }
 
     /// Switches to this shard map unless a newer one is known. Returns the batches of removed shards.
@@ -372,24 +383,29 @@ impl Intake {
             return Vec::new();
         }
         let mut old = std::mem::take(&mut self.retired);
-        old.extend(std::mem::take(&mut self.lanes).into_iter().map(|lane| (lane.shard_id, lane)));
-        self.lanes = shards
+        old.extend(
+            std::mem::take(&mut self.queues)
+                .into_iter()
+                .map(|queue_index| (queue_index.shard_id, queue_index)),
+        );
+        self.queues = shards
             .map
             .ranges()
             .iter()
             .map(|range| old.remove(&range.id).unwrap_or_else(|| ShardQueue::new(range.id)))
             .collect();
-        self.index = self.lanes.iter().enumerate().map(|(at, lane)| (lane.shard_id, at)).collect();
+        self.index =
+            self.queues.iter().enumerate().map(|(at, queue_index)| (queue_index.shard_id, at)).collect();
         self.shards = shards;
         let mut left = Vec::new();
-        for mut lane in old.into_values() {
-            lane.seal();
-            left.extend(std::mem::take(&mut lane.ready));
-            self.gone.adopt(std::mem::take(&mut lane.generations));
-            if lane.served {
+        for mut queue_index in old.into_values() {
+            queue_index.seal();
+            left.extend(std::mem::take(&mut queue_index.ready));
+            self.gone.adopt(std::mem::take(&mut queue_index.generations));
+            if queue_index.served {
                 // The pipeline finds no queue for its shard and exits once nothing is in flight.
-                lane.wake.notify_one();
-                self.retired.insert(lane.shard_id, lane);
+                queue_index.wake.notify_one();
+                self.retired.insert(queue_index.shard_id, queue_index);
             }
         }
         left
@@ -397,7 +413,7 @@ impl Intake {
 
     fn queue_mut(&mut self, shard_id: u64) -> Option<&mut ShardQueue> {
         let at = *self.index.get(&shard_id)?;
-        self.lanes.get_mut(at)
+        self.queues.get_mut(at)
     }
 }
 
@@ -433,7 +449,7 @@ impl ShardQueue {
             open: None,
             ready: VecDeque::new(),
             generations: Generations::default(),
-            usual: 0,
+            last_batch_len: 0,
             wake: Arc::default(),
             served: false,
         }
@@ -446,7 +462,7 @@ impl ShardQueue {
 
     fn take_open(&mut self) -> Option<Batch> {
         let batch = self.open.take()?;
-        self.usual = batch.bytes;
+        self.last_batch_len = batch.bytes;
         Some(batch)
     }
 
@@ -559,7 +575,7 @@ mod tests {
         tokio::time::advance(Duration::from_millis(60)).await;
         let _second = push_all(&mut intake, &[Record::raw("b")].iter().collect());
         let due = start + age;
-        for in_flight in [InFlight::Nothing, InFlight::JustLeft, InFlight::Batches] {
+        for in_flight in [InFlight::Nothing, InFlight::JustStarted, InFlight::Batches] {
             assert!(matches!(intake.next(1, in_flight, Instant::now()), Next::At(at) if at == due));
         }
         assert!(matches!(intake.next(1, InFlight::Nothing, due), Next::Batch(batch) if batch.records == 2));
@@ -570,7 +586,7 @@ mod tests {
     async fn without_an_age_a_batch_is_open_while_answers_are_awaited() {
         let mut intake = intake(ProducerSettings::default(), 1);
         let now = Instant::now();
-        for in_flight in [InFlight::Nothing, InFlight::JustLeft] {
+        for in_flight in [InFlight::Nothing, InFlight::JustStarted] {
             let _receipt = push_all(&mut intake, &[Record::raw("a")].iter().collect());
             assert!(matches!(intake.next(1, InFlight::Batches, now), Next::Idle));
             assert!(matches!(intake.next(1, in_flight, now), Next::Batch(batch) if batch.records == 1));
@@ -667,7 +683,7 @@ mod tests {
             let next = intake.next(1, in_flight, Instant::now());
             assert!(matches!(next, Next::Idle) == under_way, "{next:?}");
             drop(intake.route_by(Fetched { asked: Instant::now(), map: first.clone() }));
-            assert_eq!(intake.lanes[0].served, under_way);
+            assert_eq!(intake.queues[0].served, under_way);
             let _receipt = push_all(&mut intake, &records);
         }
     }

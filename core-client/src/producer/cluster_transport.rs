@@ -76,7 +76,8 @@ impl ClusterTransport {
         let answer = match stamp.filter(|_| repeatable) {
             Some(stamp) => self.append_maybe_coalesced(&node, request, stamp, batch_progress).await,
             None => {
-                let policy = if repeatable { SilencePolicy::Brief } else { SilencePolicy::Stays };
+                let policy =
+                    if repeatable { SilencePolicy::FailOver } else { SilencePolicy::WaitForDeadline };
                 self.append_alone(&node, request, stamp, policy, batch_progress).await
             }
         };
@@ -102,20 +103,20 @@ impl ClusterTransport {
             .records
             .as_ref()
             .is_some_and(|records| records.payload.len() <= MAX_COALESCED_BATCH_BYTES);
-        let mut place = None;
+        let mut call_permit = None;
         if small && self.cluster.likely_capabilities(node).is_some_and(|node| node.append_batches) {
             let batch = || {
                 batch_progress.mark_sent();
                 shard_batch(&request, stamp)
             };
             match self.cluster.coalesce(node, self.request_timeout, batch).await {
-                CoalesceOutcome::Alone(free) => place = free,
+                CoalesceOutcome::Alone(free) => call_permit = free,
                 CoalesceOutcome::Together(outcome) => return Ok(self.answer_of(&request, &outcome?)),
             }
         }
         let answer =
-            self.append_alone(node, request, Some(stamp), SilencePolicy::Brief, batch_progress).await;
-        drop(place);
+            self.append_alone(node, request, Some(stamp), SilencePolicy::FailOver, batch_progress).await;
+        drop(call_permit);
         answer
     }
 
@@ -128,9 +129,9 @@ impl ClusterTransport {
         policy: SilencePolicy,
         batch_progress: &BatchProgress,
     ) -> Result<AppendAck> {
-        let _turn = self.cluster.turn(node, AdmissionKind::Append).await?;
-        let contact = self.cluster.channel_with_deadline(node, self.request_timeout).await?;
-        let mut client = contact.client.clone();
+        let _permit = self.cluster.admission_permit(node, AdmissionKind::Append).await?;
+        let node_client = self.cluster.channel_with_deadline(node, self.request_timeout).await?;
+        let mut client = node_client.client.clone();
         // The zero-copy body replaces the message.
         let body = append_body(request);
         let mut request = Request::new(AppendRequest::default());
@@ -141,7 +142,8 @@ impl ClusterTransport {
         }
         batch_progress.mark_sent();
         let call = client.append(request);
-        let response = self.cluster.appended(node, &contact, policy, self.request_timeout, call).await?;
+        let response =
+            self.cluster.await_append(node, &node_client, policy, self.request_timeout, call).await?;
         self.cluster.note_capabilities(node, response.metadata());
         let honours_stamps = Capabilities::from_metadata(response.metadata())
             .is_some_and(|capabilities| capabilities.producer_sequence);

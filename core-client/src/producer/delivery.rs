@@ -135,7 +135,7 @@ pub(super) struct Delivery {
     /// Number of batches that the pipeline has settled.
     pub progress: watch::Receiver<u64>,
     /// The value of `progress` once all earlier batches are settled.
-    pub turn: u64,
+    pub progress_when_next: u64,
     /// Cleared when a node that ignores stamps responds. A retry could then store the batch twice.
     pub honoured: Arc<AtomicBool>,
 }
@@ -155,7 +155,7 @@ impl Delivery {
         let mut broken = 0u32;
         let mut gaps = 0u32;
         let mut gap_backoff = ExactBackoff::doubling(MIN_GAP_DELAY, MAX_GAP_DELAY);
-        let mut pauses = self.retry.unlimited().backoff(rand::random::<f64>);
+        let mut delays = self.retry.unlimited().backoff(rand::random::<f64>);
         loop {
             if Instant::now() >= self.deadline {
                 return Delivered::Failed(self.out_of_time(*tries));
@@ -168,7 +168,7 @@ impl Delivery {
             let has_more = self.max_tries.is_none_or(|most| tries.saturating_sub(gaps) < most);
             let repeatable = has_more && (self.is_safe() || self.allow_duplicates);
             // Check before sending: earlier batches may settle while the response is in flight.
-            let is_next = *self.progress.borrow() >= self.turn;
+            let is_next = *self.progress.borrow() >= self.progress_when_next;
             let attempt =
                 self.transport.append(self.request.clone(), self.stamp, repeatable, &self.batch_progress);
             let error = match timeout_at(self.deadline, attempt).await {
@@ -177,37 +177,37 @@ impl Delivery {
                 Err(_) => return Delivered::Failed(self.out_of_time(*tries)),
             };
             self.batch_progress.failed(&error);
-            let verdict = match classify(&error) {
+            let class = match classify(&error) {
                 // The server also reports the producer as unknown while its first batch is in flight.
                 FailureClass::Forgotten if !is_next => FailureClass::Gap,
-                verdict => verdict,
+                class => class,
             };
-            let unclear = match verdict {
+            let unclear = match class {
                 FailureClass::Broken => error.may_have_been_applied(),
-                verdict => matches!(verdict, FailureClass::Unclear | FailureClass::Lost),
+                class => matches!(class, FailureClass::Unclear | FailureClass::Lost),
             };
             if !unclear && !unclear_before {
                 self.batch_progress.mark_not_stored();
             }
             let (so_far, since, error_kind) = (*tries, self.since, error.kind());
             let final_error = |error: Error| error.with_tries(so_far, since.elapsed());
-            match verdict {
+            match class {
                 FailureClass::Refused | FailureClass::Lost => return Delivered::Failed(final_error(error)),
                 FailureClass::Forgotten if unclear_before => return Delivered::Failed(final_error(error)),
                 FailureClass::Forgotten => return Delivered::Forgotten(final_error(error)),
                 FailureClass::Gap => {
                     // Resend when the previous batch settles. The delay covers a server restart.
-                    let pause = gap_backoff.next_delay();
+                    let delay = gap_backoff.next_delay();
                     gaps += 1;
                     // The server responded, so reset the back-off.
-                    pauses = self.retry.unlimited().backoff(rand::random::<f64>);
+                    delays = self.retry.unlimited().backoff(rand::random::<f64>);
                     tokio::select! {
                         changed = self.progress.changed() => {
                             if changed.is_err() {
-                                sleep(pause).await;
+                                sleep(delay).await;
                             }
                         }
-                        () = sleep(pause) => {}
+                        () = sleep(delay) => {}
                     }
                     continue;
                 }
@@ -238,12 +238,12 @@ impl Delivery {
             // The first failure concerns one node only, so try the next node immediately. Back off from an
             // overloaded node.
             let at_once = *tries == 1
-                && matches!(verdict, FailureClass::NotStored | FailureClass::Unclear)
+                && matches!(class, FailureClass::NotStored | FailureClass::Unclear)
                 && error_kind != ErrorKind::Overloaded;
-            let pause = pauses.next().unwrap_or(self.retry.max);
+            let delay = delays.next().unwrap_or(self.retry.max);
             if !at_once {
                 let until_deadline = self.deadline.saturating_duration_since(Instant::now());
-                sleep(pause.min(until_deadline)).await;
+                sleep(delay.min(until_deadline)).await;
             }
         }
     }
@@ -292,7 +292,7 @@ mod tests {
         let body =
             |code, class: &str| status(code, &format!(r#"{{"error":0,"message":"{class}","extra":null}}"#));
         use tonic::Code;
-        for (error, verdict) in [
+        for (error, class) in [
             (body(Code::Aborted, producer_error::SEQUENCE_GAP), FailureClass::Gap),
             (body(Code::FailedPrecondition, producer_error::EXPIRED), FailureClass::Forgotten),
             (body(Code::FailedPrecondition, producer_error::FENCED), FailureClass::Refused),
@@ -309,7 +309,7 @@ mod tests {
             (status(Code::Unauthenticated, ""), FailureClass::Refused),
             (Error::new(ErrorKind::Unavailable, "append"), FailureClass::NotStored),
         ] {
-            assert_eq!(classify(&error), verdict, "{error}");
+            assert_eq!(classify(&error), class, "{error}");
         }
     }
 }

@@ -44,6 +44,6 @@ impl Producer {
     #[doc(hidden)]
     #[deprecated(note = "use `Posted::wait`, or `flush`")]
     pub async fn drain(&self) {
-        self.posts_passed().await;
+        self.wait_for_posts().await;
     }
 }

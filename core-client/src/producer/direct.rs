@@ -213,7 +213,7 @@ impl fmt::Debug for DirectProducers {
 async fn settled(producer: &Producer, receipt: ManyReceipt, end: Option<Instant>) -> Result<AppendOutcome> {
     let Some(end) = end else { return Ok(receipt.await) };
     let outcome = timeout_at(end + OUTCOME_GRACE, receipt).await;
-    outcome.map_err(|_| producer.still_sends("append").with_may_have_been_applied(true))
+    outcome.map_err(|_| producer.pending_timeout_error("append").with_may_have_been_applied(true))
 }
 
 fn out_of_time(stream: &str, message: impl Into<String>) -> Error {

@@ -131,11 +131,11 @@ impl Producer {
     async fn append_one(&self, record: &Record) -> Result<Receipt> {
         let view = record.view();
         let layout = self.measure(&view)?;
-        let (turn, mut permit) = self.enter(1, view.flow_bytes()).await?;
+        let (slot, mut permit) = self.enter(1, view.flow_bytes()).await?;
         match self.hand_over_one(&view, layout, &mut permit) {
             Err(error) if error.kind() == ErrorKind::Routing => {
                 // Block later appends until the shard lookup has finished.
-                let _turn = self.keep(turn);
+                let _slot = self.keep(slot);
                 self.find_shards(error).await?;
                 self.hand_over_one(&view, layout, &mut permit)
             }
@@ -198,9 +198,9 @@ impl Producer {
 
     /// Appends records whose delivery may be abandoned after `end`.
     async fn append_until(&self, end: Option<Instant>, batch: &RecordBatch) -> Result<ManyReceipt> {
-        let (turn, permit) = self.enter(batch.len(), batch.flow_bytes()).await?;
+        let (slot, permit) = self.enter(batch.len(), batch.flow_bytes()).await?;
         let is_complete = self.shared().intake().takes_every_key();
-        let _turn = if is_complete { turn } else { self.keep(turn) };
+        let _slot = if is_complete { slot } else { self.keep(slot) };
         if !is_complete {
             // If the refresh fails, routing fails below.
             let _ = self.shared().refresh_shards().await;
@@ -219,20 +219,20 @@ impl Producer {
     /// reported it. Errors that an append call returned directly are not repeated.
     pub async fn flush(&self) -> Result<()> {
         let everything = async {
-            self.posts_passed().await;
+            self.wait_for_posts().await;
             let everything = self.shared().intake().flush();
             everything.wait().await
         };
-        CallLimit::keep(everything, || self.still_sends("flush")).await
+        CallLimit::keep(everything, || self.pending_timeout_error("flush")).await
     }
 
     /// Waits until no previously posted record is waiting for capacity.
-    pub(crate) async fn posts_passed(&self) {
-        self.shared().flow.posts_passed().await;
+    pub(crate) async fn wait_for_posts(&self) {
+        self.shared().flow.wait_for_posts().await;
     }
 
     /// Returns the error for a caller that timed out waiting for pending records.
-    fn still_sends(&self, operation: &'static str) -> Error {
+    fn pending_timeout_error(&self, operation: &'static str) -> Error {
         let error =
             Error::new(ErrorKind::Timeout, operation).with_resource(format!("stream {:?}", self.stream()));
         let records = self.pending().records;
@@ -252,7 +252,7 @@ impl Producer {
     /// # Errors
     /// The first error among the shard's records since its last flush; `Routing` if no shard covers the key.
     pub async fn flush_key(&self, key: &str) -> Result<()> {
-        self.posts_passed().await;
+        self.wait_for_posts().await;
         let before = self.shared().intake().flush_key(key);
         before?.wait().await
     }
@@ -262,7 +262,7 @@ impl Producer {
     /// # Errors
     /// The first error among the shard's records; `Routing` if the shard is not in the producer's shard map.
     pub async fn flush_shard(&self, shard_id: u64) -> Result<()> {
-        self.posts_passed().await;
+        self.wait_for_posts().await;
         let before = self.shared().intake().flush_shard(shard_id);
         before.map_err(|error| self.named(error))?.wait().await
     }
@@ -323,11 +323,11 @@ impl Producer {
 
     /// Keeps later appends behind one that has capacity but waits for something else, unless `when_full` is
     /// `Fail`.
-    fn keep(&self, turn: Option<QueueSlot>) -> Option<QueueSlot> {
+    fn keep(&self, slot: Option<QueueSlot>) -> Option<QueueSlot> {
         match self.shared().settings.when_full {
             WhenFull::Fail => None,
             WhenFull::Wait | WhenFull::WaitTimeout(_) => {
-                Some(turn.unwrap_or_else(|| self.shared().flow.slot_at_front()))
+                Some(slot.unwrap_or_else(|| self.shared().flow.slot_at_front()))
             }
         }
     }
@@ -354,16 +354,16 @@ impl Producer {
         permit: &mut Permit,
     ) -> Result<Receipt> {
         let (sender, receipt) = outcome::receipt();
-        let mut lanes = Vec::new();
+        let mut queue_indexes = Vec::new();
         let pushed = {
             let mut intake = self.shared().intake();
             if intake.is_closed() {
                 Err(closed())
             } else {
-                intake.push(view, layout, permit, sender, &mut lanes)
+                intake.push(view, layout, permit, sender, &mut queue_indexes)
             }
         };
-        pipeline::start(self.shared(), lanes);
+        pipeline::start(self.shared(), queue_indexes);
         if pushed.is_ok() {
             SideEffects::begin();
         }
@@ -404,12 +404,13 @@ impl Producer {
         permit: Permit,
         call: Arc<Call>,
     ) {
-        let mut lanes = Vec::new();
-        let refused = intake.push_many(&self.shared().stream, records, offset, permit, &call, &mut lanes);
+        let mut queue_indexes = Vec::new();
+        let refused =
+            intake.push_many(&self.shared().stream, records, offset, permit, &call, &mut queue_indexes);
         let telling = (records.count() == 0 || !refused.is_empty()).then(|| intake.telling());
         drop(intake);
         SideEffects::begin();
-        pipeline::start(self.shared(), lanes);
+        pipeline::start(self.shared(), queue_indexes);
         if let Some(telling) = telling {
             let producer = self.shared().clone();
             // Completions run on the runtime, never inside the call that passed them in.

@@ -23,7 +23,7 @@ impl Transport for NullTransport {
         request: AppendRequest,
         _stamp: Option<SequenceStamp>,
         _repeatable: bool,
-        _journey: &'a BatchProgress,
+        _batch_progress: &'a BatchProgress,
     ) -> BoxFuture<'a, Result<AppendAck>> {
         let records = request.records.map_or(0, |records| records.batch_size);
         let id = |batch_index| RecordId { shard_id: request.shard_id, batch_id: 1, batch_index };

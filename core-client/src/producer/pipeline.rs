@@ -66,16 +66,16 @@ struct InFlightBatch {
     ready_batch: ReadyBatch,
     batch_progress: Arc<BatchProgress>,
     outcome: Option<Delivered>,
-    _on_the_way: InFlightGauge,
+    _gauge: InFlightGauge,
 }
 
 /// Starts a pipeline for each shard queue.
 ///
 /// Never call this under the intake lock: a runtime that is shutting down drops the task immediately, and the
 /// drop takes that lock.
-pub(super) fn start(shared: &Arc<ProducerShared>, lanes: Vec<NewShardQueue>) {
-    for lane in lanes {
-        let pipeline = Pipeline::new(shared.clone(), lane.shard_id, lane.wake);
+pub(super) fn start(shared: &Arc<ProducerShared>, queues: Vec<NewShardQueue>) {
+    for queue in queues {
+        let pipeline = Pipeline::new(shared.clone(), queue.shard_id, queue.wake);
         background::run(&shared.runtime, pipeline.run());
     }
 }
@@ -89,8 +89,8 @@ struct Pipeline {
     next_sequence: u64,
     launched: u64,
     /// Batches to resend before any new batch.
-    again: VecDeque<ReadyBatch>,
-    flights: VecDeque<InFlightBatch>,
+    to_resend: VecDeque<ReadyBatch>,
+    in_flight_batches: VecDeque<InFlightBatch>,
     tries: FuturesUnordered<BoxFuture<'static, (u64, Delivered)>>,
     progress: watch::Sender<u64>,
     stamps: Arc<AtomicBool>,
@@ -107,8 +107,8 @@ impl Pipeline {
             wake,
             next_sequence: 0,
             launched: 0,
-            again: VecDeque::new(),
-            flights: VecDeque::new(),
+            to_resend: VecDeque::new(),
+            in_flight_batches: VecDeque::new(),
             tries: FuturesUnordered::new(),
             progress: watch::Sender::new(0),
             stamps,
@@ -140,8 +140,8 @@ impl Pipeline {
             };
             tokio::select! {
                 Some((number, outcome)) = self.tries.next(), if !self.tries.is_empty() => {
-                    if let Some(flight) = self.flights.iter_mut().find(|flight| flight.number == number) {
-                        flight.outcome = Some(outcome);
+                    if let Some(in_flight_batch) = self.in_flight_batches.iter_mut().find(|in_flight_batch| in_flight_batch.number == number) {
+                        in_flight_batch.outcome = Some(outcome);
                     }
                 }
                 () = self.wake.notified() => {}
@@ -157,18 +157,20 @@ impl Pipeline {
     /// Sends batches up to the in-flight limit, and returns the event to wait for.
     fn launch_what_is_ready(&mut self) -> Next {
         // After a failed batch, nothing can be stored under this epoch.
-        let failed = |flight: &InFlightBatch| {
-            flight.outcome.as_ref().is_some_and(|outcome| !matches!(outcome, Delivered::Stored(_)))
+        let failed = |in_flight_batch: &InFlightBatch| {
+            in_flight_batch.outcome.as_ref().is_some_and(|outcome| !matches!(outcome, Delivered::Stored(_)))
         };
-        let was_idle = self.flights.is_empty();
-        while self.flights.len() < self.in_flight_limit() && !self.flights.iter().any(failed) {
-            if let Some(ready_batch) = self.again.pop_front() {
+        let was_idle = self.in_flight_batches.is_empty();
+        while self.in_flight_batches.len() < self.in_flight_limit()
+            && !self.in_flight_batches.iter().any(failed)
+        {
+            if let Some(ready_batch) = self.to_resend.pop_front() {
                 self.launch(ready_batch);
                 continue;
             }
-            let in_flight = match self.flights.is_empty() {
+            let in_flight = match self.in_flight_batches.is_empty() {
                 true => InFlight::Nothing,
-                false if was_idle => InFlight::JustLeft,
+                false if was_idle => InFlight::JustStarted,
                 false => InFlight::Batches,
             };
             let next = {
@@ -232,7 +234,7 @@ impl Pipeline {
             since,
             batch_progress: batch_progress.clone(),
             progress: self.progress.subscribe(),
-            turn: *self.progress.borrow() + self.flights.len() as u64,
+            progress_when_next: *self.progress.borrow() + self.in_flight_batches.len() as u64,
             honoured: self.stamps.clone(),
         };
         self.launched += 1;
@@ -249,21 +251,24 @@ impl Pipeline {
         );
         let delivered = async move { (number, delivery.run().await) };
         self.tries.push(Box::pin(delivered.instrument(span)));
-        let on_the_way = InFlightGauge::new(self.shared.transport.clone(), &ready_batch.encoded);
-        self.flights.push_back(InFlightBatch {
+        let gauge = InFlightGauge::new(self.shared.transport.clone(), &ready_batch.encoded);
+        self.in_flight_batches.push_back(InFlightBatch {
             number,
             ready_batch,
             batch_progress,
             outcome: None,
-            _on_the_way: on_the_way,
+            _gauge: gauge,
         });
     }
 
     /// Settles finished batches, oldest first. A stored batch implies that its predecessors are stored, and a
     /// failed batch determines the handling of its successors.
     fn settle(&mut self) {
-        while let Some(outcome) = self.flights.front_mut().and_then(|flight| flight.outcome.take()) {
-            let Some(InFlightBatch { ready_batch, batch_progress, .. }) = self.flights.pop_front() else {
+        while let Some(outcome) =
+            self.in_flight_batches.front_mut().and_then(|in_flight_batch| in_flight_batch.outcome.take())
+        {
+            let Some(InFlightBatch { ready_batch, batch_progress, .. }) = self.in_flight_batches.pop_front()
+            else {
                 return;
             };
             self.progress.send_modify(|settled| *settled += 1);
@@ -272,7 +277,7 @@ impl Pipeline {
                 Delivered::Forgotten(error) => {
                     self.new_epoch();
                     if ready_batch.restarts < MAX_RESTARTS {
-                        self.again
+                        self.to_resend
                             .push_front(ReadyBatch { restarts: ready_batch.restarts + 1, ..ready_batch });
                     } else {
                         self.fail(ready_batch.batch, error);
@@ -280,7 +285,10 @@ impl Pipeline {
                 }
                 Delivered::Failed(error) => {
                     let unclear = batch_progress.is_unclear();
-                    self.fail(ready_batch.batch, if unclear { unknown(error) } else { certain(error) });
+                    self.fail(
+                        ready_batch.batch,
+                        if unclear { mark_outcome_unknown(error) } else { mark_not_applied(error) },
+                    );
                     self.abandon_or_keep(unclear);
                 }
                 Delivered::ShardGone(error, gone) => {
@@ -288,11 +296,15 @@ impl Pipeline {
                     let error = self.shared.shard_is_gone(self.shard_id, error, gone);
                     self.fail(
                         ready_batch.batch,
-                        if unclear { unknown(error.clone()) } else { certain(error.clone()) },
+                        if unclear {
+                            mark_outcome_unknown(error.clone())
+                        } else {
+                            mark_not_applied(error.clone())
+                        },
                     );
                     self.abandon_or_keep(unclear);
-                    for ready_batch in std::mem::take(&mut self.again) {
-                        self.fail(ready_batch.batch, certain(error.clone()));
+                    for ready_batch in std::mem::take(&mut self.to_resend) {
+                        self.fail(ready_batch.batch, mark_not_applied(error.clone()));
                     }
                 }
             }
@@ -328,30 +340,31 @@ impl Pipeline {
     /// Handles a failure of the oldest batch: later batches are resent under a new epoch unless they may be
     /// stored.
     fn abandon_or_keep(&mut self, oldest_unclear: bool) {
-        if self.flights.is_empty() && self.next_sequence == 0 {
+        if self.in_flight_batches.is_empty() && self.next_sequence == 0 {
             return;
         }
         let stamped = self.stamps.load(Ordering::Acquire);
         let mut keep = VecDeque::new();
-        for flight in std::mem::take(&mut self.flights) {
-            if let Some(Delivered::Stored(answer)) = &flight.outcome {
-                self.stored(flight.ready_batch, answer);
+        for in_flight_batch in std::mem::take(&mut self.in_flight_batches) {
+            if let Some(Delivered::Stored(answer)) = &in_flight_batch.outcome {
+                self.stored(in_flight_batch.ready_batch, answer);
                 continue;
             }
             // The server rejects batches after a sequence gap. If the oldest batch is definitely not stored,
             // neither are the later ones.
-            let possible = flight.batch_progress.is_unclear() && (oldest_unclear || !stamped);
+            let possible = in_flight_batch.batch_progress.is_unclear() && (oldest_unclear || !stamped);
             if possible {
-                let error = unknown(Error::new(ErrorKind::OutcomeUnknown, "append").with_message(
-                    "an earlier batch of the shard failed while this one was in flight; it may be stored",
-                ));
-                self.fail(flight.ready_batch.batch, error);
+                let error =
+                    mark_outcome_unknown(Error::new(ErrorKind::OutcomeUnknown, "append").with_message(
+                        "an earlier batch of the shard failed while this one was in flight; it may be stored",
+                    ));
+                self.fail(in_flight_batch.ready_batch.batch, error);
             } else {
-                keep.push_back(flight.ready_batch);
+                keep.push_back(in_flight_batch.ready_batch);
             }
         }
-        keep.append(&mut self.again);
-        self.again = keep;
+        keep.append(&mut self.to_resend);
+        self.to_resend = keep;
         self.new_epoch();
     }
 
@@ -360,9 +373,9 @@ impl Pipeline {
         // Dropping the attempts cancels their calls.
         self.tries = FuturesUnordered::new();
         let mut keep: VecDeque<ReadyBatch> =
-            self.flights.drain(..).map(|flight| flight.ready_batch).collect();
-        keep.append(&mut self.again);
-        self.again = keep;
+            self.in_flight_batches.drain(..).map(|in_flight_batch| in_flight_batch.ready_batch).collect();
+        keep.append(&mut self.to_resend);
+        self.to_resend = keep;
         self.epoch = self.shared.next_epoch();
         self.next_sequence = 0;
     }
@@ -379,26 +392,27 @@ impl Drop for Pipeline {
         if self.ended {
             return;
         }
-        for flight in self.flights.drain(..) {
-            let batch = flight.ready_batch.batch;
-            match flight.outcome {
+        for in_flight_batch in self.in_flight_batches.drain(..) {
+            let batch = in_flight_batch.ready_batch.batch;
+            match in_flight_batch.outcome {
                 Some(Delivered::Stored(answer))
-                    if answer.ids.len() == flight.ready_batch.encoded.batch_size as usize =>
+                    if answer.ids.len() == in_flight_batch.ready_batch.encoded.batch_size as usize =>
                 {
-                    self.shared.count_stored(answer.ids.len(), flight.ready_batch.encoded.payload.len());
+                    self.shared
+                        .count_stored(answer.ids.len(), in_flight_batch.ready_batch.encoded.payload.len());
                     batch.resolve(Ok(&answer.ids));
                 }
                 _ => {
-                    let unclear = flight.batch_progress.is_unclear();
-                    let cause = flight.batch_progress.last_failure();
+                    let unclear = in_flight_batch.batch_progress.is_unclear();
+                    let cause = in_flight_batch.batch_progress.last_failure();
                     let error = given_up("the producer was closed before an answer came", cause.as_ref());
-                    let error = if unclear { unknown(error) } else { error };
+                    let error = if unclear { mark_outcome_unknown(error) } else { error };
                     self.shared.count_unresolved(self.shard_id, batch.records, unclear, cause);
                     batch.resolve(Err(&self.shared.describe(error, self.shard_id)));
                 }
             }
         }
-        let unsent = self.again.drain(..).map(|ready_batch| ready_batch.batch);
+        let unsent = self.to_resend.drain(..).map(|ready_batch| ready_batch.batch);
         // Release the lock before notifying: completions may call the producer again.
         let queued = {
             let mut intake = self.shared.intake();
@@ -424,12 +438,12 @@ fn given_up(what: &str, cause: Option<&Error>) -> Error {
 }
 
 /// Marks the error as that of a batch that may be stored.
-fn unknown(error: Error) -> Error {
+fn mark_outcome_unknown(error: Error) -> Error {
     error.with_kind(ErrorKind::OutcomeUnknown).with_may_have_been_applied(true)
 }
 
 /// Marks the error as that of a batch that is definitely not stored.
-fn certain(error: Error) -> Error {
+fn mark_not_applied(error: Error) -> Error {
     error.with_may_have_been_applied(false)
 }
 

@@ -24,10 +24,10 @@ impl PostWorker {
                         let _ = shared.refresh_shards().await;
                     }
                     // No await from here until the ticket is notified.
-                    if let Some((part, turn)) = shared.flow.take_post(&post) {
+                    if let Some((part, slot)) = shared.flow.take_post(&post) {
                         match self.producer.hand_over_part(part, permit) {
                             None => {
-                                drop(turn);
+                                drop(slot);
                                 post.ticket.hand_over(post.number);
                             }
                             Some(part) => {

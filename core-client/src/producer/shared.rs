@@ -204,7 +204,7 @@ impl ProducerShared {
     async fn close_in_time(self: Arc<Self>, limit: Duration) -> CloseReport {
         let started = Instant::now();
         self.flow.end();
-        if timeout(limit, self.flow.posts_passed()).await.is_err() {
+        if timeout(limit, self.flow.wait_for_posts()).await.is_err() {
             self.give_up_posts();
         }
         let limit = limit.saturating_sub(started.elapsed());
@@ -213,8 +213,8 @@ impl ProducerShared {
         // Ignore the flush result: the receipts report the errors.
         if timeout(limit, sent.wait()).await.is_err() {
             self.abort.cancel();
-            let told = self.intake().flush();
-            if timeout(RECEIPT_GRACE, told.wait()).await.is_err() {
+            let flush_wait = self.intake().flush();
+            if timeout(RECEIPT_GRACE, flush_wait.wait()).await.is_err() {
                 tracing::warn!(stream = %self.stream, "completions did not return within a second after the close");
             }
         }
@@ -242,7 +242,7 @@ impl ProducerShared {
                 (self.intake().drain(shard_id).into(), error)
             }
         };
-        self.fail_left(left, &error);
+        self.fail_unsent(left, &error);
         error
     }
 
@@ -256,7 +256,7 @@ impl ProducerShared {
         let left = self.intake().route_by(shards);
         let error = Error::new(ErrorKind::Routing, "append")
             .with_message("the shard no longer exists because the stream's shards changed; append it again");
-        self.fail_left(left, &error);
+        self.fail_unsent(left, &error);
         Ok(())
     }
 
@@ -275,7 +275,7 @@ impl ProducerShared {
     }
 
     /// Fails unsent batches. Call it outside the lock: completions may call the producer again.
-    fn fail_left(&self, left: Vec<Batch>, error: &Error) {
+    fn fail_unsent(&self, left: Vec<Batch>, error: &Error) {
         for batch in left {
             self.count_failed(batch.records);
             let error = error.clone().with_may_have_been_applied(false);

@@ -153,9 +153,9 @@ struct Running {
     /// The name of a temporary query whose state the client polls. The `PushQuery` call reports its own end.
     watched: Option<String>,
     /// When the query's state was last polled.
-    looked_at: Mutex<Instant>,
+    last_polled: Mutex<Instant>,
     /// Cancelling this detaches the temporary query's consumer.
-    attended: CancellationToken,
+    keep_attached: CancellationToken,
     _ends: DropGuard,
 }
 
@@ -176,7 +176,7 @@ impl PushQuery {
 
     async fn start_inner(client: &Client, statement: Statement) -> Result<Self> {
         let (remote, form) = Remote::create(&client.cluster, statement).await?;
-        let attended = CancellationToken::new();
+        let keep_attached = CancellationToken::new();
         let (results, watched) = match form {
             Form::Hidden(calls) => (calls.read()?, None),
             Form::Temporary(names) => {
@@ -184,7 +184,7 @@ impl PushQuery {
                 client.cluster.background().spawn(temporary::keep_attached(
                     client.clone(),
                     names.subscription,
-                    attended.clone(),
+                    keep_attached.clone(),
                 ));
                 (results, Some(names.query))
             }
@@ -194,9 +194,9 @@ impl PushQuery {
             results,
             remote,
             watched,
-            looked_at: Mutex::new(Instant::now()),
-            _ends: attended.clone().drop_guard(),
-            attended,
+            last_polled: Mutex::new(Instant::now()),
+            _ends: keep_attached.clone().drop_guard(),
+            keep_attached,
         });
         let closable: Weak<Running> = Arc::downgrade(&running);
         client.cluster.register(closable)?;
@@ -268,9 +268,9 @@ impl Running {
     async fn end_on_server(&self) -> Error {
         let Some(query) = &self.watched else { return std::future::pending().await };
         loop {
-            let due = *self.looked_at.lock() + IDLE_CHECK_INTERVAL;
+            let due = *self.last_polled.lock() + IDLE_CHECK_INTERVAL;
             sleep_until(due).await;
-            *self.looked_at.lock() = Instant::now();
+            *self.last_polled.lock() = Instant::now();
             match self.client.get_query(query).await {
                 Ok(query) if matches!(query.state, TaskState::Aborted | TaskState::Terminated) => {
                     return Error::new(ErrorKind::FailedPrecondition, "query").with_message(format!(
@@ -289,7 +289,7 @@ impl Running {
 
     fn end(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
         self.results.close();
-        self.attended.cancel();
+        self.keep_attached.cancel();
         self.remote.remove(timeout)
     }
 }

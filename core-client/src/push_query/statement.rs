@@ -59,9 +59,9 @@ impl Statement {
     }
 
     /// Maps the position in a server error for [`filling`](Self::filling) back to the user's text.
-    pub fn place(error: Error, stream: &str) -> Error {
+    pub fn adjust_position(error: Error, stream: &str) -> Error {
         let before = opening(stream).len();
-        error.map_message(|words| moved_back(words, before))
+        error.map_message(|words| shift_position_left(words, before))
     }
 }
 
@@ -120,7 +120,7 @@ fn is_of_word(letter: char) -> bool {
 }
 
 /// Shifts a first-line position in a server message left by `columns`.
-fn moved_back(words: &str, columns: usize) -> String {
+fn shift_position_left(words: &str, columns: usize) -> String {
     let moved = words.split_once(FIRST_LINE).and_then(|(head, rest)| {
         let (column, tail) = rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit())?);
         let column = column.parse::<usize>().ok()?.saturating_sub(columns).max(1);
@@ -200,7 +200,7 @@ mod tests {
             let said = format!("Parse exception at <line {line}, column {column}>: no <line 1, column 99>");
             let body = ErrorBody::new(ErrorCode::QueryInvalidSql, "InvalidQuerySql", said).to_json();
             let error = Error::from_status("query", &Status::invalid_argument(body));
-            Statement::place(error, "s").extra().unwrap().as_str().unwrap().to_owned()
+            Statement::adjust_position(error, "s").extra().unwrap().as_str().unwrap().to_owned()
         };
         let before = "CREATE STREAM s AS ".len();
         assert_eq!(placed(1, before + 8), "Parse exception at <line 1, column 8>: no <line 1, column 99>");
@@ -211,7 +211,7 @@ mod tests {
     fn places_behind_the_first_line_stay() {
         for words in ["Parse exception at <line 2, column 30>: x", "Codegen exception: x", "<line 1, column "]
         {
-            assert_eq!(moved_back(words, 19), words);
+            assert_eq!(shift_position_left(words, 19), words);
         }
     }
 }

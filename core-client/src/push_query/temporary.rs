@@ -57,7 +57,7 @@ pub(super) async fn create_query(cluster: &Cluster, names: &Names, statement: &S
         api::CreateQueryRequest { sql: statement.filling(&names.stream), query_name: names.query.clone() };
     // Statements may hold secrets, so errors and spans do not repeat them.
     let created = unary!(cluster, create_query(request), Operation::repeatable("query"), None, names.query());
-    ignore_already_exists(created.await).map_err(|error| Statement::place(error, &names.stream))
+    ignore_already_exists(created.await).map_err(|error| Statement::adjust_position(error, &names.stream))
 }
 
 /// Creates the subscription.

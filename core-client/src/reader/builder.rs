@@ -313,8 +313,8 @@ impl ReaderBuilder {
         (self.max_batches > 0).then_some(self.max_batches)
     }
 
-    fn queue(&self, lanes: usize) -> Arc<Prefetch> {
-        Arc::new(Prefetch::new(lanes, self.prefetch_batches, self.prefetch_bytes, self.limit()))
+    fn queue(&self, queue_count: usize) -> Arc<Prefetch> {
+        Arc::new(Prefetch::new(queue_count, self.prefetch_batches, self.prefetch_bytes, self.limit()))
     }
 
     fn connections(&self, gaps: &Arc<Gaps>) -> Arc<Connections> {
@@ -333,12 +333,12 @@ impl ReaderBuilder {
         let mut position = StreamPosition::new();
         let mut tasks = Vec::with_capacity(shards.len());
         let is_one_of_many = shards.len() >= MULTIPLEX_MIN_SHARDS;
-        for (lane, (shard, bounds)) in shards.into_iter().enumerate() {
+        for (queue_index, (shard, bounds)) in shards.into_iter().enumerate() {
             position.begin(shard, bounds.from);
             let source = ShardSource {
                 connections: Arc::clone(&connections),
                 queue: Arc::clone(&queue),
-                lane,
+                queue_index,
                 stream: self.stream.clone(),
                 shard,
                 by_name: matches!(self.target, Source::OnlyShard),
@@ -350,7 +350,7 @@ impl ReaderBuilder {
             tasks.push(
                 cluster
                     .background()
-                    .spawn(source::run(source, cluster.clone(), Arc::clone(&queue), lane))
+                    .spawn(source::run(source, cluster.clone(), Arc::clone(&queue), queue_index))
                     .abort_handle(),
             );
         }

@@ -34,7 +34,7 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 pub(super) struct Connections {
     cluster: Cluster,
     probe_interval: Duration,
-    lines: Mutex<HashMap<NodeAddress, Vec<Arc<ReadConnection>>>>,
+    by_node: Mutex<HashMap<NodeAddress, Vec<Arc<ReadConnection>>>>,
     pub gaps: Arc<Gaps>,
     reads_shards: AtomicBool,
 }
@@ -44,7 +44,7 @@ impl Connections {
         Connections {
             cluster,
             probe_interval,
-            lines: Mutex::default(),
+            by_node: Mutex::default(),
             gaps,
             reads_shards: AtomicBool::new(false),
         }
@@ -55,36 +55,39 @@ impl Connections {
         let node = self.cluster.node_for_shard(shard).await?;
         tracing::Span::current().record("node", tracing::field::display(&node));
         // Held while connecting, so that all sources wait for the same connection.
-        let mut lines = self.lines.lock().await;
-        let known = lines.entry(node.clone()).or_default();
-        if let Some(line) = known.iter().find(|line| Arc::strong_count(line) < MAX_CONNECTION_HOLDERS) {
-            return Ok(line.clone());
+        let mut by_node = self.by_node.lock().await;
+        let known = by_node.entry(node.clone()).or_default();
+        if let Some(connection) =
+            known.iter().find(|connection| Arc::strong_count(connection) < MAX_CONNECTION_HOLDERS)
+        {
+            return Ok(connection.clone());
         }
-        let contact = self.cluster.dedicated(&node).await?;
-        let line = Arc::new(ReadConnection::new(node, contact, self.cluster.clone(), self.probe_interval));
-        known.push(line.clone());
-        Ok(line)
+        let node_client = self.cluster.dedicated(&node).await?;
+        let connection =
+            Arc::new(ReadConnection::new(node, node_client, self.cluster.clone(), self.probe_interval));
+        known.push(connection.clone());
+        Ok(connection)
     }
 
     /// Handles a failed call, so that the next call looks up the node again.
-    pub async fn lost(&self, shard: u64, line: &Arc<ReadConnection>, error: Error) -> Step {
+    pub async fn lost(&self, shard: u64, connection: &Arc<ReadConnection>, error: Error) -> Step {
         self.cluster.forget_owner(&Resource::Shard(shard));
         if error.is_transport() {
-            let mut lines = self.lines.lock().await;
+            let mut by_node = self.by_node.lock().await;
             // Another source may have replaced the connection already.
-            let known = lines.entry(line.node.clone()).or_default();
-            if let Some(at) = known.iter().position(|known| Arc::ptr_eq(known, line)) {
+            let known = by_node.entry(connection.node.clone()).or_default();
+            if let Some(at) = known.iter().position(|known| Arc::ptr_eq(known, connection)) {
                 known.remove(at);
-                self.cluster.mark_suspect(&line.node, &error);
+                self.cluster.mark_suspect(&connection.node, &error);
             }
         }
         Step::Lost(error)
     }
 
     /// Whether the node is believed to support reading several shards in one call.
-    pub fn reads_shards(&self, line: &ReadConnection) -> bool {
+    pub fn reads_shards(&self, connection: &ReadConnection) -> bool {
         // Capabilities are unknown after a lost connection. Assume that they are unchanged.
-        if let Some(node) = self.cluster.likely_capabilities(&line.node) {
+        if let Some(node) = self.cluster.likely_capabilities(&connection.node) {
             self.reads_shards.store(node.read_shards, Ordering::Relaxed);
         }
         self.reads_shards.load(Ordering::Relaxed)
@@ -109,12 +112,12 @@ impl Connections {
 /// idle connection is therefore probed with one `Echo` per interval, however many shards it serves.
 pub(super) struct ReadConnection {
     pub node: NodeAddress,
-    pub contact: NodeClient,
+    pub node_client: NodeClient,
     cluster: Cluster,
     interval: Duration,
-    heard: SyncMutex<Instant>,
+    last_received: SyncMutex<Instant>,
     /// Allows one probe at a time across all sources.
-    asking: Mutex<()>,
+    probe_lock: Mutex<()>,
     dead: AtomicBool,
     /// Number of sources blocked by the application. Their unread data may fill the flow-control window and
     /// block probes too, so silence then proves nothing.
@@ -126,14 +129,14 @@ pub(super) struct ReadConnection {
 }
 
 impl ReadConnection {
-    fn new(node: NodeAddress, contact: NodeClient, cluster: Cluster, interval: Duration) -> Self {
+    fn new(node: NodeAddress, node_client: NodeClient, cluster: Cluster, interval: Duration) -> Self {
         ReadConnection {
             node,
-            contact,
+            node_client,
             cluster,
             interval,
-            heard: SyncMutex::new(Instant::now()),
-            asking: Mutex::default(),
+            last_received: SyncMutex::new(Instant::now()),
+            probe_lock: Mutex::default(),
             dead: AtomicBool::new(false),
             unread: AtomicU64::new(0),
             stalls: AtomicU64::new(0),
@@ -141,24 +144,24 @@ impl ReadConnection {
         }
     }
 
-    fn heard(&self) -> Instant {
-        *self.heard.lock()
+    fn received_at(&self) -> Instant {
+        *self.last_received.lock()
     }
 
     /// Whether a call that started at `began` has been healthy for a while. If so, its failure starts a new
     /// outage, and the idle time before it does not count towards the outage limit.
     pub fn has_served_since(&self, began: Instant) -> bool {
-        self.heard() >= began + HEALTHY_AFTER
+        self.received_at() >= began + HEALTHY_AFTER
     }
 
     /// Records activity on the connection.
-    pub fn mark_heard(&self) {
-        *self.heard.lock() = Instant::now();
+    pub fn mark_received(&self) {
+        *self.last_received.lock() = Instant::now();
     }
 
     /// Waits for space in the lane. Returns false once the buffer is closed.
-    pub async fn room(&self, queue: &Prefetch, lane: usize) -> bool {
-        if queue.has_room(lane) {
+    pub async fn room(&self, queue: &Prefetch, queue_index: usize) -> bool {
+        if queue.has_room(queue_index) {
             return true;
         }
         struct Unread<'a>(&'a AtomicU64);
@@ -170,7 +173,7 @@ impl ReadConnection {
         self.stalls.fetch_add(1, Ordering::Relaxed);
         self.unread.fetch_add(1, Ordering::Relaxed);
         let _unread = Unread(&self.unread);
-        queue.room(lane).await
+        queue.room(queue_index).await
     }
 
     /// Waits until the connection is idle and fails a probe.
@@ -178,31 +181,31 @@ impl ReadConnection {
         loop {
             let since = Instant::now();
             tokio::select! {
-                () = self.quiet() => {}
-                () = self.cluster.next_probe_action(&self.node, &self.contact.line) => {}
+                () = self.wait_until_idle() => {}
+                () = self.cluster.next_probe_action(&self.node, &self.node_client.state) => {}
             }
-            let asking = self.asking.lock().await;
+            let probe_lock = self.probe_lock.lock().await;
             if self.dead.load(Ordering::Relaxed) {
                 return self.error();
             }
             // Another source may have probed or received data in the meantime.
-            if self.heard() > since {
+            if self.received_at() > since {
                 continue;
             }
             let stalls = self.stalls.load(Ordering::Relaxed);
             if self.unread.load(Ordering::Relaxed) > 0 {
-                self.mark_heard();
-                drop(asking);
+                self.mark_received();
+                drop(probe_lock);
                 tokio::time::sleep(UNREAD_RECHECK_DELAY).await;
                 continue;
             }
-            if self.answers().await {
-                self.mark_heard();
+            if self.responds_to_probe().await {
+                self.mark_received();
                 continue;
             }
             let unread = self.unread.load(Ordering::Relaxed) > 0;
             if unread || self.stalls.load(Ordering::Relaxed) != stalls {
-                self.mark_heard();
+                self.mark_received();
                 continue;
             }
             self.dead.store(true, Ordering::Relaxed);
@@ -211,21 +214,22 @@ impl ReadConnection {
     }
 
     /// Waits until the connection has been idle for the probe interval.
-    async fn quiet(&self) {
+    async fn wait_until_idle(&self) {
         if self.interval.is_zero() {
             return std::future::pending().await;
         }
-        while self.heard().elapsed() < self.interval {
-            tokio::time::sleep_until(self.heard() + self.interval).await;
+        while self.received_at().elapsed() < self.interval {
+            tokio::time::sleep_until(self.received_at() + self.interval).await;
         }
     }
 
     /// Whether the peer responds to an echo, even with an error.
-    async fn answers(&self) -> bool {
+    async fn responds_to_probe(&self) -> bool {
         self.cluster.metrics().reader_probes.add(1);
-        let mut client = self.contact.client.clone();
+        let mut client = self.node_client.client.clone();
         let answer = client.echo(EchoRequest { msg: String::new() });
-        let answer = self.cluster.answered(&self.node, &self.contact, SilencePolicy::Brief, answer);
+        let answer =
+            self.cluster.await_response(&self.node, &self.node_client, SilencePolicy::FailOver, answer);
         let is_there = match tokio::time::timeout(self.cluster.request_timeout(), answer).await {
             Ok(Ok(Ok(_))) => true,
             Ok(Ok(Err(status))) => !Error::from_status("echo", &status).is_transport(),
@@ -238,7 +242,7 @@ impl ReadConnection {
     }
 
     fn error(&self) -> Error {
-        let quiet = self.heard().elapsed();
+        let quiet = self.received_at().elapsed();
         Error::new(ErrorKind::Unavailable, "read")
             .with_node(&self.node)
             .with_message(format!("the node sent no data for {quiet:.1?} and did not answer a probe"))

@@ -56,7 +56,7 @@ impl fmt::Display for ReadGap {
 pub(super) struct Gaps {
     resource: String,
     metrics: Arc<Metrics>,
-    told: Mutex<GapHistory>,
+    history: Mutex<GapHistory>,
 }
 
 #[derive(Debug, Default)]
@@ -67,26 +67,26 @@ struct GapHistory {
 
 impl Gaps {
     pub fn new(resource: String, metrics: Arc<Metrics>) -> Self {
-        Gaps { resource, metrics, told: Mutex::default() }
+        Gaps { resource, metrics, history: Mutex::default() }
     }
 
     pub fn report(&self, gap: ReadGap) {
         tracing::warn!(reader = %self.resource, %gap, "records are missing and were skipped");
         self.metrics.reader_gaps.add(1);
-        let mut told = self.told.lock();
-        told.count += 1;
-        if told.newest.len() == MAX_RETAINED_GAPS {
-            told.newest.pop_front();
+        let mut history = self.history.lock();
+        history.count += 1;
+        if history.newest.len() == MAX_RETAINED_GAPS {
+            history.newest.pop_front();
         }
-        told.newest.push_back(gap);
+        history.newest.push_back(gap);
     }
 
     pub fn count(&self) -> u64 {
-        self.told.lock().count
+        self.history.lock().count
     }
 
     pub fn newest(&self) -> Vec<ReadGap> {
-        self.told.lock().newest.iter().copied().collect()
+        self.history.lock().newest.iter().copied().collect()
     }
 }
 

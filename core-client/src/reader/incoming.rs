@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// A call whose response side some servers open only with the first message.
 pub(super) struct Incoming<T> {
-    line: Arc<ReadConnection>,
+    connection: Arc<ReadConnection>,
     call: Call<T>,
     /// Whether the server reports gaps explicitly.
     pub reports_gaps: bool,
@@ -24,10 +24,10 @@ enum Call<T> {
 
 impl<T> Incoming<T> {
     pub fn new(
-        line: Arc<ReadConnection>,
+        connection: Arc<ReadConnection>,
         call: impl Future<Output = Result<Response<Streaming<T>>, Status>> + Send + 'static,
     ) -> Self {
-        Incoming { line, call: Call::Opening(Box::pin(call)), reports_gaps: false }
+        Incoming { connection, call: Call::Opening(Box::pin(call)), reports_gaps: false }
     }
 
     /// Whether the server has accepted the call.
@@ -41,20 +41,20 @@ impl<T> Incoming<T> {
     /// The error of the server or the connection, including a failed liveness probe.
     pub async fn next(&mut self) -> Result<Option<T>> {
         loop {
-            let line = self.line.clone();
+            let connection = self.connection.clone();
             let arrival = tokio::select! {
                 biased;
                 arrival = self.arrival() => arrival,
-                error = line.silence() => return Err(error),
+                error = connection.silence() => return Err(error),
             };
-            self.line.mark_heard();
+            self.connection.mark_received();
             match arrival {
                 Ok(Some(Arrival::Opened(stream))) => self.call = Call::Open(stream),
                 Ok(Some(Arrival::Message(message))) => return Ok(Some(message)),
                 Ok(None) => return Ok(None),
                 Err(status) => {
                     return Err(Error::from_status("read", &status)
-                        .with_node(&self.line.node)
+                        .with_node(&self.connection.node)
                         .with_may_have_been_applied(false));
                 }
             }
@@ -79,7 +79,7 @@ enum Arrival<T> {
 }
 
 /// Wraps a message in a request that asks for gap reports and run-encoded ids.
-pub(super) fn asking<T>(message: T) -> Request<T> {
+pub(super) fn request_with_extensions<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(READ_GAPS, MetadataValue::from_static("1"));
     request.metadata_mut().insert(ID_RUNS, MetadataValue::from_static("1"));

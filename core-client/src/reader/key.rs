@@ -2,7 +2,7 @@
 
 use super::bound::{Bounds, start_to_wire, to_wire};
 use super::connections::Connections;
-use super::incoming::{Incoming, asking, reported_gap};
+use super::incoming::{Incoming, reported_gap, request_with_extensions};
 use super::progress::Progress;
 use super::source::{Source, Step};
 use crate::consumer::prefetch::Prefetch;
@@ -69,8 +69,8 @@ impl KeySource {
 
 impl Source for KeySource {
     async fn read(&mut self, progress: &mut bool) -> Step {
-        let line = match self.connections.for_shard(self.shard).await {
-            Ok(line) => line,
+        let connection = match self.connections.for_shard(self.shard).await {
+            Ok(connection) => connection,
             Err(error) => return Step::Lost(error),
         };
         // Keep the sender alive for the whole call: dropping it ends the read.
@@ -78,12 +78,14 @@ impl Source for KeySource {
         if requests.try_send(self.request()).is_err() {
             return Step::Done;
         }
-        let mut client = line.contact.client.clone();
-        let call = async move { client.read_stream_by_key(asking(ReceiverStream::new(outgoing))).await };
-        let mut incoming = Incoming::new(line.clone(), call);
+        let mut client = connection.node_client.client.clone();
+        let call = async move {
+            client.read_stream_by_key(request_with_extensions(ReceiverStream::new(outgoing))).await
+        };
+        let mut incoming = Incoming::new(connection.clone(), call);
         let mut credit = CREDIT;
         loop {
-            if !line.room(&self.queue, 0).await {
+            if !connection.room(&self.queue, 0).await {
                 return Step::Done;
             }
             if credit <= CREDIT / 2 {
@@ -97,7 +99,7 @@ impl Source for KeySource {
             let response = match incoming.next().await {
                 Ok(Some(response)) => response,
                 Ok(None) => return Step::Done,
-                Err(error) => return self.connections.lost(self.shard, &line, error).await,
+                Err(error) => return self.connections.lost(self.shard, &connection, error).await,
             };
             if incoming.reports_gaps && response.received_records.is_empty() {
                 let ids = ReceivedRecord { record_ids: response.record_ids, record: None };

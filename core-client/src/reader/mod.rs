@@ -106,7 +106,7 @@ impl Inner {
         Ok(batch.inspect(|batch| self.pass(batch)))
     }
 
-    fn late(&self) -> Error {
+    fn timeout_error(&self) -> Error {
         Error::new(ErrorKind::Timeout, "read").with_resource(self.resource.clone())
     }
 
@@ -171,12 +171,12 @@ impl Reader {
     ///
     /// `Timeout` if `timeout_ms` is set and no batch arrives in time. The reader remains usable.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
-        let next = || CallLimit::keep(self.0.next(), || self.0.outage_cause.explain(self.0.late()));
+        let next = || CallLimit::keep(self.0.next(), || self.0.outage_cause.explain(self.0.timeout_error()));
         let Some(timeout) = self.0.timeout else { return next().await };
         let in_time = async { tokio::time::timeout(timeout, next()).await };
         match with_timers(&self.0.runtime, in_time).await {
             Ok(result) => result,
-            Err(_) => Err(self.0.late().with_message(format!("no batch within {timeout:?}"))),
+            Err(_) => Err(self.0.timeout_error().with_message(format!("no batch within {timeout:?}"))),
         }
     }
 

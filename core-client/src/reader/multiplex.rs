@@ -3,7 +3,7 @@
 //! With thousands of shards, starting one call per shard often takes longer than the read itself.
 
 use super::connections::ReadConnection;
-use super::incoming::{Incoming, asking};
+use super::incoming::{Incoming, request_with_extensions};
 use super::pending_reads::{Added, Arrived, Part, PendingRead};
 use super::source::RetryClass;
 use crate::error::{Error, ErrorKind, Result};
@@ -60,16 +60,16 @@ impl MultiplexedRead {
 }
 
 /// Adds a shard's read to the next multiplexed call.
-pub(super) fn read(line: &Arc<ReadConnection>, read: ReadShardStreamRequest) -> MultiplexedRead {
+pub(super) fn read(connection: &Arc<ReadConnection>, read: ReadShardStreamRequest) -> MultiplexedRead {
     let (parts, received) = mpsc::channel(1);
-    match line.pending_reads.add(PendingRead { read, parts }) {
-        Added::Full(reads) => drop(spawn_on(&Handle::current(), serve(line.clone(), reads))),
+    match connection.pending_reads.add(PendingRead { read, parts }) {
+        Added::Full(reads) => drop(spawn_on(&Handle::current(), serve(connection.clone(), reads))),
         Added::First => {
-            let line = line.clone();
+            let connection = connection.clone();
             drop(spawn_on(&Handle::current(), async move {
                 sleep(MAX_LINGER).await;
-                let reads = line.pending_reads.take();
-                serve(line, reads).await;
+                let reads = connection.pending_reads.take();
+                serve(connection, reads).await;
             }));
         }
         Added::Waits => {}
@@ -78,7 +78,7 @@ pub(super) fn read(line: &Arc<ReadConnection>, read: ReadShardStreamRequest) -> 
 }
 
 /// Makes the call and routes its responses to the shards, until it ends or all receivers are dropped.
-async fn serve(line: Arc<ReadConnection>, waiting: Vec<PendingRead>) {
+async fn serve(connection: Arc<ReadConnection>, waiting: Vec<PendingRead>) {
     if waiting.is_empty() {
         return;
     }
@@ -89,7 +89,7 @@ async fn serve(line: Arc<ReadConnection>, waiting: Vec<PendingRead>) {
             (read, (shard, parts))
         })
         .unzip();
-    let mut incoming = Incoming::new(line.clone(), call(line, reads));
+    let mut incoming = Incoming::new(connection.clone(), call(connection, reads));
     let unwanted = join_all(shards.values().map(mpsc::Sender::closed));
     tokio::pin!(unwanted);
     loop {
@@ -121,14 +121,14 @@ async fn serve(line: Arc<ReadConnection>, waiting: Vec<PendingRead>) {
 }
 
 async fn call(
-    line: Arc<ReadConnection>,
+    connection: Arc<ReadConnection>,
     reads: Vec<ReadShardStreamRequest>,
 ) -> Result<Response<Streaming<ReadStreamResponse>>, Status> {
-    let mut calls = tonic::client::Grpc::new(line.contact.channel.clone());
+    let mut calls = tonic::client::Grpc::new(connection.node_client.channel.clone());
     calls.ready().await.map_err(Status::from_error)?;
     let codec = ProstCodec::<ReadShardsRequest, ReadStreamResponse>::default();
     let path = PathAndQuery::from_static(READ_SHARDS);
-    calls.server_streaming(asking(ReadShardsRequest { reads }), path, codec).await
+    calls.server_streaming(request_with_extensions(ReadShardsRequest { reads }), path, codec).await
 }
 
 /// Groups consecutive batches by shard.

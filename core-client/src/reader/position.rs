@@ -64,10 +64,10 @@ impl StreamPosition {
 
     /// Marks the record's shard as read up to and including `record`. An earlier record has no effect.
     pub fn advance(&mut self, record: RecordId) {
-        let place = self.0.entry(record.shard_id).or_insert(Start::After(record));
-        match place {
+        let entry_start = self.0.entry(record.shard_id).or_insert(Start::After(record));
+        match entry_start {
             Start::After(last) if *last >= record => {}
-            _ => *place = Start::After(record),
+            _ => *entry_start = Start::After(record),
         }
     }
 
@@ -107,9 +107,9 @@ impl FromStr for StreamPosition {
     fn from_str(text: &str) -> Result<Self> {
         let mut position = StreamPosition::new();
         for entry in text.split(',').filter(|_| !text.is_empty()) {
-            let parsed = entry.split_once(':').and_then(|(shard, place)| {
+            let parsed = entry.split_once(':').and_then(|(shard, entry_start)| {
                 let shard = shard.parse().ok()?;
-                Some((shard, parse_start(shard, place)?))
+                Some((shard, parse_start(shard, entry_start)?))
             });
             let fresh = parsed.is_some_and(|(shard, start)| position.0.insert(shard, start).is_none());
             if !fresh {
@@ -124,23 +124,23 @@ impl FromStr for StreamPosition {
     }
 }
 
-fn parse_start(shard_id: u64, place: &str) -> Option<Start> {
+fn parse_start(shard_id: u64, entry_start: &str) -> Option<Start> {
     let id = |text: &str| {
         let (batch, index) = text.split_once('-')?;
         Some(RecordId { shard_id, batch_id: batch.parse().ok()?, batch_index: index.parse().ok()? })
     };
-    if place == "earliest" {
+    if entry_start == "earliest" {
         return Some(Start::Earliest);
     }
-    if let Some(ms) = place.strip_prefix('t') {
+    if let Some(ms) = entry_start.strip_prefix('t') {
         return ms.parse().ok().map(Start::Time);
     }
-    if let Some(rest) = place.strip_prefix(">=") {
+    if let Some(rest) = entry_start.strip_prefix(">=") {
         return id(rest).map(Start::Next);
     }
-    match place.strip_prefix('>') {
+    match entry_start.strip_prefix('>') {
         Some(rest) => id(rest).map(Start::After),
-        None => id(place).map(Start::At),
+        None => id(entry_start).map(Start::At),
     }
 }
 

@@ -15,14 +15,14 @@ pub(super) struct Progress {
     /// The last record to read, if the application specified one.
     until: Option<RecordId>,
     /// Highest batch id of a reported gap. A resumed call encounters that gap again.
-    told: u64,
+    last_reported_gap: u64,
     /// Whether the current call has not received a batch yet.
     at_head: bool,
 }
 
 impl Progress {
     pub fn new(shard: u64, start: Start) -> Self {
-        Progress { shard, start, until: None, told: 0, at_head: true }
+        Progress { shard, start, until: None, last_reported_gap: 0, at_head: true }
     }
 
     /// Sets the last record to read. Servers send its whole batch.
@@ -51,14 +51,14 @@ impl Progress {
 
     /// Whether a record is new and within the bounds.
     pub fn is_wanted(&self, id: &api::RecordId) -> bool {
-        let place = |id: RecordId| (id.batch_id, id.batch_index);
-        let id = place((*id).into());
+        let sort_key = |id: RecordId| (id.batch_id, id.batch_index);
+        let id = sort_key((*id).into());
         let is_new = match self.start {
-            Start::After(last) => id > place(last),
-            Start::At(first) => id >= place(first),
+            Start::After(last) => id > sort_key(last),
+            Start::At(first) => id >= sort_key(first),
             Start::Earliest | Start::Time(_) | Start::Next(_) => true,
         };
-        is_new && self.until.is_none_or(|last| id <= place(last))
+        is_new && self.until.is_none_or(|last| id <= sort_key(last))
     }
 
     /// Whether a record after `id` has been read.
@@ -102,9 +102,9 @@ impl Progress {
 
     fn note(&mut self, gap: ReadGap, gaps: &Gaps) {
         let Some((first, last)) = gap.batches else { return };
-        let first = first.max(self.told.saturating_add(1));
+        let first = first.max(self.last_reported_gap.saturating_add(1));
         if first <= last {
-            self.told = last;
+            self.last_reported_gap = last;
             gaps.report(ReadGap { batches: Some((first, last)), ..gap });
         }
     }
@@ -197,7 +197,7 @@ mod tests {
         let gaps = gaps();
         let mut oldest = Progress::new(1, Start::Earliest);
         oldest.gap(GapKind::Trimmed, 1, 9, &gaps);
-        assert_eq!(gaps.count(), 0, "nobody asked for what was trimmed before");
+        assert_eq!(gaps.count(), 0, "records trimmed before the start are not a gap");
         oldest.gap(GapKind::Lost, 12, 13, &gaps);
         oldest.gap(GapKind::Lost, 12, 13, &gaps);
         oldest.gap(GapKind::Lost, 12, 15, &gaps);

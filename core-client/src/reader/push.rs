@@ -3,7 +3,7 @@
 use super::builder::{PREFETCH_BATCHES, PREFETCH_BYTES, PROBE_INTERVAL};
 use super::connections::{Connections, ReadConnection};
 use super::gap::{Gaps, ReadGap};
-use super::incoming::{Incoming, asking, reported_gap};
+use super::incoming::{Incoming, reported_gap, request_with_extensions};
 use super::source::{self, Source, Step};
 use super::{Reader, StreamPosition};
 use crate::cluster::{Cluster, NodeClient, Target};
@@ -51,7 +51,7 @@ impl PushCalls {
     /// The server's error for an invalid statement; `Unimplemented` if the cluster has nodes of an earlier
     /// release.
     pub async fn start(&self, select: &str) -> Result<()> {
-        self.brief("query", PushQueryRequest { select: select.to_owned(), ..self.request() }).await
+        self.unary_call("query", PushQueryRequest { select: select.to_owned(), ..self.request() }).await
     }
 
     /// Removes the query if it exists.
@@ -59,7 +59,7 @@ impl PushCalls {
     /// # Errors
     /// The error of the call.
     pub async fn close(&self) -> Result<()> {
-        self.brief("close query", PushQueryRequest { close: true, ..self.request() }).await
+        self.unary_call("close query", PushQueryRequest { close: true, ..self.request() }).await
     }
 
     /// Reads the rows over a dedicated connection, and resumes after a lost connection.
@@ -88,23 +88,28 @@ impl PushCalls {
 
     /// Makes a single-message call over a shared connection. Response headers confirm that the server has
     /// applied it.
-    async fn brief(&self, operation: &'static str, request: PushQueryRequest) -> Result<()> {
-        let send = |contact: &NodeClient| self.call(contact, stream::iter([request.clone()]).boxed());
+    async fn unary_call(&self, operation: &'static str, request: PushQueryRequest) -> Result<()> {
+        let send = |node_client: &NodeClient| self.call(node_client, stream::iter([request.clone()]).boxed());
         // Statements may hold secrets, so errors and spans do not repeat them.
         self.cluster.call_contact(Operation::repeatable(operation), None, Target::Any, send).await.map(drop)
     }
 
     fn call(
         &self,
-        contact: &NodeClient,
+        node_client: &NodeClient,
         requests: BoxStream<'static, PushQueryRequest>,
     ) -> BoxFuture<'static, Result<Response<Streaming<ReadStreamResponse>>, Status>> {
         let max_bytes = self.cluster.settings().connection.max_receive_bytes;
-        let mut grpc = tonic::client::Grpc::new(contact.channel.clone()).max_decoding_message_size(max_bytes);
+        let mut grpc =
+            tonic::client::Grpc::new(node_client.channel.clone()).max_decoding_message_size(max_bytes);
         Box::pin(async move {
             grpc.ready().await.map_err(Status::from_error)?;
-            grpc.streaming(asking(requests), PathAndQuery::from_static(PUSH_QUERY), ProstCodec::default())
-                .await
+            grpc.streaming(
+                request_with_extensions(requests),
+                PathAndQuery::from_static(PUSH_QUERY),
+                ProstCodec::default(),
+            )
+            .await
         })
     }
 }
@@ -134,10 +139,10 @@ impl PushSource {
     }
 
     /// Waits for buffer space, renewing the query meanwhile. Returns false once the buffer is closed.
-    async fn room(&self, line: &ReadConnection) -> bool {
+    async fn room(&self, connection: &ReadConnection) -> bool {
         tokio::select! {
             biased;
-            has_room = line.room(&self.queue, 0) => has_room,
+            has_room = connection.room(&self.queue, 0) => has_room,
             never = self.keep_renewing() => match never {},
         }
     }
@@ -146,7 +151,7 @@ impl PushSource {
         loop {
             sleep(RENEW_INTERVAL).await;
             let renewal = PushQueryRequest { received: *self.received.borrow(), ..self.calls.request() };
-            if let Err(error) = self.calls.brief("renew query", renewal).await {
+            if let Err(error) = self.calls.unary_call("renew query", renewal).await {
                 tracing::debug!(%error, "a push query could not be renewed");
             }
         }
@@ -170,39 +175,40 @@ impl PushSource {
 
 impl Source for PushSource {
     async fn read(&mut self, progress: &mut bool) -> Step {
-        let line = match self.connections.for_shard(self.route).await {
-            Ok(line) => line,
+        let connection = match self.connections.for_shard(self.route).await {
+            Ok(connection) => connection,
             Err(error) => return Step::Lost(error),
         };
         // Replacing the sender ends the request stream of the previous call.
         let received = *self.received.borrow();
         self.received = watch::Sender::new(received);
-        let mut incoming = Incoming::new(line.clone(), self.calls.call(&line.contact, self.requests()));
+        let mut incoming =
+            Incoming::new(connection.clone(), self.calls.call(&connection.node_client, self.requests()));
         let began = Instant::now();
         let error = loop {
-            if !self.room(&line).await {
+            if !self.room(&connection).await {
                 return Step::Done;
             }
             let next = incoming.next().await;
-            *progress |= line.has_served_since(began);
+            *progress |= connection.has_served_since(began);
             match next {
                 Ok(Some(response)) => {
                     *progress = true;
                     if let Err(error) =
                         response.received_records.into_iter().try_for_each(|batch| self.deliver(batch))
                     {
-                        return Step::Lost(error.with_node(&line.node));
+                        return Step::Lost(error.with_node(&connection.node));
                     }
                 }
                 Ok(None) => {
                     break Error::new(ErrorKind::Unavailable, "read")
-                        .with_node(&line.node)
+                        .with_node(&connection.node)
                         .with_message("the server ended the read");
                 }
                 Err(error) => break error,
             }
         };
-        self.connections.lost(self.route, &line, error.with_operation("query")).await
+        self.connections.lost(self.route, &connection, error.with_operation("query")).await
     }
 
     fn conflict_is_end(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use super::bound::{Bounds, start_to_wire, to_wire};
 use super::connections::{Connections, ReadConnection};
-use super::incoming::{Incoming, asking, reported_gap};
+use super::incoming::{Incoming, reported_gap, request_with_extensions};
 use super::multiplex::{self, MultiplexedRead};
 use super::position::Start;
 use super::progress::Progress;
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 pub(super) struct ShardSource {
     pub connections: Arc<Connections>,
     pub queue: Arc<Prefetch>,
-    pub lane: usize,
+    pub queue_index: usize,
     pub stream: String,
     pub shard: u64,
     /// Whether the shard is requested by the name of its single-shard stream.
@@ -64,15 +64,15 @@ impl Batches {
 impl ShardSource {
     /// Whether to use a multiplexed call. Such a call silently skips a shard whose end precedes its start, so
     /// a shard for which that is an error needs its own call.
-    fn shares_calls(&self, line: &ReadConnection) -> bool {
+    fn shares_calls(&self, connection: &ReadConnection) -> bool {
         let conflict_is_no_error = self.bounds.until.is_none() || self.bounds.frozen;
         self.is_one_of_many
             && self.left.is_none()
             && conflict_is_no_error
-            && self.connections.reads_shards(line)
+            && self.connections.reads_shards(connection)
     }
 
-    fn call(&self, line: &Arc<ReadConnection>, is_shared: bool) -> Batches {
+    fn call(&self, connection: &Arc<ReadConnection>, is_shared: bool) -> Batches {
         let from = Some(start_to_wire(self.progress.start()));
         let until = self.bounds.until.map(to_wire);
         // Allow one extra batch if the first may contain only duplicates or skipped records.
@@ -81,21 +81,21 @@ impl ShardSource {
         // Servers use this id only for logging.
         let reader_id = format!("reader-{:016x}", rand::random::<u64>());
         let stream_name = self.stream.clone();
-        let mut client = line.contact.client.clone();
+        let mut client = connection.node_client.client.clone();
         if self.by_name {
             let message =
                 ReadSingleShardStreamRequest { reader_id, stream_name, from, until, max_read_batches };
-            let call = async move { client.read_single_shard_stream(asking(message)).await };
-            return Batches::ByName(Incoming::new(line.clone(), call));
+            let call = async move { client.read_single_shard_stream(request_with_extensions(message)).await };
+            return Batches::ByName(Incoming::new(connection.clone(), call));
         }
         let shard_id = self.shard;
         let message =
             ReadShardStreamRequest { reader_id, shard_id, from, max_read_batches, until, stream_name };
         if is_shared {
-            return Batches::Shared(multiplex::read(line, message));
+            return Batches::Shared(multiplex::read(connection, message));
         }
-        let call = async move { client.read_shard_stream(asking(message)).await };
-        Batches::ById(Incoming::new(line.clone(), call))
+        let call = async move { client.read_shard_stream(request_with_extensions(message)).await };
+        Batches::ById(Incoming::new(connection.clone(), call))
     }
 
     /// Whether a batch predates the start time. Servers resolve the time when the call arrives, so a future
@@ -131,7 +131,7 @@ impl ShardSource {
         let Some(last) = batch.ids().last() else { return Ok(false) };
         self.progress.advance(*last);
         self.connections.count(&batch);
-        self.queue.push(self.lane, batch);
+        self.queue.push(self.queue_index, batch);
         if let Some(left) = &mut self.left {
             *left = left.saturating_sub(1);
             return Ok(*left == 0);
@@ -145,41 +145,41 @@ impl Source for ShardSource {
         if self.left == Some(0) {
             return Step::Done;
         }
-        let line = match self.connections.for_shard(self.shard).await {
-            Ok(line) => line,
+        let connection = match self.connections.for_shard(self.shard).await {
+            Ok(connection) => connection,
             Err(error) => return Step::Lost(error),
         };
         self.progress.begin_call();
-        let (mut batches, began) = (self.call(&line, self.shares_calls(&line)), Instant::now());
+        let (mut batches, began) = (self.call(&connection, self.shares_calls(&connection)), Instant::now());
         loop {
-            if !line.room(&self.queue, self.lane).await {
+            if !connection.room(&self.queue, self.queue_index).await {
                 return Step::Done;
             }
             let next = batches.next().await;
-            *progress |= line.has_served_since(began);
+            *progress |= connection.has_served_since(began);
             let received = match next {
                 Ok(Some(received)) => received,
                 Ok(None) if self.bounds.until.is_some() => return Step::Done,
                 Err(_) if matches!(&batches, Batches::Shared(read) if read.is_refused) => {
                     self.progress.begin_call();
-                    batches = self.call(&line, false);
+                    batches = self.call(&connection, false);
                     continue;
                 }
                 // An unbounded read ends only if the server goes away. `max_batches` is handled below.
                 Ok(None) => {
                     let error = Error::new(ErrorKind::Unavailable, "read")
-                        .with_node(&line.node)
+                        .with_node(&connection.node)
                         .with_message("the server ended the read");
-                    return self.connections.lost(self.shard, &line, error).await;
+                    return self.connections.lost(self.shard, &connection, error).await;
                 }
-                Err(error) => return self.connections.lost(self.shard, &line, error).await,
+                Err(error) => return self.connections.lost(self.shard, &connection, error).await,
             };
             let before = self.progress.start();
             for received in received {
                 match self.deliver(received, batches.reports_gaps()) {
                     Ok(false) => {}
                     Ok(true) => return Step::Done,
-                    Err(error) => return Step::Lost(error.with_node(&line.node)),
+                    Err(error) => return Step::Lost(error.with_node(&connection.node)),
                 }
             }
             *progress |= self.progress.start() != before;

@@ -37,16 +37,16 @@ pub(super) trait Source: Send {
     fn shard(&self) -> (&str, u64);
 }
 
-/// Runs a source to its end in lane `lane` of `queue`.
-pub(super) async fn run(mut source: impl Source, cluster: Cluster, queue: Arc<Prefetch>, lane: usize) {
+/// Runs a source to its end in lane `queue_index` of `queue`.
+pub(super) async fn run(mut source: impl Source, cluster: Cluster, queue: Arc<Prefetch>, queue_index: usize) {
     // A task dropped with its runtime must not leave a reader waiting.
-    let mut ending = Ending { queue, lane, resource: source.resource(), outcome: None };
+    let mut ending = Ending { queue, queue_index, resource: source.resource(), outcome: None };
     ending.outcome = Some(drive(&mut source, &cluster).await);
 }
 
 async fn drive(source: &mut impl Source, cluster: &Cluster) -> Result<()> {
     let policy = cluster.retry_policy().unlimited();
-    let mut pauses = policy.backoff(rand::random::<f64>);
+    let mut delays = policy.backoff(rand::random::<f64>);
     let mut since = Instant::now();
     let mut tries = 0;
     loop {
@@ -62,23 +62,23 @@ async fn drive(source: &mut impl Source, cluster: &Cluster) -> Result<()> {
             return Ok(());
         }
         if progress {
-            pauses = policy.backoff(rand::random::<f64>);
+            delays = policy.backoff(rand::random::<f64>);
             since = Instant::now();
             tries = 0;
         }
         tries += 1;
         let hopeless = match RetryClass::of(&error) {
             RetryClass::Final => true,
-            RetryClass::Odd => tries >= MAX_UNEXPECTED_ERRORS,
+            RetryClass::Unexpected => tries >= MAX_UNEXPECTED_ERRORS,
             RetryClass::Transient => since.elapsed() >= MAX_OUTAGE,
         };
         if hopeless {
             return Err(error.with_resource(source.resource()).with_tries(tries, since.elapsed()));
         }
-        let pause = pauses.next().unwrap_or(policy.max);
-        tracing::debug!(resource = %source.resource(), %error, ?pause, "reader resumes");
+        let delay = delays.next().unwrap_or(policy.max);
+        tracing::debug!(resource = %source.resource(), %error, pause = ?delay, "reader resumes");
         cluster.metrics().reader_reconnects.add(1);
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(delay).await;
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) enum RetryClass {
     /// The error is permanent.
     Final,
     /// The error is unexpected, but may be transient.
-    Odd,
+    Unexpected,
     /// The error is transient.
     Transient,
 }
@@ -106,7 +106,7 @@ impl RetryClass {
             | ErrorKind::Closed
             | ErrorKind::Codec => RetryClass::Final,
             ErrorKind::FailedPrecondition if !error.is_retryable() => RetryClass::Final,
-            ErrorKind::Internal | ErrorKind::Overloaded => RetryClass::Odd,
+            ErrorKind::Internal | ErrorKind::Overloaded => RetryClass::Unexpected,
             _ => RetryClass::Transient,
         }
     }
@@ -114,7 +114,7 @@ impl RetryClass {
 
 struct Ending {
     queue: Arc<Prefetch>,
-    lane: usize,
+    queue_index: usize,
     resource: String,
     outcome: Option<Result<()>>,
 }
@@ -122,7 +122,7 @@ struct Ending {
 impl Drop for Ending {
     fn drop(&mut self) {
         match self.outcome.take() {
-            Some(Ok(())) => self.queue.finish(self.lane),
+            Some(Ok(())) => self.queue.finish(self.queue_index),
             Some(Err(error)) => self.queue.fail(error),
             None => self.queue.fail(
                 Error::new(ErrorKind::Closed, "read")
@@ -140,13 +140,13 @@ mod tests {
 
     #[test]
     fn a_lost_connection_is_a_matter_of_time_and_a_missing_shard_is_not() {
-        let verdict = |code| RetryClass::of(&Error::from_status("read", &Status::new(code, "x")));
+        let class_of = |code| RetryClass::of(&Error::from_status("read", &Status::new(code, "x")));
         for code in [Code::Unavailable, Code::Cancelled, Code::Aborted, Code::DeadlineExceeded] {
-            assert_eq!(verdict(code), RetryClass::Transient, "{code:?}");
+            assert_eq!(class_of(code), RetryClass::Transient, "{code:?}");
         }
         for code in [Code::NotFound, Code::InvalidArgument, Code::Unauthenticated, Code::FailedPrecondition] {
-            assert_eq!(verdict(code), RetryClass::Final, "{code:?}");
+            assert_eq!(class_of(code), RetryClass::Final, "{code:?}");
         }
-        assert_eq!(verdict(Code::Internal), RetryClass::Odd);
+        assert_eq!(class_of(Code::Internal), RetryClass::Unexpected);
     }
 }

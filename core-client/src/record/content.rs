@@ -101,16 +101,16 @@ impl BatchContent {
 
     /// Creates owned records whose payloads share the buffer.
     pub(super) fn to_records(&self, ids: &[RecordId], publish_time_ms: i64) -> Vec<ReceivedRecord> {
-        let record = |(id, place): (&RecordId, &RecordLocation)| ReceivedRecord {
+        let record = |(id, location): (&RecordId, &RecordLocation)| ReceivedRecord {
             id: *id,
-            key: self.key_of(place).to_owned(),
+            key: self.key_of(location).to_owned(),
             attributes: self
-                .attributes_of(place)
+                .attributes_of(location)
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect(),
             publish_time_ms,
-            kind: place.kind,
-            payload: self.bytes.slice(place.payload()),
+            kind: location.kind,
+            payload: self.bytes.slice(location.payload()),
         };
         ids.iter().zip(&self.records).map(record).collect()
     }
@@ -126,7 +126,7 @@ impl BatchContent {
         while let Some((number, field)) = fields.next().map_err(|reason| format!("{reason} in the batch"))? {
             if number == codec::BATCH_RECORDS {
                 let index = content.records.len();
-                let record = field.part().and_then(|record| content.place(&bytes, record));
+                let record = field.part().and_then(|record| content.locate(&bytes, record));
                 let record = record.map_err(|reason| format!("record {index}: {reason}"))?;
                 content.records.push(record);
             }
@@ -145,28 +145,28 @@ impl BatchContent {
         Ok(())
     }
 
-    fn place(&mut self, bytes: &[u8], record: Part) -> Result<RecordLocation, &'static str> {
-        let mut place = RecordLocation { kind: PayloadKind::HRecord, ..RecordLocation::default() };
+    fn locate(&mut self, bytes: &[u8], record: Part) -> Result<RecordLocation, &'static str> {
+        let mut location = RecordLocation { kind: PayloadKind::HRecord, ..RecordLocation::default() };
         let first = self.attributes.len();
         let mut fields = Fields { bytes, rest: record };
         while let Some((number, field)) = fields.next()? {
             match number {
-                codec::RECORD_HEADER => self.read_header(bytes, field.part()?, &mut place)?,
-                codec::RECORD_PAYLOAD => place.payload = field.part()?,
+                codec::RECORD_HEADER => self.read_header(bytes, field.part()?, &mut location)?,
+                codec::RECORD_PAYLOAD => location.payload = field.part()?,
                 _ => {}
             }
         }
         if self.attributes.len() > first {
-            place.attributes = self.sort_attributes(bytes, first);
+            location.attributes = self.sort_attributes(bytes, first);
         }
-        Ok(place)
+        Ok(location)
     }
 
     fn read_header(
         &mut self,
         bytes: &[u8],
         header: Part,
-        place: &mut RecordLocation,
+        location: &mut RecordLocation,
     ) -> Result<(), &'static str> {
         let mut fields = Fields { bytes, rest: header };
         while let Some((number, field)) = fields.next()? {
@@ -174,9 +174,9 @@ impl BatchContent {
                 codec::HEADER_FLAG => {
                     // Protobuf reads an enum as 32 bits.
                     let is_raw = field.number()? as u32 == codec::FLAG_RAW as u32;
-                    place.kind = if is_raw { PayloadKind::Raw } else { PayloadKind::HRecord };
+                    location.kind = if is_raw { PayloadKind::Raw } else { PayloadKind::HRecord };
                 }
-                codec::HEADER_KEY => place.key = field.text(bytes)?,
+                codec::HEADER_KEY => location.key = field.text(bytes)?,
                 codec::HEADER_ATTRIBUTES => {
                     let mut pair = [Part::default(); 2];
                     let mut fields = Fields { bytes, rest: field.part()? };
@@ -284,10 +284,15 @@ mod tests {
     type Plain = (String, Vec<u8>, bool, Vec<(String, String)>);
 
     fn found(content: &BatchContent) -> Vec<Plain> {
-        let plain = |place: &RecordLocation| {
-            let attributes = content.attributes_of(place).map(|(name, value)| (name.into(), value.into()));
-            let payload = content.bytes()[place.payload()].to_vec();
-            (content.key_of(place).into(), payload, place.kind() == PayloadKind::Raw, attributes.collect())
+        let plain = |location: &RecordLocation| {
+            let attributes = content.attributes_of(location).map(|(name, value)| (name.into(), value.into()));
+            let payload = content.bytes()[location.payload()].to_vec();
+            (
+                content.key_of(location).into(),
+                payload,
+                location.kind() == PayloadKind::Raw,
+                attributes.collect(),
+            )
         };
         content.records().iter().map(plain).collect()
     }
@@ -341,8 +346,8 @@ mod tests {
         for (record, reason) in cases {
             let bytes = batch_of(record);
             assert_eq!(expected(&bytes), None);
-            let told = BatchContent::new(bytes.into()).unwrap_err();
-            assert_eq!(told, reason);
+            let error = BatchContent::new(bytes.into()).unwrap_err();
+            assert_eq!(error, reason);
         }
     }
 
@@ -361,8 +366,8 @@ mod tests {
             };
             let batch = BatchHStreamRecords { records: records.into_iter().map(record).collect() };
             let mut bytes = batch.encode_to_vec();
-            for (place, byte) in changes.into_iter().filter(|_| !bytes.is_empty()).collect::<Vec<_>>() {
-                let at = place.index(bytes.len());
+            for (location, byte) in changes.into_iter().filter(|_| !bytes.is_empty()).collect::<Vec<_>>() {
+                let at = location.index(bytes.len());
                 bytes[at] = byte;
             }
             let content = BatchContent::new(bytes.clone().into()).ok();

@@ -65,7 +65,7 @@ impl HRecord {
         let json = serde_json::to_value(value)
             .map_err(|error| invalid(format!("the value has no JSON form: {error}")))?;
         let fields = match json {
-            Json::Object(members) => structure::of_exact(members),
+            Json::Object(entries) => structure::of_exact(entries),
             _ => Err(Refused::NotObject),
         };
         fields
@@ -158,8 +158,8 @@ fn path_of(rounded: &Rounded, member: &str, value: &Json) -> Option<FieldPath> {
             .iter()
             .enumerate()
             .find_map(|(index, item)| Some(path_of(rounded, member, item)?.in_item(index))),
-        Json::Object(members) => {
-            members.iter().find_map(|(name, value)| Some(path_of(rounded, name, value)?.in_field(name)))
+        Json::Object(entries) => {
+            entries.iter().find_map(|(name, value)| Some(path_of(rounded, name, value)?.in_field(name)))
         }
         _ => None,
     }

@@ -24,13 +24,13 @@ const RESULT_GRACE: Duration = Duration::from_millis(250);
 #[derive(Debug, Clone)]
 pub(crate) struct CallLimit {
     end: Instant,
-    is_kept: Arc<AtomicBool>,
+    is_enforced: Arc<AtomicBool>,
 }
 
 impl CallLimit {
     /// Creates a deadline `limit` from now.
     pub fn new(limit: Duration) -> Self {
-        CallLimit { end: Instant::now() + limit.min(MAX_DURATION), is_kept: Arc::default() }
+        CallLimit { end: Instant::now() + limit.min(MAX_DURATION), is_enforced: Arc::default() }
     }
 
     /// Runs `call` with `limit` as its task-local deadline.
@@ -41,7 +41,7 @@ impl CallLimit {
     /// Returns the deadline of the current call, if it has one. The code that calls this must enforce the deadline.
     pub fn end() -> Option<Instant> {
         let limit = LIMIT.try_with(Clone::clone).ok().flatten()?;
-        limit.is_kept.store(true, Ordering::Relaxed);
+        limit.is_enforced.store(true, Ordering::Relaxed);
         Some(limit.end)
     }
 
@@ -65,7 +65,7 @@ impl CallLimit {
     /// Waits until the deadline has passed, plus a grace period if the call enforces the deadline itself.
     pub async fn exceeded(&self) {
         sleep_until(self.end).await;
-        if self.is_kept.load(Ordering::Relaxed) {
+        if self.is_enforced.load(Ordering::Relaxed) {
             sleep(RESULT_GRACE).await;
         }
     }

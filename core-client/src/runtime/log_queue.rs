@@ -69,7 +69,7 @@ struct Shared {
     /// Wakes a thread that is blocked in `wait_next`.
     awake: Condvar,
     capacity: usize,
-    least: LogLevel,
+    min_level: LogLevel,
     /// The replacement queue in a forked child.
     in_child: OnceLock<LogQueue>,
 }
@@ -82,14 +82,14 @@ struct State {
 }
 
 impl LogQueue {
-    /// Creates a queue for up to `capacity` lines (at least 1) of level `least` or above.
-    pub fn new(capacity: usize, least: LogLevel) -> Self {
+    /// Creates a queue for up to `capacity` lines (at least 1) of level `min_level` or above.
+    pub fn new(capacity: usize, min_level: LogLevel) -> Self {
         LogQueue(Arc::new(Shared {
             state: Mutex::default(),
             arrived: Notify::new(),
             awake: Condvar::new(),
             capacity: capacity.max(1),
-            least,
+            min_level,
             in_child: OnceLock::new(),
         }))
     }
@@ -99,7 +99,7 @@ impl LogQueue {
     pub fn after_fork(&self) {
         let old = self.shared();
         // Only the forking thread exists in the child, so the cell is still empty.
-        let _ = old.in_child.set(LogQueue::new(old.capacity, old.least));
+        let _ = old.in_child.set(LogQueue::new(old.capacity, old.min_level));
     }
 
     fn shared(&self) -> &Shared {
@@ -202,7 +202,7 @@ impl LogQueue {
     fn wants(&self, metadata: &Metadata<'_>) -> bool {
         let level = LogLevel::of(metadata.level());
         let ours = metadata.target().starts_with("hstreamdb");
-        level >= self.shared().least && (ours || level >= LogLevel::Warn)
+        level >= self.shared().min_level && (ours || level >= LogLevel::Warn)
     }
 }
 

@@ -185,8 +185,8 @@ impl From<Json> for Value {
             },
             Json::String(text) => Value::Text(text),
             Json::Array(values) => Value::List(values.into_iter().map(Value::from).collect()),
-            Json::Object(members) => {
-                Value::Map(members.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+            Json::Object(entries) => {
+                Value::Map(entries.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
             }
         }
     }

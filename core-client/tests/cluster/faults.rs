@@ -165,8 +165,8 @@ async fn a_node_that_stood_still_tells_no_old_checkpoint() {
     for answer in asked.await.unwrap() {
         // A rejection is also valid.
         let Ok(answer) = answer else { continue };
-        let told: Vec<u64> = answer.into_inner().offsets.iter().map(|offset| offset.batch_id).collect();
-        assert!(told.iter().all(|batch| *batch >= after), "{told:?} after {after} had been told");
+        let reported: Vec<u64> = answer.into_inner().offsets.iter().map(|offset| offset.batch_id).collect();
+        assert!(reported.iter().all(|batch| *batch >= after), "{reported:?} after {after} had been told");
     }
     client.close(READY).await.unwrap();
     cluster.shutdown().await;

@@ -23,10 +23,10 @@ async fn a_consumer_that_can_only_be_passed_on_stays_and_says_who_serves_it() {
     let proxy = RpcProxy::start(other.port()).await.unwrap();
     let client = Client::connect(&format!("hstream://127.0.0.1:{}", proxy.port())).await.unwrap();
     let served = Arc::<Mutex<Option<String>>>::default();
-    let told = served.clone();
+    let reported = served.clone();
     let consumer = client.consumer("sub").probe_interval(Duration::from_millis(50)).on_event(move |event| {
         if let ConsumerEvent::Connected { node, .. } = event {
-            *told.lock().unwrap() = Some(node.clone());
+            *reported.lock().unwrap() = Some(node.clone());
         }
     });
     let consumer = consumer.start().await.unwrap();

@@ -179,13 +179,13 @@ async fn append(
     stop: CancellationToken,
 ) {
     let lane = history.lane(Promise::ExactlyOnce);
-    let mut turn = 0;
+    let mut round = 0;
     while !stop.is_cancelled() {
         let mut waiting = Vec::new();
         for _ in 0..5 {
             let record = history.invoke(lane);
-            turn += 1;
-            let content = Record::raw(payload(record, 60)).with_key(format!("key-{}", turn % 7));
+            round += 1;
+            let content = Record::raw(payload(record, 60)).with_key(format!("key-{}", round % 7));
             waiting.push((record, producer.append(content).await.unwrap()));
         }
         for (record, receipt) in waiting {

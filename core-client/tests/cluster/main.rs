@@ -12,6 +12,6 @@ use tokio::sync::{Mutex, MutexGuard};
 
 /// Runs one cluster at a time. Concurrent clusters would slow each other down and cause false suspicions.
 async fn alone() -> MutexGuard<'static, ()> {
-    static TURN: OnceLock<Mutex<()>> = OnceLock::new();
-    TURN.get_or_init(Mutex::default).lock().await
+    static SERIAL: OnceLock<Mutex<()>> = OnceLock::new();
+    SERIAL.get_or_init(Mutex::default).lock().await
 }

@@ -260,7 +260,7 @@ async fn a_consumer_that_is_not_read_attaches_again_and_hands_its_acks_in() {
     })
     .await;
     assert_eq!(consumer.state(), ConsumerState::Connected);
-    assert!(consumer.stats().buffered_batches >= 2, "nobody has taken anything");
+    assert!(consumer.stats().buffered_batches >= 2, "no batch has been taken");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -47,7 +47,7 @@ struct Ledger {
 }
 
 impl Ledger {
-    fn tell(&self, record: u64, result: &Result<RecordId>) {
+    fn sender(&self, record: u64, result: &Result<RecordId>) {
         let outcome = match result {
             Ok(stored) => Outcome::Stored(id(*stored)),
             Err(error) if error.may_have_been_applied() => Outcome::Unknown,
@@ -58,16 +58,16 @@ impl Ledger {
 
     fn tell_all(&self, records: &[u64], outcome: &AppendOutcome) {
         assert_eq!(outcome.ids.len(), records.len(), "one place per record");
-        let mut told = vec![false; records.len()];
-        for (place, stored) in outcome.ids.iter().enumerate().filter_map(|(at, id)| Some((at, (*id)?))) {
-            told[place] = true;
-            self.tell(records[place], &Ok(stored));
+        let mut reported = vec![false; records.len()];
+        for (position, stored) in outcome.ids.iter().enumerate().filter_map(|(at, id)| Some((at, (*id)?))) {
+            reported[position] = true;
+            self.sender(records[position], &Ok(stored));
         }
         for (range, error) in &outcome.errors {
-            for place in range.clone() {
+            for position in range.clone() {
                 // A record with both an id and an error is reported twice, which the checker detects.
-                told[place] = true;
-                self.tell(records[place], &Err(error.clone()));
+                reported[position] = true;
+                self.sender(records[position], &Err(error.clone()));
             }
         }
     }
@@ -228,7 +228,7 @@ impl Caller {
         match self.producer.append(record).await {
             Ok(receipt) => {
                 self.accept(1);
-                self.await_answer(receipt, move |ledger, result| ledger.tell(number, &result));
+                self.await_answer(receipt, move |ledger, result| ledger.sender(number, &result));
             }
             Err(error) => self.refused(number, &error),
         }
@@ -239,7 +239,7 @@ impl Caller {
         match self.producer.try_append(record) {
             Ok(receipt) => {
                 self.accept(1);
-                self.await_answer(receipt, move |ledger, result| ledger.tell(number, &result));
+                self.await_answer(receipt, move |ledger, result| ledger.sender(number, &result));
             }
             Err(error) => self.refused(number, &error),
         }
@@ -265,9 +265,9 @@ impl Caller {
         let (numbers, batch) = self.batch();
         let ledger = self.ledger.clone();
         ledger.open.fetch_add(1, Ordering::AcqRel);
-        let told = numbers.clone();
+        let reported = numbers.clone();
         let done = Box::new(move |outcome: AppendOutcome| {
-            ledger.tell_all(&told, &outcome);
+            ledger.tell_all(&reported, &outcome);
             ledger.open.fetch_sub(1, Ordering::AcqRel);
         });
         match self.producer.try_append_many(batch, done) {
@@ -289,7 +289,7 @@ impl Caller {
             None => self.ledger.history.resolve(number, Outcome::Failed),
             Some(Ok(receipt)) => {
                 self.accept(1);
-                self.await_answer(receipt, move |ledger, result| ledger.tell(number, &result));
+                self.await_answer(receipt, move |ledger, result| ledger.sender(number, &result));
             }
             Some(Err(error)) => self.refused(number, &error),
         }

@@ -89,30 +89,35 @@ impl Script {
     }
 
     fn answer(&self, method: &str) -> Option<Vec<u8>> {
-        let told = self.0.lock().unwrap();
+        let reported = self.0.lock().unwrap();
         match method {
             "DescribeCluster" => {
                 let running =
                     |status: &&api::ServerNodeStatus| status.state == api::NodeState::Running as i32;
                 let answer = api::DescribeClusterResponse {
                     protocol_version: "0.1.0".into(),
-                    server_nodes: told.nodes.iter().filter(running).filter_map(|s| s.node.clone()).collect(),
-                    server_nodes_status: told.nodes.clone(),
+                    server_nodes: reported
+                        .nodes
+                        .iter()
+                        .filter(running)
+                        .filter_map(|s| s.node.clone())
+                        .collect(),
+                    server_nodes_status: reported.nodes.clone(),
                     cluster_up_time: 1,
                 };
                 Some(answer.encode_to_vec())
             }
             "LookupShard" => {
-                let answer = api::LookupShardResponse { shard_id: 0, server_node: told.owner.clone() };
-                told.owner.as_ref().map(|_| answer.encode_to_vec())
+                let answer = api::LookupShardResponse { shard_id: 0, server_node: reported.owner.clone() };
+                reported.owner.as_ref().map(|_| answer.encode_to_vec())
             }
-            "LookupResource" => told.owner.as_ref().map(Message::encode_to_vec),
+            "LookupResource" => reported.owner.as_ref().map(Message::encode_to_vec),
             "LookupSubscription" => {
                 let answer = api::LookupSubscriptionResponse {
                     subscription_id: String::new(),
-                    server_node: told.owner.clone(),
+                    server_node: reported.owner.clone(),
                 };
-                told.owner.as_ref().map(|_| answer.encode_to_vec())
+                reported.owner.as_ref().map(|_| answer.encode_to_vec())
             }
             _ => None,
         }

@@ -27,7 +27,7 @@ RATE, SECONDS = 1_000, 5
 STEADY, FAULT_SECONDS = 5, 30
 FORMS = {True: "synced on a majority before a record is confirmed", False: "default settings for syncs"}
 
-Figures = Dict[str, Dict[str, List[List[float]]]]
+Measurements = Dict[str, Dict[str, List[List[float]]]]
 
 
 class Cluster(NamedTuple):
@@ -76,34 +76,34 @@ def run(command: List[str], cluster: Cluster, *arguments: int) -> Dict[str, List
 
 def measure(
     commands: Dict[str, List[str]], clusters: Dict[str, Cluster], rounds: int, *arguments: int, warm_up: bool = False
-) -> Figures:
+) -> Measurements:
     """Measures the throughput of the clusters in alternating rounds."""
-    figures: Figures = {name: {} for name in clusters}
-    for turn in range(-1 if warm_up else 0, rounds):
-        for name in clusters if turn % 2 == 0 else reversed(list(clusters)):
+    measurements: Measurements = {name: {} for name in clusters}
+    for round_index in range(-1 if warm_up else 0, rounds):
+        for name in clusters if round_index % 2 == 0 else reversed(list(clusters)):
             for work, found in run(commands[name], clusters[name], *arguments).items():
-                if turn >= 0:
-                    figures[name].setdefault(work, []).append(found)
-    return figures
+                if round_index >= 0:
+                    measurements[name].setdefault(work, []).append(found)
+    return measurements
 
 
-def show_rates(size: int, figures: Figures) -> None:
+def show_rates(size: int, measurements: Measurements) -> None:
     print("Records of %d bytes: thousands a second (lowest to highest); CPU of client + servers, µs a record" % size)
     print("%-12s%26s%26s%18s%18s" % ("", "append", "consume with acks", "CPU of appending", "of consuming"))
-    for name, works in figures.items():
+    for name, works in measurements.items():
         cells = []
         for work in ("append", "consume"):
             rates = [found[0] / 1000 for found in works[work]]
             cells.append("%.0f %15s" % (median(rates), "(%.0f to %.0f)" % (min(rates), max(rates))))
         for work in ("append", "consume"):
-            cells.append("%.2f + %.2f" % tuple(median(found[place] for found in works[work]) for place in (1, 2)))
+            cells.append("%.2f + %.2f" % tuple(median(found[index] for found in works[work]) for index in (1, 2)))
         print("%-12s%26s%26s%18s%18s" % (name, *cells))
 
 
-def show_latency(size: int, rate: int, figures: Figures) -> None:
+def show_latency(size: int, rate: int, measurements: Measurements) -> None:
     print("%d records of %d bytes a second, milliseconds: median, 99 of 100; of all rounds the median" % (rate, size))
-    for name, works in figures.items():
-        cells = [median(found[place] for found in works[work]) for work in ("append", "delivery") for place in (0, 1)]
+    for name, works in measurements.items():
+        cells = [median(found[index] for found in works[work]) for work in ("append", "delivery") for index in (0, 1)]
         print("%-12suntil stored %.1f, %.1f; until delivered %.1f, %.1f" % (name, *cells))
 
 
@@ -148,27 +148,27 @@ def pauses(fault: Fault, command: List[str], cluster: Cluster) -> List[float]:
         address = client.stdout.readline().strip()
         time.sleep(STEADY)
         fault.victim(cluster, address).process.kill()
-        told = client.stdout.read()
+        reported = client.stdout.read()
     if client.returncode != 0:
         raise SystemExit("compare: the clients have failed when a server was killed")
-    found = json.loads(told)
+    found = json.loads(reported)
     return [found[work][2] / 1000 for work in ("append", "delivery")]
 
 
 def show_faults(settings: argparse.Namespace, folder: str, commands: Dict[str, List[str]]) -> Dict[str, Any]:
     """Measures each fault on a new cluster, because a killed server changes the cluster."""
     print("\nA server is killed, seconds without a confirmed append; without a delivered record (lowest to highest)")
-    figures: Dict[str, List[List[float]]] = {fault.name: [] for fault in FAULTS if fault.of in commands}
-    for turn in range(settings.rounds):
-        for place, fault in enumerate(FAULTS):
-            if fault.name in figures:
-                own = os.path.join(folder, "fault-%d-%d" % (turn, place))
+    measurements: Dict[str, List[List[float]]] = {fault.name: [] for fault in FAULTS if fault.of in commands}
+    for round_index in range(settings.rounds):
+        for index, fault in enumerate(FAULTS):
+            if fault.name in measurements:
+                own = os.path.join(folder, "fault-%d-%d" % (round_index, index))
                 with start(fault.of, settings, own, synced=True) as cluster:
-                    figures[fault.name].append(pauses(fault, commands[fault.of], cluster))
-    for name, found in figures.items():
+                    measurements[fault.name].append(pauses(fault, commands[fault.of], cluster))
+    for name, found in measurements.items():
         cells = ["%.1f (%.1f to %.1f)" % (median(each), min(each), max(each)) for each in zip(*found)]
         print("%-38s%22s%22s" % (name, *cells))
-    return figures
+    return measurements
 
 
 def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:

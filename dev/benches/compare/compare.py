@@ -41,14 +41,14 @@ class Contender(NamedTuple):
     part: float = 1
 
 
-class Figure(NamedTuple):
+class Measurement(NamedTuple):
     """The results of one contender's rounds for one workload."""
 
     rate: List[float]
     cpu: List[float]
 
 
-Figures = Dict[str, Dict[str, Figure]]
+Measurements = Dict[str, Dict[str, Measurement]]
 
 
 def contenders(settings: argparse.Namespace) -> List[Contender]:
@@ -104,57 +104,57 @@ def run(command: List[str], count: int, size: int) -> Dict[str, List[float]]:
     if "append_buffered" in found:
         found["append with receipts"] = found.pop("append", [])
         found["append"] = found.pop("append_buffered")
-    return {name: figure for name, figure in found.items() if figure}
+    return {name: measurement for name, measurement in found.items() if measurement}
 
 
-def measure(size: int, running: Dict[str, servers.Server], settings: argparse.Namespace, folder: str) -> Figures:
+def measure(size: int, running: Dict[str, servers.Server], settings: argparse.Namespace, folder: str) -> Measurements:
     """Runs the contenders in turn. Only one server is active at a time, so that they do not interfere."""
     most, few = RECORDS.get(size, (max(1, 200 << 20) // size, max(1, 100 << 20) // size))
     count = settings.records or (few if settings.quick else most)
-    figures: Figures = {}
+    measurements: Measurements = {}
     taking_part = contenders(settings)
     # Warm-up, not measured: a newly started server is slower, especially on a JVM.
     for each in {each.server: each for each in taking_part}.values():
         run(each.command(running[each.server].address), round(count * each.part), size)
-    for turn in range(settings.rounds):
+    for round_index in range(settings.rounds):
         # Alternate the order, so that no contender always follows the same one.
-        for each in taking_part if turn % 2 == 0 else reversed(taking_part):
+        for each in taking_part if round_index % 2 == 0 else reversed(taking_part):
             server = running[each.server]
             before = server.cpu()
             records = round(count * each.part)
             found = run(each.command(server.address), records, size)
             found["server"] = [0, (server.cpu() - before) * 1e6 / records]
-            add(figures, each.name, found)
-        add(figures, LIMITS, run([settings.peers, "limits", folder], count, size))
-    return figures
+            add(measurements, each.name, found)
+        add(measurements, LIMITS, run([settings.peers, "limits", folder], count, size))
+    return measurements
 
 
-def add(figures: Figures, name: str, found: Dict[str, List[float]]) -> None:
+def add(measurements: Measurements, name: str, found: Dict[str, List[float]]) -> None:
     for work, (rate, cpu) in found.items():
-        figure = figures.setdefault(name, {}).setdefault(work, Figure([], []))
-        figure.rate.append(rate)
-        figure.cpu.append(cpu)
+        measurement = measurements.setdefault(name, {}).setdefault(work, Measurement([], []))
+        measurement.rate.append(rate)
+        measurement.cpu.append(cpu)
 
 
-def show(size: int, figures: Figures) -> None:
+def show(size: int, measurements: Measurements) -> None:
     print(
         "\nRecords of %d bytes: thousands a second (lowest to highest); CPU of the client, and of the server for both"
         % size
     )
     print("%-26s%26s%26s%16s%9s" % ("", "append", "consume with acks", "client", "server"))
-    for name, works in figures.items():
+    for name, works in measurements.items():
         if "append" not in works:
             continue
         cells = ["%s %15s" % thousands(works[work]) for work in ("append", "consume")]
         cpu = " / ".join("%.2f" % statistics.median(works[work].cpu) for work in ("append", "consume"))
         server = "%.2f" % statistics.median(works["server"].cpu)
         print("%-26s%26s%26s%16s%9s" % (name, *cells, cpu, server))
-    for name, works in figures.items():
+    for name, works in measurements.items():
         if "read" in works:
             print("%-26s%26s" % (name + ", reading", "%s %15s" % thousands(works["read"])))
-    for work, figure in figures[LIMITS].items():
-        print("%-26s%26s" % (work.replace("_", " "), "%s %15s" % thousands(figure)))
-    for line in ratios(figures):
+    for work, measurement in measurements[LIMITS].items():
+        print("%-26s%26s" % (work.replace("_", " "), "%s %15s" % thousands(measurement)))
+    for line in ratios(measurements):
         print(line)
 
 
@@ -183,14 +183,14 @@ def alone(settings: argparse.Namespace) -> Iterator[servers.Server]:
 
 def show_shards(size: int, settings: argparse.Namespace) -> None:
     """Compares few shards with many, using the same records with unique keys."""
-    figures: Figures = {}
+    measurements: Measurements = {}
     for _ in range(settings.rounds):
         for shards in (FEW_SHARDS, settings.shards):
             with alone(settings) as server:
                 arguments = [settings.yardstick, server.address, str(MANY_KEYS), str(size), str(shards)]
-                add(figures, "%d shards" % shards, json.loads(subprocess.check_output(arguments)))
+                add(measurements, "%d shards" % shards, json.loads(subprocess.check_output(arguments)))
     print("%d records with a key each, thousands a second: append, consume, read" % MANY_KEYS)
-    for name, works in figures.items():
+    for name, works in measurements.items():
         cells = ["%s %15s" % thousands(works[work]) for work in ("append_buffered", "consume", "read")]
         print("%-26s%26s%26s%26s" % (name, *cells))
 
@@ -214,22 +214,22 @@ def show_idle(settings: argparse.Namespace) -> None:
         raise SystemExit("compare: the idle clients failed")
 
 
-def thousands(figure: Figure) -> "tuple[str, str]":
-    low, high = min(figure.rate), max(figure.rate)
-    return "%.0f" % (statistics.median(figure.rate) / 1000), "(%.0f to %.0f)" % (low / 1000, high / 1000)
+def thousands(measurement: Measurement) -> "tuple[str, str]":
+    low, high = min(measurement.rate), max(measurement.rate)
+    return "%.0f" % (statistics.median(measurement.rate) / 1000), "(%.0f to %.0f)" % (low / 1000, high / 1000)
 
 
-def ratios(figures: Figures) -> List[str]:
+def ratios(measurements: Measurements) -> List[str]:
     """Prints the speed-up over each other system, and each language's overhead over the core."""
 
     def median(name: str, work: str, what: str = "rate") -> Optional[float]:
-        figure = figures.get(name, {}).get(work)
-        return statistics.median(getattr(figure, what)) if figure else None
+        measurement = measurements.get(name, {}).get(work)
+        return statistics.median(getattr(measurement, what)) if measurement else None
 
     lines = []
     for work in ("append", "consume"):
         core = median(CORE, work)
-        others = [name for name in figures if not name.startswith("HStreamDB") and median(name, work)]
+        others = [name for name in measurements if not name.startswith("HStreamDB") and median(name, work)]
         if core and others:
             parts = ["%.1f x %s" % (core / (median(name, work) or 1), name) for name in others]
             lines.append("%s: %s" % (work, ", ".join(parts)))
@@ -240,14 +240,14 @@ def ratios(figures: Figures) -> List[str]:
     for language in ("Python", "Node", "Erlang"):
         name = "HStreamDB, " + language
         both = [(work, median(name, work, "cpu"), median(CORE, work, "cpu")) for work in ("append", "consume")]
-        told = ["%s %.1f x" % (work, cpu / core) for work, cpu, core in both if cpu and core]
-        if told:
-            lines.append("CPU of %s, as multiples of the core: %s" % (language, ", ".join(told)))
+        reported = ["%s %.1f x" % (work, cpu / core) for work, cpu, core in both if cpu and core]
+        if reported:
+            lines.append("CPU of %s, as multiples of the core: %s" % (language, ", ".join(reported)))
     return lines
 
 
-def plain(works: Dict[str, Figure]) -> Dict[str, Dict[str, List[float]]]:
-    return {work: figure._asdict() for work, figure in works.items()}
+def plain(works: Dict[str, Measurement]) -> Dict[str, Dict[str, List[float]]]:
+    return {work: measurement._asdict() for work, measurement in works.items()}
 
 
 def machine() -> Dict[str, object]:
@@ -256,10 +256,10 @@ def machine() -> Dict[str, object]:
     return {"system": platform.platform(), "processor": ", ".join(sorted(models)), "processors": os.cpu_count()}
 
 
-def save(path: Optional[str], name: str, figures: Dict[Any, Any]) -> None:
+def save(path: Optional[str], name: str, measurements: Dict[Any, Any]) -> None:
     if path:
         with open(path, "w") as file:
-            json.dump({"machine": machine(), name: figures}, file, indent=1)
+            json.dump({"machine": machine(), name: measurements}, file, indent=1)
 
 
 def main() -> None:
@@ -310,7 +310,7 @@ def main() -> None:
         if settings.idle:
             show_idle(settings)
     bytes_of_records = {
-        size: {name: plain(works) for name, works in figures.items()} for size, figures in found.items()
+        size: {name: plain(works) for name, works in measurements.items()} for size, measurements in found.items()
     }
     save(settings.json, "bytes", bytes_of_records)
     if settings.plot:

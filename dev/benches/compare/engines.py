@@ -24,7 +24,7 @@ WHERE = "WHERE delay >= %d" % rows.LATE
 TOTALS = "COUNT(*) AS n, SUM(delay) AS total, MAX(delay) AS longest"
 WINDOW, FLINK_WINDOW = ("INTERVAL %s SECOND" % written % rows.WINDOW_SECONDS for written in ("%d", "'%d'"))
 
-Figures = Dict[str, Dict[str, List[float]]]
+Measurements = Dict[str, Dict[str, List[float]]]
 
 
 class Work(NamedTuple):
@@ -61,7 +61,7 @@ class Ours:
         os.mkdir(folder)
         self.server = servers.hstream(settings.sql_server, folder, http_port="0")
         self.rest, self.count, self.runs = Rest(self.server), count, 0
-        self.streams = {name: "rides%d" % place for place, name in enumerate(FORMS)}
+        self.streams = {name: "rides%d" % index for index, name in enumerate(FORMS)}
         for name, stream in self.streams.items():
             self.rest.sql("CREATE STREAM %s;" % stream)
             self.rest.fill(stream, rows.blocks(count, FORMS[name], "}"))
@@ -104,8 +104,8 @@ class Flink:
         parts = [os.path.join(folder, "rides", str(part)) for part in range(os.cpu_count() or 1)]
         os.makedirs(os.path.dirname(parts[0]))
         files = [open(part, "wb") for part in parts]
-        for place, block in enumerate(rows.blocks(count)):
-            files[place % len(files)].write(block)
+        for index, block in enumerate(rows.blocks(count)):
+            files[index % len(files)].write(block)
         for file in files:
             file.close()
         program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "flink", "Statements.java")
@@ -158,12 +158,12 @@ def check(found: float, expected: int) -> None:
         raise SystemExit("compare: the results have %d rows and not %d" % (found, expected))
 
 
-def measure(settings: argparse.Namespace, folder: str) -> Figures:
+def measure(settings: argparse.Namespace, folder: str) -> Measurements:
     """Measures CPU seconds per million rows, by workload and contender."""
     count = settings.records or (1_000_000 if settings.quick else 5_000_000)
     count = max(1, count // rows.ROWS_OF_BLOCK) * rows.ROWS_OF_BLOCK
     names = [name for name in (*FORMS, FLINK) if any(part.lower() in name.lower() for part in settings.only)]
-    figures: Figures = {work.name: {name: [] for name in names} for work in WORKS}
+    measurements: Measurements = {work.name: {name: [] for name in names} for work in WORKS}
     running: Dict[str, Any] = {}
     try:
         if set(names) & set(FORMS):
@@ -171,20 +171,20 @@ def measure(settings: argparse.Namespace, folder: str) -> Figures:
             running.update({name: ours for name in FORMS})
         if FLINK in names:
             running[FLINK] = Flink(settings, os.path.join(folder, "flink"), count)
-        for turn in range(settings.rounds + 1):
+        for round_index in range(settings.rounds + 1):
             for work in WORKS:
-                for name in names if turn % 2 == 0 else reversed(names):
+                for name in names if round_index % 2 == 0 else reversed(names):
                     used = running[name].run(name, work)
-                    if turn > 0:
-                        figures[work.name][name].append(used * 1e6 / count)
+                    if round_index > 0:
+                        measurements[work.name][name].append(used * 1e6 / count)
     finally:
         for each in running.values():
             each.stop()
     print("%g million rows as JSON, thousands of rows per second of CPU time (lowest to highest)" % (count / 1e6))
     for name in names:
-        cells = [rates(figures[work.name][name]) for work in WORKS]
+        cells = [rates(measurements[work.name][name]) for work in WORKS]
         print("%-26s%26s%26s" % (name, *cells))
-    return figures
+    return measurements
 
 
 def rates(used: List[float]) -> str:
@@ -194,8 +194,8 @@ def rates(used: List[float]) -> str:
 
 def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
     """Runs all SQL benchmarks."""
-    figures: Dict[str, Any] = dict(measure(settings, folder))
+    measurements: Dict[str, Any] = dict(measure(settings, folder))
     if any(part.lower() in OURS.lower() for part in settings.only):
-        figures["queries"] = show_queries(settings, folder)
-        figures["takeover"] = show_takeovers(settings, folder)
-    return figures
+        measurements["queries"] = show_queries(settings, folder)
+        measurements["takeover"] = show_takeovers(settings, folder)
+    return measurements

@@ -12,9 +12,9 @@ def draw(found: Dict[int, Dict[str, Dict[str, Any]]], core: str) -> str:
     """Draws a group of bars for each record size and workload."""
     parts: List[str] = []
     top = 10
-    for size, figures in found.items():
+    for size, measurements in found.items():
         for work, title in (("append", "appended"), ("consume", "consumed and acknowledged")):
-            rates = {name: statistics.median(works[work].rate) for name, works in figures.items() if work in works}
+            rates = {name: statistics.median(works[work].rate) for name, works in measurements.items() if work in works}
             if not rates:
                 continue
             top += 26

@@ -69,11 +69,11 @@ def free_port() -> int:
         return int(chosen.getsockname()[1])
 
 
-def hstream(program: str, folder: str, http_port: str = "none", place: Optional[List[str]] = None) -> Server:
+def hstream(program: str, folder: str, http_port: str = "none", cluster_flags: Optional[List[str]] = None) -> Server:
     """Starts a node. `place` holds the flags for the store and the other nodes, if any."""
     flags = ["--bind-address", "127.0.0.1", "--port", "0", "--http-port", http_port]
-    place = place or ["--internal-port", "0", "--data-dir", os.path.join(folder, "data")]
-    server = Server([program, *flags, *place], folder, re.compile("Cluster is ready!"))
+    cluster_flags = cluster_flags or ["--internal-port", "0", "--data-dir", os.path.join(folder, "data")]
+    server = Server([program, *flags, *cluster_flags], folder, re.compile("Cluster is ready!"))
     found = re.search(r"Server is started on port (\d+)", server.text())
     assert found, server.text()
     server.address = "hstream://127.0.0.1:" + found.group(1)
@@ -90,8 +90,8 @@ def hstream_nodes(program: str, folder: str, peers: List[Server], http_port: str
     def start(number: int) -> Server:
         own = os.path.join(folder, "node-%d" % number)
         os.mkdir(own)
-        place = ["--server-id", str(number), "--internal-port", str(ports[number - 1]), *common]
-        return hstream(program, own, http_port, place)
+        cluster_flags = ["--server-id", str(number), "--internal-port", str(ports[number - 1]), *common]
+        return hstream(program, own, http_port, cluster_flags)
 
     return together(start, len(peers))
 

@@ -76,7 +76,7 @@ def take_over(case: Case, settings: argparse.Namespace, folder: str) -> Dict[str
         for count in range(1, case.rows + 1):
             rest.fill("rides", lines)
             case.check(rest, count)
-        before = {place: node.memory() for place, node in nodes.items()}
+        before = {index: node.memory() for index, node in nodes.items()}
         nodes[owner].stop()
         killed = time.monotonic()
         rest.append("rides", {"id": 0, "a": 1})
@@ -102,8 +102,10 @@ def has_moved(rest: Rest, nodes: Dict[int, servers.Server], owner: int) -> bool:
 def show_takeovers(settings: argparse.Namespace, folder: str) -> Dict[str, List[Dict[str, float]]]:
     print("kill -9 of a query's node: seconds until another node has it, then until a new row is in the result")
     found = {}
-    for place, case in enumerate(cases(ROWS_OF_BLOCK if settings.quick else 1_000_000)):
-        folders = [os.path.join(folder, "takeover-%d-%d" % (place, turn)) for turn in range(settings.rounds)]
+    for index, case in enumerate(cases(ROWS_OF_BLOCK if settings.quick else 1_000_000)):
+        folders = [
+            os.path.join(folder, "takeover-%d-%d" % (index, round_index)) for round_index in range(settings.rounds)
+        ]
         rounds = found[case.name] = [take_over(case, settings, each) for each in folders]
         print("  %s, median (most):" % case.name)
         for what in rounds[0]:

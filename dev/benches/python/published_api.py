@@ -11,7 +11,7 @@ import hstreamdb
 from work import Clock, Received, payload, report
 
 
-class Told(hstreamdb.BufferedProducer.AppendCallback):
+class StoredCounter(hstreamdb.BufferedProducer.AppendCallback):
     stored = 0
 
     def on_success(self, stream_name, payloads, stream_keyid):
@@ -24,16 +24,16 @@ class Told(hstreamdb.BufferedProducer.AppendCallback):
 async def main(port, count, size, singles=500):
     records = [payload(number, size) for number in range(count)]
     async with await hstreamdb.insecure_client(port=port) as client:
-        stream, told = "bench-" + uuid.uuid4().hex, Told()
+        stream, reported = "bench-" + uuid.uuid4().hex, StoredCounter()
         await client.create_stream(stream)
         await client.create_subscription("sub-" + stream, stream, offset=hstreamdb.SpecialOffset.EARLIEST)
-        producer = client.new_producer(append_callback=told, size_trigger=256 * 1024, time_trigger=0.1)
+        producer = client.new_producer(append_callback=reported, size_trigger=256 * 1024, time_trigger=0.1)
         with Clock(count) as buffered:
             for each in records:
                 await producer.append(stream, each)
             await producer.wait_and_close()
-        if told.stored != count:
-            raise SystemExit("%d of %d records were told of" % (told.stored, count))
+        if reported.stored != count:
+            raise SystemExit("%d of %d records were told of" % (reported.stored, count))
 
         received = []
 

@@ -16,7 +16,7 @@ pub fn respell(text: &str, spell: impl Fn(&str) -> String) -> String {
     let parts = text
         .split('`')
         .enumerate()
-        .map(|(place, part)| if place % 2 == 1 && is_name(part) { spell(part) } else { part.to_owned() });
+        .map(|(index, part)| if index % 2 == 1 && is_name(part) { spell(part) } else { part.to_owned() });
     parts.collect::<Vec<_>>().join("`")
 }
 

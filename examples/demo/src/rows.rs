@@ -48,15 +48,15 @@ pub fn deal(source: &Path, repeat: u64, languages: &[&str], into: &Path) -> Resu
     let mut all = Tally::default();
     let looped = (0..repeat).flat_map(|_| &flights);
     for (sequence, flight) in looped.enumerate() {
-        let turn = sequence % languages.len();
+        let round = sequence % languages.len();
         let mut row = Map::new();
         row.insert("seq".into(), sequence.into());
-        row.insert("producer".into(), languages[turn].into());
+        row.insert("producer".into(), languages[round].into());
         row.insert("origin".into(), flight.origin.clone().into());
         row.extend(flight.rest.clone());
         let payload = serde_json::to_vec(&row)?;
         all.add(&flight.origin, &payload)?;
-        let (file, share) = &mut files[turn];
+        let (file, share) = &mut files[round];
         file.write_all(flight.origin.as_bytes())?;
         file.write_all(b"\t")?;
         file.write_all(&payload)?;

@@ -98,9 +98,9 @@ impl History {
             self.doubled_after_ack += usize::from(self.acked.contains(id));
             return Ok(());
         }
-        let place = self.order.get(key).and_then(|ids| ids.iter().position(|other| other == id)).unwrap_or(0);
-        if let Some(newest) = self.newest.insert(key.to_owned(), place) {
-            ensure!(place > newest, "record {id} of key {key:?} arrived after a later one");
+        let index = self.order.get(key).and_then(|ids| ids.iter().position(|other| other == id)).unwrap_or(0);
+        if let Some(newest) = self.newest.insert(key.to_owned(), index) {
+            ensure!(index > newest, "record {id} of key {key:?} arrived after a later one");
         }
         Ok(())
     }

@@ -88,9 +88,9 @@ class _Chunk:
             record.record_id = record_id
             made.append(record)
         if self.others:
-            for place in range(start, end):
-                if place in self.others:
-                    made[place - start].payload = self.others[place]
+            for index in range(start, end):
+                if index in self.others:
+                    made[index - start].payload = self.others[index]
         return made
 
 
@@ -129,8 +129,8 @@ class BufferedProducer:
         self._callback = append_callback
         self._largest = size_trigger if size_trigger > 0 else sys.maxsize
         self._options = _options(size_trigger, time_trigger, retry_count, retry_max_delay, compresstype, compresslevel)
-        self._lanes: Dict[str, _Lane] = {}
-        self._opening: Dict[str, "asyncio.Future[_Lane]"] = {}
+        self._writers: Dict[str, _StreamWriter] = {}
+        self._opening: Dict[str, "asyncio.Future[_StreamWriter]"] = {}
         self._closing: Optional["asyncio.Future[Any]"] = None
         self._closed = asyncio.Event()
         self._failure: Optional[Exception] = None
@@ -142,16 +142,16 @@ class BufferedProducer:
 
         Raises `PayloadTooBig` if the payload is larger than `size_trigger`.
         """
-        lane = self._lanes.get(stream_name)
-        if lane is None or self._closing is not None:
-            lane = await self._open(stream_name)
+        writer = self._writers.get(stream_name)
+        if writer is None or self._closing is not None:
+            writer = await self._open(stream_name)
         sent = payload if type(payload) is bytes else _encoded(payload)
         size = len(sent)
         if size > self._largest:
             raise PayloadTooBig("the payload has %d bytes, size_trigger is %d" % (size, self._largest))
         if key is not None and not isinstance(key, str):
             raise TypeError("key is a str or None, not %r" % (key,))
-        chunk = lane.chunk
+        chunk = writer.chunk
         payloads = chunk.payloads
         if sent is not payload:
             chunk.others[len(payloads)] = payload
@@ -160,14 +160,14 @@ class BufferedProducer:
         chunk.size += size
         count = len(payloads)
         if count >= _CHUNK or chunk.size >= _LARGEST_BATCH:
-            lane.hand_over()
-            await lane.accepted()
+            writer.hand_over()
+            await writer.accepted()
             return
         if count == 1:
-            lane.hand_over_soon()
+            writer.hand_over_soon()
         # Back-pressure: wait until the previous chunk is accepted. This record is already queued behind it.
-        if lane.is_full():
-            await lane.accepted()
+        if writer.is_full():
+            await writer.accepted()
 
     @published
     async def flush(self, stream_name: str, shard_id: int) -> None:
@@ -188,8 +188,8 @@ class BufferedProducer:
     @published
     async def flushall(self) -> None:
         """Sends all buffered records."""
-        for lane in list(self._lanes.values()):
-            await lane.flush(lambda producer: producer.flush())
+        for writer in list(self._writers.values()):
+            await writer.flush(lambda producer: producer.flush())
 
     async def close(self) -> None:
         """Stops accepting records and sends the buffered ones. Use `wait` to wait for the outcome."""
@@ -219,19 +219,19 @@ class BufferedProducer:
         if self._opening:
             # The appends that wait for these producers fail, but the producers still have to be closed.
             await asyncio.wait(list(self._opening.values()))
-        lanes = list(self._lanes.values())
-        for lane in lanes:
-            lane.hand_over()
-        await asyncio.gather(*[lane.close() for lane in lanes])
+        writers = list(self._writers.values())
+        for writer in writers:
+            writer.hand_over()
+        await asyncio.gather(*[writer.close() for writer in writers])
 
-    def _lane(self, stream_name: str) -> "_Lane":
-        lane = self._lanes.get(stream_name)
-        if lane is None:
+    def _lane(self, stream_name: str) -> "_StreamWriter":
+        writer = self._writers.get(stream_name)
+        if writer is None:
             raise ValueError("nothing was appended to the stream %r" % stream_name)
-        return lane
+        return writer
 
     @published
-    async def _open(self, stream_name: str) -> "_Lane":
+    async def _open(self, stream_name: str) -> "_StreamWriter":
         """Opens the producer of a stream. Concurrent callers share one attempt."""
         if self._closing is not None:
             raise ClosedError("the producer was closed")
@@ -240,19 +240,21 @@ class BufferedProducer:
             opening = asyncio.ensure_future(self._opened(stream_name))
             self._opening[stream_name] = opening
             opening.add_done_callback(lambda _: self._opening.pop(stream_name, None))
-        lane = await asyncio.shield(opening)
+        writer = await asyncio.shield(opening)
         if self._closing is not None:
             raise ClosedError("the producer was closed")
-        return lane
+        return writer
 
-    async def _opened(self, stream_name: str) -> "_Lane":
+    async def _opened(self, stream_name: str) -> "_StreamWriter":
         client = await self._connected()
-        lane = _Lane(stream_name, self._tell)
-        lane.producer = await client.producer(stream_name, on_batch=lane.told, **self._options)
-        self._lanes[stream_name] = lane
-        return lane
+        writer = _StreamWriter(stream_name, self._notify)
+        writer.producer = await client.producer(stream_name, on_batch=writer.on_batch, **self._options)
+        self._writers[stream_name] = writer
+        return writer
 
-    def _tell(self, stream_name: str, payloads: List[AppendPayload], shard_id: int, error: Optional[Exception]) -> None:
+    def _notify(
+        self, stream_name: str, payloads: List[AppendPayload], shard_id: int, error: Optional[Exception]
+    ) -> None:
         callback = self._callback
         if callback is None:
             if error is not None and self._failure is None:
@@ -264,7 +266,7 @@ class BufferedProducer:
             callback.on_fail(stream_name, payloads, shard_id, error)
 
 
-class _Lane:
+class _StreamWriter:
     """The records of one stream that are not yet submitted to the core or not yet reported by it."""
 
     producer: NewProducer
@@ -272,10 +274,10 @@ class _Lane:
     def __init__(
         self,
         stream: str,
-        tell: Callable[[str, List[AppendPayload], int, Optional[Exception]], None],
+        notify: Callable[[str, List[AppendPayload], int, Optional[Exception]], None],
     ) -> None:
         self._stream = stream
-        self._tell = tell
+        self._notify = notify
         #: Records not yet submitted.
         self.chunk = _Chunk()
         self._scheduled = False
@@ -324,11 +326,11 @@ class _Lane:
             self._refuse(tag, error)
             return
         del self._open[tag]
-        for place, (sent, key) in enumerate(zip(chunk.payloads, chunk.keys)):
+        for index, (sent, key) in enumerate(zip(chunk.payloads, chunk.keys)):
             self.chunk.payloads.append(sent)
             self.chunk.keys.append(key)
-            if place in chunk.others:
-                self.chunk.others[0] = chunk.others[place]
+            if index in chunk.others:
+                self.chunk.others[0] = chunk.others[index]
             self.hand_over()
 
     def _posted(self, tag: int, done: "asyncio.Future[None]") -> None:
@@ -340,8 +342,8 @@ class _Lane:
     def _refuse(self, tag: int, error: Exception) -> None:
         chunk = self._open.pop(tag, None)
         if chunk is not None:
-            told = as_published(error) if isinstance(error, HStreamError) else error
-            self._tell(self._stream, chunk.records(0, len(chunk.payloads), None), 0, told)
+            reported = as_published(error) if isinstance(error, HStreamError) else error
+            self._notify(self._stream, chunk.records(0, len(chunk.payloads), None), 0, reported)
 
     def is_full(self) -> bool:
         """Returns whether the last submitted chunk is still waiting for buffer space."""
@@ -357,7 +359,7 @@ class _Lane:
             # Cancelling this caller must not withdraw the records of other callers.
             await asyncio.wait([accepted])
 
-    def told(self, report: BatchReport) -> None:
+    def on_batch(self, report: BatchReport) -> None:
         """Maps a batch report back to its payloads and calls the callback."""
         payloads: List[AppendPayload] = []
         ids, at = report.ids, 0
@@ -371,7 +373,7 @@ class _Lane:
                     del self._open[tag]
             at += count
         error = report.error
-        self._tell(self._stream, payloads, report.shard_id, None if error is None else as_published(error))
+        self._notify(self._stream, payloads, report.shard_id, None if error is None else as_published(error))
 
     async def flush(self, flush: Callable[[NewProducer], Awaitable[None]]) -> None:
         """Submits the current chunk and starts a flush after the previous one. Failures go to the callback."""

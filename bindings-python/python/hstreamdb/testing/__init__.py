@@ -72,32 +72,32 @@ class Server:
         self._output: IO[bytes] = self._process.stdout
         self._log = ""
         try:
-            self._learn(self._answer())
+            self._store_info(self._answer())
         except BaseException:
             self._end()
             raise
 
     def kill(self) -> None:
         """Kills the server with SIGKILL to simulate a crash. Connections are refused until :meth:`restart`."""
-        self._tell("kill")
+        self._send_command("kill")
 
     def pause(self) -> None:
         """Freezes the server with SIGSTOP. Connections stay open, but it does not respond until :meth:`resume`."""
-        self._tell("pause")
+        self._send_command("pause")
 
     def resume(self) -> None:
         """Resumes a paused server."""
-        self._tell("resume")
+        self._send_command("resume")
 
     def restart(self) -> None:
         """Restarts the server with the same port and data. A running server is first stopped gracefully."""
-        self._learn(self._tell("restart"))
+        self._store_info(self._send_command("restart"))
 
     def stop(self) -> None:
         """Stops the server and removes its temporary folder. Idempotent."""
         if self._process.returncode is None:
             try:
-                self._tell("stop")
+                self._send_command("stop")
             finally:
                 self._end()
 
@@ -121,7 +121,7 @@ class Server:
     def __repr__(self) -> str:
         return "<hstreamdb.testing.Server %s>" % self.url
 
-    def _learn(self, values: Dict[str, str]) -> None:
+    def _store_info(self, values: Dict[str, str]) -> None:
         self.url = values["url"]
         self.http_url = values.get("http", "")
         self.port = int(values["port"])
@@ -129,7 +129,7 @@ class Server:
         self.data_dir = values["data-dir"]
         self._log = values["log"]
 
-    def _tell(self, command: str) -> Dict[str, str]:
+    def _send_command(self, command: str) -> Dict[str, str]:
         if self._process.returncode is not None:
             raise ServerError("cannot %s the server: it was stopped" % command)
         try:

@@ -58,13 +58,13 @@ impl Attempts {
         if !handover.begin(batch.len()).await {
             return Outcome::Unseen;
         }
-        let verdict = self.tries(batch.ids(), Some(&batch), |context| handler(batch.clone(), context)).await;
-        match verdict {
+        let outcome = self.tries(batch.ids(), Some(&batch), |context| handler(batch.clone(), context)).await;
+        match outcome {
             Outcome::Acknowledge => self.acknowledge(batch.ids()).await,
             Outcome::Unseen => handover.withdraw(batch.len()),
             Outcome::Leave | Outcome::Stop(_) => {}
         }
-        verdict
+        outcome
     }
 
     /// Passes the records of a batch to the handler one at a time.
@@ -81,11 +81,11 @@ impl Attempts {
                 if !handover.begin(batch.len()).await {
                     return Outcome::Unseen;
                 }
-                let verdict = self.give_up_on(Failure::unreadable(batch.ids(), error)).await;
-                if matches!(verdict, Outcome::Acknowledge) {
+                let outcome = self.give_up_on(Failure::unreadable(batch.ids(), error)).await;
+                if matches!(outcome, Outcome::Acknowledge) {
                     self.acknowledge(batch.ids()).await;
                 }
-                return verdict;
+                return outcome;
             }
         };
         let mut done = UnackedRecords::default();
@@ -101,8 +101,8 @@ impl Attempts {
                     _ => self.tries(&[record.id], None, |context| handler(record.clone(), context)).await,
                 }
             };
-            let verdict = self.with_timely_acks(&mut done, handled).await;
-            match verdict {
+            let outcome = self.with_timely_acks(&mut done, handled).await;
+            match outcome {
                 Outcome::Acknowledge => done.ids.push(record.id),
                 Outcome::Leave => {}
                 Outcome::Unseen => {
@@ -133,7 +133,7 @@ impl Attempts {
         while let Some(due) = done.due() {
             tokio::select! {
                 biased;
-                verdict = &mut handled => return verdict,
+                outcome = &mut handled => return outcome,
                 () = tokio::time::sleep_until(due) => {}
             }
             // Do not block the handler if the pending-ack store is full.
@@ -156,7 +156,7 @@ impl Attempts {
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let mut pauses = self.options.pauses();
+        let mut backoff = self.options.backoff();
         let mut tries = 0u32;
         loop {
             tries = tries.saturating_add(1);
@@ -186,9 +186,9 @@ impl Attempts {
             if batch.is_some_and(ReceivedBatch::is_known_unreadable) {
                 failure.reason = FailureReason::Unreadable;
             }
-            let action = self.decide(&failure, || pauses.next());
-            if let Some(verdict) = self.follow(failure, action).await {
-                return verdict;
+            let action = self.decide(&failure, || backoff.next());
+            if let Some(outcome) = self.follow(failure, action).await {
+                return outcome;
             }
         }
     }
@@ -197,23 +197,23 @@ impl Attempts {
     async fn give_up_on(&self, failure: Failure) -> Outcome {
         loop {
             let action = self.decide(&failure, || None);
-            if let Some(verdict) = self.follow(failure.clone(), action).await {
-                return verdict;
+            if let Some(outcome) = self.follow(failure.clone(), action).await {
+                return outcome;
             }
         }
     }
 
-    fn decide(&self, failure: &Failure, next_pause: impl FnOnce() -> Option<Duration>) -> FailureAction {
+    fn decide(&self, failure: &Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
         self.shared.metrics.consumer_handler_failures.add(1);
         self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
         if let Some(decide) = &self.options.on_failure {
             return catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop);
         }
-        let pause = match failure.reason {
-            FailureReason::Error | FailureReason::Panic => next_pause(),
+        let delay = match failure.reason {
+            FailureReason::Error | FailureReason::Panic => next_delay(),
             FailureReason::Unreadable | FailureReason::UnexpectedKind => None,
         };
-        pause.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
+        delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
     }
 
     /// Applies a failure action. Returns `None` to retry.
@@ -221,14 +221,14 @@ impl Attempts {
         let stopping = &self.shared.handlers.stopping;
         let error = &failure.error;
         match action {
-            FailureAction::Retry(pause) => {
-                tracing::debug!(subscription = %self.shared.subscription, %error, ?pause, "retrying the handler");
+            FailureAction::Retry(delay) => {
+                tracing::debug!(subscription = %self.shared.subscription, %error, pause = ?delay, "retrying the handler");
                 // Always yield, even with a zero delay.
                 tokio::task::yield_now().await;
                 tokio::select! {
                     biased;
                     () = stopping.cancelled() => Some(Outcome::Leave),
-                    () = tokio::time::sleep(pause) => None,
+                    () = tokio::time::sleep(delay) => None,
                 }
             }
             FailureAction::Skip => {

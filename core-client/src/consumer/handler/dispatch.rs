@@ -76,9 +76,9 @@ pub(super) async fn run(
             }
             () = sleep_until(isolated_until) => isolated_until = None,
             Some(done) = tasks.join_next(), if !tasks.is_empty() => match done {
-                Ok((shard, verdict)) => {
+                Ok((shard, outcome)) => {
                     busy.remove(&shard);
-                    if let Outcome::Stop(error) = verdict {
+                    if let Outcome::Stop(error) = outcome {
                         ending(Ok(Some(error)));
                     }
                 }

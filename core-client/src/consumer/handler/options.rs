@@ -190,7 +190,7 @@ impl RunOptions {
     }
 
     /// Returns the back-off delays for one batch or record.
-    pub(super) fn pauses(&self) -> impl Iterator<Item = Duration> + Send + use<> {
+    pub(super) fn backoff(&self) -> impl Iterator<Item = Duration> + Send + use<> {
         let policy =
             RetryPolicy { max_attempts: self.retries + 1, base: self.retry_base, max: self.retry_max };
         policy.backoff(rand::random::<f64>)
@@ -244,6 +244,6 @@ mod tests {
     #[test]
     fn the_longest_pauses_can_be_doubled() {
         let options = RunOptions::new().retries(u32::MAX).retry_pauses(Duration::MAX, Duration::MAX);
-        assert!(options.pauses().take(3).all(|pause| pause <= MAX_WAIT));
+        assert!(options.backoff().take(3).all(|delay| delay <= MAX_WAIT));
     }
 }

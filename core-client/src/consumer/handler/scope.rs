@@ -20,20 +20,20 @@ tokio::task_local! {
 pub(super) struct HandlerScope {
     consumer: Weak<ConsumerShared>,
     /// Alive while the handler runs. Set to true if [`HandlerScope::admit`] declines the call.
-    at_work: Weak<AtomicBool>,
+    running: Weak<AtomicBool>,
 }
 
 impl HandlerScope {
-    /// Creates the scope of a handler call that lasts until `at_work` is dropped.
-    pub fn new(consumer: &Arc<ConsumerShared>, at_work: &Arc<AtomicBool>) -> Self {
-        HandlerScope { consumer: Arc::downgrade(consumer), at_work: Arc::downgrade(at_work) }
+    /// Creates the scope of a handler call that lasts until `running` is dropped.
+    pub fn new(consumer: &Arc<ConsumerShared>, running: &Arc<AtomicBool>) -> Self {
+        HandlerScope { consumer: Arc::downgrade(consumer), running: Arc::downgrade(running) }
     }
 
     /// Whether the application's handler may start. After a stop it may not, and the call is marked as
     /// declined.
     pub fn admit(&self) -> bool {
         let is_stopped = self.consumer.upgrade().is_none_or(|shared| shared.handlers.is_stop_requested());
-        if is_stopped && let Some(declined) = self.at_work.upgrade() {
+        if is_stopped && let Some(declined) = self.running.upgrade() {
             declined.store(true, Ordering::Release);
         }
         !is_stopped
@@ -48,7 +48,7 @@ impl HandlerScope {
 /// Whether the caller is a running handler of this consumer.
 pub(in crate::consumer) fn is_called_by_handler_of(consumer: &Arc<ConsumerShared>) -> bool {
     let is_caller = |handler: &HandlerScope| {
-        handler.at_work.strong_count() > 0 && std::ptr::eq(handler.consumer.as_ptr(), Arc::as_ptr(consumer))
+        handler.running.strong_count() > 0 && std::ptr::eq(handler.consumer.as_ptr(), Arc::as_ptr(consumer))
     };
     HANDLER.try_with(is_caller).unwrap_or(false)
 }

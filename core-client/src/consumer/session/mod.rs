@@ -132,7 +132,7 @@ impl Session {
         let mut due: Option<Instant> = None;
         let mut asked_at = Instant::now();
         let mut question: Option<BoxFuture<'static, Result<ProbeResponse>>> = None;
-        let mut word = self.owner.next_probe_action();
+        let mut action = self.owner.next_probe_action();
         loop {
             let control = *self.control.borrow_and_update();
             let mut give_up_at = None;
@@ -195,12 +195,12 @@ impl Session {
                     question = Some(self.owner.ask_in_session(self.idle_probe.ask(opening), shared.name()));
                     self.cluster.metrics().consumer_probes.add(1);
                 }
-                what = &mut word, if question.is_none() => {
-                    if let ProbeAction::Leave(error) = what {
+                what = &mut action, if question.is_none() => {
+                    if let ProbeAction::Abandon(error) = what {
                         return End::Lost(error.with_operation("consume").with_resource(&*shared.subscription));
                     }
                     question = Some(self.owner.ask_in_session(ProbeKind::Alive, shared.name()));
-                    word = self.owner.next_probe_action();
+                    action = self.owner.next_probe_action();
                     self.cluster.metrics().consumer_probes.add(1);
                 }
                 () = sleep_until(check_at) => {
@@ -250,8 +250,10 @@ impl Session {
             Ok(ProbeResponse::Subscription(answer)) => note_subscription(&self.shared, &answer),
             // An echo says nothing about this session.
             Ok(ProbeResponse::Alive) => return None,
-            Ok(ProbeResponse::Attached(true) | ProbeResponse::PassesOn) => {}
-            Ok(ProbeResponse::Attached(false)) if self.incarnation_check.not_yet(now) => return None,
+            Ok(ProbeResponse::Attached(true) | ProbeResponse::Forwards) => {}
+            Ok(ProbeResponse::Attached(false)) if self.incarnation_check.record_attach_poll(now) => {
+                return None;
+            }
             // A busy server may still accept the session.
             Ok(ProbeResponse::Attached(false)) if now < self.began + self.owner.timeout => {}
             // The server does not know this session.
@@ -270,13 +272,13 @@ impl Session {
             // The node is alive, but does not support the call or cannot serve it now.
             Err(_) => {}
         }
-        self.incarnation_check.answered(now);
-        self.idle_probe.answered(now);
+        self.incarnation_check.await_response(now);
+        self.idle_probe.await_response(now);
         None
     }
 
     fn opened(&mut self, keys: &MetadataMap) {
-        self.idle_probe.heard(Instant::now());
+        self.idle_probe.on_activity(Instant::now());
         self.cluster.metrics().consumer_sessions.change(1);
         self.attached = Some(Attached(self.cluster.clone()));
         self.without = None;
@@ -304,8 +306,8 @@ impl Session {
 
     /// Returns the owner: the called node, or the node that it forwards to.
     fn served_by(&self, keys: &MetadataMap) -> NodeAddress {
-        let told = keys.get(SUBSCRIPTION_OWNER).and_then(|value| value.to_str().ok()?.parse().ok());
-        told.map_or_else(
+        let reported_owner = keys.get(SUBSCRIPTION_OWNER).and_then(|value| value.to_str().ok()?.parse().ok());
+        reported_owner.map_or_else(
             || self.owner.address.clone(),
             |owner: NodeAddress| self.cluster.settings().host_mapping.apply(owner.host(), owner.port()),
         )
@@ -331,7 +333,7 @@ impl Session {
     }
 
     fn receive(&mut self, message: StreamingFetchResponse) {
-        self.idle_probe.heard(Instant::now());
+        self.idle_probe.on_activity(Instant::now());
         let Some(mut received) = message.received_records else { return };
         let warning = self.take_directives(&mut received);
         if self.note_confirmation(&received) {
@@ -339,7 +341,7 @@ impl Session {
         }
         self.expand_id_runs(&mut received);
         self.delivered = true;
-        self.credit.came();
+        self.credit.record_received();
         let Some(batch) = self.unpack(received) else { return };
         let metrics = self.cluster.metrics();
         metrics.consumer_batches.add(1);

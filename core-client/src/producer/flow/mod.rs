@@ -186,15 +186,15 @@ impl FlowControl {
             (!is_free).then(|| queue.push(Append { records, bytes, ..Append::default() }))
         };
         if let Some(number) = waiting {
-            let turn = QueueSlot { flow: self.clone(), number };
+            let slot = QueueSlot { flow: self.clone(), number };
             let permit = self.room(number).await?;
-            return Ok((Some(turn), permit));
+            return Ok((Some(slot), permit));
         }
         let permit = Permit { flow: self.clone(), bytes, records };
         // tokio's cooperative scheduling may yield here, so keep the position in the queue.
-        let turn = (!has_budget_remaining()).then(|| self.slot_at_front());
+        let slot = (!has_budget_remaining()).then(|| self.slot_at_front());
         consume_budget().await;
-        Ok((turn, permit))
+        Ok((slot, permit))
     }
 
     /// Takes capacity if enough is free and no append is waiting.
@@ -460,15 +460,15 @@ mod tests {
     type Waiting<'a> = BoxFuture<'a, Result<(Option<QueueSlot>, Permit)>>;
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
-        let (records, bytes, place) = (0..12usize, 0..110usize, 0..20usize);
+        let (records, bytes, index) = (0..12usize, 0..110usize, 0..20usize);
         let step = prop_oneof![
             (records.clone(), bytes.clone()).prop_map(|(records, bytes)| Step::Wait(records, bytes)),
             (records.clone(), bytes.clone()).prop_map(|(records, bytes)| Step::Try(records, bytes)),
-            place.clone().prop_map(Step::GiveUp),
-            (place.clone(), records.clone(), bytes.clone()).prop_map(|(at, r, b)| Step::Split(at, r, b)),
-            (place.clone(), place.clone(), records, bytes)
+            index.clone().prop_map(Step::GiveUp),
+            (index.clone(), records.clone(), bytes.clone()).prop_map(|(at, r, b)| Step::Split(at, r, b)),
+            (index.clone(), index.clone(), records, bytes)
                 .prop_map(|(to, of, r, b)| Step::Move(to, of, r, b)),
-            place.prop_map(Step::Drop),
+            index.prop_map(Step::Drop),
         ];
         prop::collection::vec(step, 0..120)
     }
@@ -487,7 +487,7 @@ mod tests {
                         let fits = records <= RECORDS && bytes <= BYTES;
                         let mut wait = flow.acquire(records, bytes).boxed();
                         match poll_once(&mut wait) {
-                            Some(Ok((_turn, permit))) => {
+                            Some(Ok((_slot, permit))) => {
                                 prop_assert!(waiting.is_empty(), "an append overtook one that waits");
                                 permits.push(permit);
                             }

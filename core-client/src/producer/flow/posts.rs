@@ -147,7 +147,7 @@ impl FlowControl {
     }
 
     /// Waits until all currently queued posts are handed over or rejected.
-    pub async fn posts_passed(&self) {
+    pub async fn wait_for_posts(&self) {
         let end = self.lock().next;
         loop {
             // Register before checking, so that no notification is missed.

@@ -43,15 +43,15 @@ async fn append_numbered(producer: &Producer, count: usize, seed: u64, poison: b
             sleep(Duration::from_millis(random.random_range(0..40))).await;
         }
     }
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for (first, receipt) in receipts {
-        told.push(CallOutcome { first, outcome: receipt.await });
+        reported.push(CallOutcome { first, outcome: receipt.await });
     }
-    told
+    reported
 }
 
 /// Checks receipts against the stored records.
-fn check(model: &Model, told: &[CallOutcome], ordered: bool, context: &str) {
+fn check(model: &Model, reported: &[CallOutcome], ordered: bool, context: &str) {
     let shards = model.shards.lock().unwrap();
     let mut stored: HashMap<usize, Vec<RecordId>> = HashMap::new();
     for log in shards.values() {
@@ -70,7 +70,7 @@ fn check(model: &Model, told: &[CallOutcome], ordered: bool, context: &str) {
     for (number, ids) in &stored {
         assert_eq!(ids.len(), 1, "{context}: record {number} is stored several times");
     }
-    for CallOutcome { first, outcome } in told {
+    for CallOutcome { first, outcome } in reported {
         let mut failed = vec![None; outcome.ids.len()];
         for (range, error) in &outcome.errors {
             for position in range.clone() {
@@ -97,8 +97,8 @@ fn check(model: &Model, told: &[CallOutcome], ordered: bool, context: &str) {
     }
 }
 
-fn acknowledged(told: &[CallOutcome]) -> usize {
-    told.iter().map(|told| told.outcome.ids.iter().flatten().count()).sum()
+fn acknowledged(reported: &[CallOutcome]) -> usize {
+    reported.iter().map(|reported| reported.outcome.ids.iter().flatten().count()).sum()
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,13 +115,13 @@ async fn nothing_is_lost_doubled_or_reordered_whatever_the_network_does() {
         };
         let model = Model::new(seed, 3, faults, true);
         let producer = producer(&model, small_batches());
-        let told = append_numbered(&producer, 300, seed, false).await;
-        check(&model, &told, true, &format!("seed {seed}"));
+        let reported = append_numbered(&producer, 300, seed, false).await;
+        check(&model, &reported, true, &format!("seed {seed}"));
         assert_eq!(
-            acknowledged(&told),
+            acknowledged(&reported),
             300,
             "seed {seed}: {:?}",
-            told.iter().find_map(|t| t.outcome.errors.first())
+            reported.iter().find_map(|t| t.outcome.errors.first())
         );
         assert_eq!(producer.pending().records, 0);
         assert_eq!(producer.pending().bytes, 0);
@@ -144,10 +144,10 @@ async fn a_refused_batch_fails_alone_and_the_order_of_the_others_is_kept() {
         };
         let model = Model::new(seed, 2, faults, true);
         let producer = producer(&model, small_batches());
-        let told = append_numbered(&producer, 300, seed, true).await;
-        check(&model, &told, true, &format!("seed {seed}"));
-        assert!(acknowledged(&told) > 100, "seed {seed}: {} of 300", acknowledged(&told));
-        assert!(acknowledged(&told) < 300, "seed {seed}: nothing was refused");
+        let reported = append_numbered(&producer, 300, seed, true).await;
+        check(&model, &reported, true, &format!("seed {seed}"));
+        assert!(acknowledged(&reported) > 100, "seed {seed}: {} of 300", acknowledged(&reported));
+        assert!(acknowledged(&reported) < 300, "seed {seed}: nothing was refused");
         assert_eq!(producer.pending().records, 0);
     }
 }
@@ -168,10 +168,10 @@ async fn batches_that_run_out_of_time_are_told_apart_from_those_that_are_certain
         let model = Model::new(seed, 2, faults, true);
         let settings = ProducerSettings { delivery_timeout: Duration::from_millis(400), ..small_batches() };
         let producer = producer(&model, settings);
-        let told = append_numbered(&producer, 300, seed, false).await;
+        let reported = append_numbered(&producer, 300, seed, false).await;
         // Let delayed requests arrive before checking.
         sleep(Duration::from_secs(10)).await;
-        check(&model, &told, true, &format!("seed {seed}"));
+        check(&model, &reported, true, &format!("seed {seed}"));
         assert_eq!(producer.pending().records, 0);
     }
 }
@@ -205,12 +205,12 @@ async fn without_stamps_nothing_is_doubled_and_lost_answers_are_unknown_outcomes
         };
         let model = Model::new(seed, 2, faults, false);
         let producer = producer(&model, small_batches());
-        let told = append_numbered(&producer, 200, seed, true).await;
+        let reported = append_numbered(&producer, 200, seed, true).await;
         sleep(Duration::from_secs(10)).await;
-        check(&model, &told, false, &format!("seed {seed}"));
-        unknown += told
+        check(&model, &reported, false, &format!("seed {seed}"));
+        unknown += reported
             .iter()
-            .flat_map(|told| &told.outcome.errors)
+            .flat_map(|reported| &reported.outcome.errors)
             .filter(|(_, error)| error.kind() == ErrorKind::OutcomeUnknown)
             .count();
     }

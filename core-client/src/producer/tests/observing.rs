@@ -62,8 +62,9 @@ async fn every_batch_is_reported_once_with_its_shard_size_and_ids() {
     assert!(seen.iter().all(|batch| batch.shard_id == 1));
     // Each record has a header of 2 + 2 bytes, a payload of 2 + 1 and an envelope of 2.
     assert_eq!(seen[0].bytes, 4 * 9);
-    let told: Vec<RecordId> = seen.iter().filter_map(|batch| batch.result.clone().ok()).flatten().collect();
-    assert_eq!(told, ids);
+    let reported: Vec<RecordId> =
+        seen.iter().filter_map(|batch| batch.result.clone().ok()).flatten().collect();
+    assert_eq!(reported, ids);
     assert_eq!(seen[3].result, Err(ErrorKind::InvalidArgument));
     // Reports identify their records, including those of the failed batch.
     let parts: Vec<_> = seen.iter().flat_map(|batch| batch.parts.clone()).collect();
@@ -83,10 +84,10 @@ async fn a_record_of_a_tagged_call_that_gets_into_no_batch_is_told_alone() {
     }
     producer.flush().await.unwrap_or_default();
     let seen = seen.lock().unwrap();
-    let mut told: Vec<_> = seen.iter().map(|batch| (batch.parts.clone(), batch.result.is_ok())).collect();
-    told.sort_by_key(|(parts, ok)| (parts[0].0, !ok));
+    let mut reported: Vec<_> = seen.iter().map(|batch| (batch.parts.clone(), batch.result.is_ok())).collect();
+    reported.sort_by_key(|(parts, ok)| (parts[0].0, !ok));
     // Without a tag, the report could not identify the record.
-    assert_eq!(told, [(vec![(0, 0..1)], true), (vec![(5, 0..1)], true), (vec![(5, 1..2)], false)]);
+    assert_eq!(reported, [(vec![(0, 0..1)], true), (vec![(5, 0..1)], true), (vec![(5, 1..2)], false)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,7 +168,7 @@ async fn batches_that_hold_all_room_are_sent_when_somebody_waits_for_it() {
         let appended = timeout(Duration::from_secs(10), producer.append(record)).await;
         receipts.push(appended.expect("there is room in the end").unwrap());
     }
-    assert!(producer.pending().records > 0, "without anybody waiting they stay open");
+    assert!(producer.pending().records > 0, "they stay open while no caller waits");
     producer.flush().await.unwrap();
     for receipt in receipts {
         receipt.await.unwrap();

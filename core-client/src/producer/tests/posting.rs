@@ -47,37 +47,37 @@ fn numbered(numbers: Range<usize>) -> RecordBatch {
 /// Collects the outcomes of posts. Each must arrive exactly once, and not from inside the call.
 #[derive(Clone, Default)]
 struct Outcomes {
-    told: Arc<Mutex<Vec<Option<AppendOutcome>>>>,
+    reported: Arc<Mutex<Vec<Option<AppendOutcome>>>>,
     in_call: Arc<AtomicBool>,
 }
 
 impl Outcomes {
     fn post(&self, producer: &Producer, batch: RecordBatch) -> (usize, Posted) {
-        let place = self.told.lock().unwrap().len();
-        self.told.lock().unwrap().push(None);
+        let index = self.reported.lock().unwrap().len();
+        self.reported.lock().unwrap().push(None);
         let outcomes = self.clone();
         self.in_call.store(true, SeqCst);
         let done = Box::new(move |outcome| {
             assert!(!outcomes.in_call.load(SeqCst), "a completion ran inside the call");
-            let told = outcomes.told.lock().unwrap()[place].replace(outcome);
-            assert!(told.is_none(), "a completion ran twice");
+            let reported = outcomes.reported.lock().unwrap()[index].replace(outcome);
+            assert!(reported.is_none(), "a completion ran twice");
         });
         // Borrowed records behave like a batch, which may have a tag.
-        let posted = if place % 2 == 1 && batch.tag() == 0 {
+        let posted = if index % 2 == 1 && batch.tag() == 0 {
             producer.post_views(&batch.views().collect::<Vec<_>>(), done)
         } else {
             producer.post(batch, done)
         };
         self.in_call.store(false, SeqCst);
-        (place, posted)
+        (index, posted)
     }
 
-    fn of(&self, place: usize) -> Option<AppendOutcome> {
-        self.told.lock().unwrap()[place].clone()
+    fn of(&self, index: usize) -> Option<AppendOutcome> {
+        self.reported.lock().unwrap()[index].clone()
     }
 
-    fn kinds(&self, place: usize) -> Vec<(Range<usize>, ErrorKind)> {
-        let errors = self.of(place).expect("the post is resolved").errors;
+    fn kinds(&self, index: usize) -> Vec<(Range<usize>, ErrorKind)> {
+        let errors = self.of(index).expect("the post is resolved").errors;
         errors.into_iter().map(|(range, error)| (range, error.kind())).collect()
     }
 }
@@ -128,16 +128,16 @@ async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once(
                 0..9 => {
                     let records = next..next + random.random_range(0..6);
                     next = records.end;
-                    let (place, posted) = outcomes.post(&producer, numbered(records.clone()));
+                    let (index, posted) = outcomes.post(&producer, numbered(records.clone()));
                     waited += usize::from(posted.accepted().is_none());
-                    posts.push((place, records, posted));
+                    posts.push((index, records, posted));
                 }
                 9 => {
                     // Usually more than flow control admits at once.
                     let records = next..next + 30;
                     next = records.end;
-                    let (place, posted) = outcomes.post(&producer, numbered(records.clone()));
-                    posts.push((place, records, posted));
+                    let (index, posted) = outcomes.post(&producer, numbered(records.clone()));
+                    posts.push((index, records, posted));
                 }
                 10..14 => {
                     let records = next..next + 1;
@@ -149,9 +149,9 @@ async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once(
                 16 => {
                     // Ignore the result: a flush reports the error of any batch.
                     let _ = producer.flush().await;
-                    for (place, records, _) in &posts {
+                    for (index, records, _) in &posts {
                         assert!(
-                            outcomes.of(*place).is_some(),
+                            outcomes.of(*index).is_some(),
                             "{context}: {records:?} came before the flush"
                         );
                     }
@@ -163,27 +163,28 @@ async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once(
         let report = producer.close(limit).await.unwrap();
         assert_eq!(producer.pending().records, 0, "{context}");
         sleep(Duration::from_secs(10)).await;
-        let mut told = Vec::new();
-        for (place, records, posted) in posts {
+        let mut reported = Vec::new();
+        for (index, records, posted) in posts {
             let outcome =
-                outcomes.of(place).unwrap_or_else(|| panic!("{context}: {records:?} is not resolved"));
+                outcomes.of(index).unwrap_or_else(|| panic!("{context}: {records:?} is not resolved"));
             let accepted = posted.accepted().expect("it is resolved");
             if let Err(error) = accepted {
                 taken_back += usize::from(error.kind() == ErrorKind::Cancelled);
                 given_up += usize::from(error.kind() == ErrorKind::Closed);
                 assert_eq!(outcome.errors.is_empty(), records.is_empty(), "{context}: {records:?}");
             }
-            told.push(CallOutcome { first: records.start, outcome });
+            reported.push(CallOutcome { first: records.start, outcome });
         }
         for (first, append) in appends {
             // An aborted append may or may not have been accepted.
             if let Ok(Some(outcome)) = append.await {
-                told.push(CallOutcome { first, outcome });
+                reported.push(CallOutcome { first, outcome });
             }
         }
-        let stored = told.iter().map(|told| told.outcome.ids.iter().flatten().count() as u64).sum::<u64>();
+        let stored =
+            reported.iter().map(|reported| reported.outcome.ids.iter().flatten().count() as u64).sum::<u64>();
         assert!(report.acknowledged >= stored, "{context}: {report:?}");
-        check(&model, &told, true, &context);
+        check(&model, &reported, true, &context);
     }
     assert!(waited > 500 && taken_back > 50 && given_up > 5, "{waited}, {taken_back}, {given_up}");
 }
@@ -243,13 +244,13 @@ async fn posts_without_room_wait_or_fail_as_the_producer_is_told() {
         let late: Vec<_> =
             (2..5).map(|number| outcomes.post(&producer, numbered(number..number + 1))).collect();
         assert_eq!(producer.pending().records, if waits.is_zero() { 2 } else { 5 });
-        for (place, posted) in late {
+        for (index, posted) in late {
             let error = posted.wait().await.unwrap_err();
             assert_eq!((error.kind(), started.elapsed()), (ErrorKind::Overloaded, waits));
             assert!(error.to_string().contains("flow control allows 2"), "{error}");
             tokio::task::yield_now().await;
             tokio::task::yield_now().await;
-            assert_eq!(outcomes.kinds(place), [(0..1, ErrorKind::Overloaded)]);
+            assert_eq!(outcomes.kinds(index), [(0..1, ErrorKind::Overloaded)]);
         }
         model.down.store(false, SeqCst);
         producer.flush().await.unwrap();
@@ -266,10 +267,10 @@ async fn more_than_flow_control_admits_at_once_passes_in_parts() {
     let mut batch = numbered(0..50);
     batch.push("", &[b'x'; 101]);
     batch.push("", b"51");
-    let (place, posted) = outcomes.post(&producer, batch);
+    let (index, posted) = outcomes.post(&producer, batch);
     posted.wait().await.unwrap();
     assert_eq!(producer.flush().await.unwrap_err().kind(), ErrorKind::InvalidArgument);
-    let outcome = outcomes.of(place).unwrap();
+    let outcome = outcomes.of(index).unwrap();
     assert_eq!(outcome.ids.iter().flatten().count(), 51);
     assert_eq!(outcome.errors.len(), 1);
     assert_eq!(
@@ -279,10 +280,10 @@ async fn more_than_flow_control_admits_at_once_passes_in_parts() {
     assert!(outcome.errors[0].1.to_string().contains("flow_control_bytes"), "{}", outcome.errors[0].1);
     assert_eq!(payloads(&model), (0..50).chain([51]).map(|number| number.to_string()).collect::<Vec<_>>());
 
-    let (place, posted) = outcomes.post(&producer, [Record::raw(vec![0; 101])].iter().collect());
+    let (index, posted) = outcomes.post(&producer, [Record::raw(vec![0; 101])].iter().collect());
     assert_eq!(posted.accepted().unwrap().unwrap_err().kind(), ErrorKind::InvalidArgument);
     sleep(Duration::from_millis(1)).await;
-    assert_eq!(outcomes.kinds(place), [(0..1, ErrorKind::InvalidArgument)]);
+    assert_eq!(outcomes.kinds(index), [(0..1, ErrorKind::InvalidArgument)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -293,15 +294,15 @@ async fn of_a_call_in_parts_as_much_is_accepted_as_finds_room() {
         let settings = ProducerSettings { flow_control_records: 4, when_full, ..small_batches() };
         let producer = producer(&model, settings);
         let outcomes = Outcomes::default();
-        let (place, posted) = outcomes.post(&producer, numbered(0..10));
+        let (index, posted) = outcomes.post(&producer, numbered(0..10));
         let error = posted.wait().await.unwrap_err();
         assert_eq!((error.kind(), error.may_have_been_applied()), (ErrorKind::Overloaded, true));
         model.down.store(false, SeqCst);
         assert_eq!(producer.flush().await.unwrap_err().kind(), ErrorKind::Overloaded);
         assert_eq!(payloads(&model), ["0", "1", "2", "3"]);
-        let errors = outcomes.of(place).unwrap().errors;
+        let errors = outcomes.of(index).unwrap().errors;
         assert!(errors.iter().all(|(_, error)| !error.may_have_been_applied()), "{errors:?}");
-        assert_eq!(outcomes.kinds(place), [(4..8, ErrorKind::Overloaded), (8..10, ErrorKind::Overloaded)]);
+        assert_eq!(outcomes.kinds(index), [(4..8, ErrorKind::Overloaded), (8..10, ErrorKind::Overloaded)]);
     }
 }
 
@@ -309,11 +310,11 @@ async fn of_a_call_in_parts_as_much_is_accepted_as_finds_room() {
 async fn what_is_left_out_of_an_accepted_call_is_told_to_those_who_hear_of_batches_and_by_flush() {
     for when_full in [WhenFull::Fail, WhenFull::Wait, WhenFull::WaitTimeout(Duration::from_millis(300))] {
         let model = Model::new(1, 1, Faults::default(), true);
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let heard = told.clone();
+        let reported = Arc::new(Mutex::new(Vec::new()));
+        let received_outcomes = reported.clone();
         let on_batch = OnBatch(Arc::new(move |report| {
             let parts = report.parts.iter().map(|part| (part.tag, part.positions.clone()));
-            heard.lock().unwrap().extend(parts.map(|part| (part, report.result.is_ok())));
+            received_outcomes.lock().unwrap().extend(parts.map(|part| (part, report.result.is_ok())));
         }));
         let settings = ProducerSettings {
             flow_control_bytes: 100,
@@ -327,9 +328,9 @@ async fn what_is_left_out_of_an_accepted_call_is_told_to_those_who_hear_of_batch
         batch.push("", &[b'x'; 101]);
         producer.post(batch.with_tag(7), Box::new(|_| {})).wait().await.unwrap();
         assert_eq!(producer.flush().await.unwrap_err().kind(), ErrorKind::InvalidArgument);
-        let mut told = std::mem::take(&mut *told.lock().unwrap());
-        told.sort_by_key(|((_, positions), _)| positions.start);
-        assert_eq!(told, [((7, 0..2), true), ((7, 2..3), false)]);
+        let mut reported = std::mem::take(&mut *reported.lock().unwrap());
+        reported.sort_by_key(|((_, positions), _)| positions.start);
+        assert_eq!(reported, [((7, 0..2), true), ((7, 2..3), false)]);
         // A call that is rejected as a whole reports the error to its caller.
         let refused = producer.post([Record::raw(vec![0; 101])].iter().collect(), Box::new(|_| {}));
         assert!(refused.wait().await.is_err());
@@ -347,7 +348,7 @@ async fn a_post_can_be_taken_back_while_shards_are_asked_for() {
     let outcomes = Outcomes::default();
     let record = || Record::raw("x").with_key("a");
     let first = producer.try_append(record()).unwrap();
-    let (place, posted) = outcomes.post(&producer, [record()].iter().collect());
+    let (index, posted) = outcomes.post(&producer, [record()].iter().collect());
     first.await.unwrap();
     while model.lookups.load(SeqCst) == 0 {
         tokio::task::yield_now().await;
@@ -355,7 +356,7 @@ async fn a_post_can_be_taken_back_while_shards_are_asked_for() {
     posted.cancel();
     assert_eq!(posted.wait().await.unwrap_err().kind(), ErrorKind::Cancelled);
     producer.flush().await.unwrap();
-    assert_eq!(outcomes.kinds(place), [(0..1, ErrorKind::Cancelled)]);
+    assert_eq!(outcomes.kinds(index), [(0..1, ErrorKind::Cancelled)]);
     assert_eq!(payloads(&model), ["x"]);
 }
 
@@ -393,7 +394,7 @@ async fn what_waits_is_bounded_and_the_error_says_how() {
     let one = || [Record::raw("x")].iter().collect();
     assert!(outcomes.post(&producer, one()).1.accepted().unwrap().is_ok());
     assert!(outcomes.post(&producer, one()).1.accepted().is_none());
-    let (place, posted) = outcomes.post(&producer, million);
+    let (index, posted) = outcomes.post(&producer, million);
     let error = posted.accepted().unwrap().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Overloaded);
     assert!(
@@ -401,7 +402,7 @@ async fn what_waits_is_bounded_and_the_error_says_how() {
         "{error}"
     );
     sleep(Duration::from_millis(1)).await;
-    assert_eq!(outcomes.kinds(place), [(0..1_000_000, ErrorKind::Overloaded)]);
+    assert_eq!(outcomes.kinds(index), [(0..1_000_000, ErrorKind::Overloaded)]);
     assert_eq!(producer.pending().records, 2);
 }
 
@@ -430,13 +431,13 @@ async fn close_waits_for_posts_within_its_time_and_reports_the_rest() {
 
     model.down.store(true, SeqCst);
     let producer = producer(&model, settings());
-    let places: Vec<_> =
+    let positions: Vec<_> =
         (0..20).map(|number| outcomes.post(&producer, numbered(number..number + 1)).0).collect();
     let report = producer.close(Duration::from_secs(1)).await.unwrap();
     assert_eq!((report.acknowledged, report.failed, report.unresolved), (0, 0, 20));
     assert_eq!((report.shards[0].may_be_stored, report.shards[0].not_stored), (0, 20));
-    for place in places {
-        assert_eq!(outcomes.kinds(place), [(0..1, ErrorKind::Closed)]);
+    for index in positions {
+        assert_eq!(outcomes.kinds(index), [(0..1, ErrorKind::Closed)]);
     }
 }
 
@@ -452,7 +453,7 @@ async fn a_producer_that_is_dropped_still_sends_what_waits_for_room() {
         posted.wait().await.unwrap();
     }
     sleep(Duration::from_secs(1)).await;
-    assert!(posts.iter().all(|(place, _)| outcomes.kinds(*place).is_empty()));
+    assert!(posts.iter().all(|(index, _)| outcomes.kinds(*index).is_empty()));
     assert_eq!(payloads(&model).len(), 10);
 }
 

@@ -136,10 +136,10 @@ async fn callers_that_cannot_wait_find_the_shards_the_next_time() {
     assert_eq!(producer.pending().records, 0, "the room of what was refused came back");
 
     let producer = producer_with_map(&model, small_batches(), half());
-    let (sender, told) = tokio::sync::oneshot::channel();
+    let (sender, reported) = tokio::sync::oneshot::channel();
     let batch: RecordBatch = [Record::raw("3"), Record::raw("4").with_key("a")].iter().collect();
     producer.try_append_many(batch, Box::new(move |outcome| sender.send(outcome).unwrap())).ok().unwrap();
-    let outcome = told.await.unwrap();
+    let outcome = reported.await.unwrap();
     assert_eq!(outcome.errors[0].0, 0..1);
     assert_eq!(outcome.errors[0].1.kind(), ErrorKind::Routing);
     assert!(outcome.ids[1].is_some());

@@ -71,9 +71,11 @@ pub(super) async fn poll(
     let limit = wait.saturating_add(cluster.request_timeout());
     let request = ReadShardRequest { reader_id: id.to_owned(), max_records: max_batches };
     let call = async {
-        let contact = cluster.channel_with_deadline(node, limit).await?;
-        let mut client = contact.client.clone();
-        let answer = cluster.answered(node, &contact, SilencePolicy::Brief, client.read_shard(request)).await;
+        let node_client = cluster.channel_with_deadline(node, limit).await?;
+        let mut client = node_client.client.clone();
+        let answer = cluster
+            .await_response(node, &node_client, SilencePolicy::FailOver, client.read_shard(request))
+            .await;
         answer
             .map_err(|silent| silent.with_operation("read"))?
             .map_err(|status| Error::from_status("read", &status))

@@ -66,7 +66,7 @@ struct Inner {
     resource: String,
     /// Held by one read at a time.
     session: Mutex<Session>,
-    place: Arc<session::SharedPosition>,
+    shared_position: Arc<session::SharedPosition>,
     gaps: Arc<Gaps>,
     orphans: Arc<OrphanedReaders>,
     closed: CancellationToken,
@@ -121,7 +121,7 @@ impl PolledReader {
 
     /// Returns the position after all batches returned so far. Any kind of reader can resume from it.
     pub fn position(&self) -> StreamPosition {
-        self.0.place.position()
+        self.0.shared_position.position()
     }
 
     /// Returns the reader's current id on the server, or `None` if it has none. The id changes whenever the
@@ -191,7 +191,7 @@ impl PolledReader {
     fn new(cluster: Cluster, session: Session) -> Result<Self> {
         let inner = Arc::new(Inner {
             resource: session.resource(),
-            place: session.place.clone(),
+            shared_position: session.shared_position.clone(),
             gaps: session.gaps.clone(),
             orphans: session.orphans.clone(),
             cluster,

@@ -60,7 +60,7 @@ struct OnServer {
 pub(super) struct Session {
     cluster: Cluster,
     spec: Spec,
-    pub place: Arc<SharedPosition>,
+    pub shared_position: Arc<SharedPosition>,
     pub gaps: Arc<Gaps>,
     pub orphans: Arc<OrphanedReaders>,
     progress: Progress,
@@ -71,7 +71,7 @@ pub(super) struct Session {
     /// The id of an unconfirmed creation. It is random, so a reader with this id belongs to this session.
     creating: Option<String>,
     /// Maximum number of batches per response. Halved after a response that was too large.
-    most: u32,
+    batch_limit: u32,
 }
 
 /// The action after a failed poll.
@@ -79,11 +79,11 @@ enum PollAction {
     /// Report the gap and continue; the reader is past it.
     Gap(GapKind),
     /// Report a gap of unknown kind and continue, but only once per read.
-    OddGap,
+    UnknownGap,
     /// Recreate the reader.
-    Anew,
+    Recreate,
     /// Recreate the reader and request fewer batches.
-    Smaller,
+    RecreateSmaller,
     /// Return the error.
     Final,
 }
@@ -95,16 +95,16 @@ fn poll_action(error: &Error) -> PollAction {
     } else if is(ErrorCode::ShardReaderAccessGap) {
         PollAction::Gap(GapKind::Forbidden)
     } else if is(ErrorCode::ShardReaderUnknownGap) {
-        PollAction::OddGap
+        PollAction::UnknownGap
     } else if calls::is_gone(error) {
-        PollAction::Anew
+        PollAction::Recreate
     } else if error.kind() == ErrorKind::Overloaded && !error.is_retryable() {
         // The response exceeded the client's receive limit, but the server has advanced anyway.
-        PollAction::Smaller
+        PollAction::RecreateSmaller
     } else {
         match RetryClass::of(error) {
             RetryClass::Final => PollAction::Final,
-            RetryClass::Odd | RetryClass::Transient => PollAction::Anew,
+            RetryClass::Unexpected | RetryClass::Transient => PollAction::Recreate,
         }
     }
 }
@@ -134,14 +134,14 @@ impl Session {
         Session {
             cluster,
             spec,
-            place: Arc::new(SharedPosition(Mutex::new(position))),
+            shared_position: Arc::new(SharedPosition(Mutex::new(position))),
             gaps,
             orphans,
             progress,
             on_server: None,
             name,
             creating: None,
-            most: u32::MAX,
+            batch_limit: u32::MAX,
         }
     }
 
@@ -256,8 +256,8 @@ impl Session {
     async fn read_on(&mut self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
         let started = Instant::now();
         let deadline = started + self.spec.timeout;
-        let mut pauses = self.cluster.backoff();
-        let (mut tries, mut gaps, mut odd_gaps) = (0, 0, 0);
+        let mut delays = self.cluster.backoff();
+        let (mut tries, mut gaps, mut unknown_gaps) = (0, 0, 0);
         let mut was_replaced = false;
         loop {
             let reader = match self.on_server.take() {
@@ -266,7 +266,7 @@ impl Session {
                 None => self.create().await.map_err(|error| error.with_resource(self.resource()))?,
             };
             tracing::Span::current().record("node", tracing::field::display(&reader.node));
-            let asked = max_batches.min(self.most);
+            let asked = max_batches.min(self.batch_limit);
             let polled = calls::poll(&self.cluster, &reader.node, &reader.id, asked, self.spec.wait).await;
             let error = match polled {
                 Ok(received) if received.is_empty() => {
@@ -298,7 +298,7 @@ impl Session {
                 }
                 Err(error) => {
                     // The server reported the gap and moved the reader past it.
-                    if matches!(poll_action(&error), PollAction::Gap(_) | PollAction::OddGap) {
+                    if matches!(poll_action(&error), PollAction::Gap(_) | PollAction::UnknownGap) {
                         self.on_server = Some(reader);
                     }
                     error
@@ -313,30 +313,30 @@ impl Session {
                     }
                     continue;
                 }
-                PollAction::OddGap => {
+                PollAction::UnknownGap => {
                     self.report(GapKind::Unknown);
-                    odd_gaps += 1;
-                    if odd_gaps == 1 {
+                    unknown_gaps += 1;
+                    if unknown_gaps == 1 {
                         continue;
                     }
                     true
                 }
-                PollAction::Anew => false,
-                PollAction::Smaller => {
-                    let asked = max_batches.min(self.most);
-                    self.most = (asked / 2).max(1);
+                PollAction::Recreate => false,
+                PollAction::RecreateSmaller => {
+                    let asked = max_batches.min(self.batch_limit);
+                    self.batch_limit = (asked / 2).max(1);
                     asked == 1
                 }
                 PollAction::Final => true,
             };
             tries += 1;
-            let pause = if hopeless { None } else { pauses.next() };
-            let Some(pause) = pause else {
+            let delay = if hopeless { None } else { delays.next() };
+            let Some(delay) = delay else {
                 return Err(error.with_resource(self.resource()).with_tries(tries, started.elapsed()));
             };
-            tracing::debug!(resource = %self.resource(), %error, ?pause, "recreating the polled reader");
+            tracing::debug!(resource = %self.resource(), %error, pause = ?delay, "recreating the polled reader");
             self.cluster.metrics().reader_reconnects.add(1);
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
@@ -374,7 +374,7 @@ impl Session {
         }
         // No await follows, so all these batches reach the application.
         if let Some(last) = batches.last().and_then(|batch| batch.ids().last()) {
-            self.place.advance(*last);
+            self.shared_position.advance(*last);
         }
         let metrics = self.cluster.metrics();
         metrics.reader_batches.add(batches.len() as u64);
@@ -411,7 +411,7 @@ mod tests {
         ));
         assert!(matches!(
             fate_of(Code::Unknown, E::ShardReaderUnknownGap, "UnknownGapError"),
-            PollAction::OddGap
+            PollAction::UnknownGap
         ));
     }
 
@@ -420,16 +420,16 @@ mod tests {
         use ErrorCode as E;
         assert!(matches!(
             fate_of(Code::FailedPrecondition, E::InternalError, "EmptyShardReader"),
-            PollAction::Anew
+            PollAction::Recreate
         ));
         assert!(matches!(fate_of(Code::FailedPrecondition, E::InternalError, "other"), PollAction::Final));
         let plain = |code| poll_action(&Error::from_status("read", &Status::new(code, "x")));
         for code in
             [Code::Unavailable, Code::Cancelled, Code::DeadlineExceeded, Code::Aborted, Code::Internal]
         {
-            assert!(matches!(plain(code), PollAction::Anew), "{code:?}");
+            assert!(matches!(plain(code), PollAction::Recreate), "{code:?}");
         }
-        assert!(matches!(plain(Code::OutOfRange), PollAction::Smaller));
+        assert!(matches!(plain(Code::OutOfRange), PollAction::RecreateSmaller));
         for code in [Code::Unauthenticated, Code::PermissionDenied, Code::InvalidArgument, Code::NotFound] {
             assert!(matches!(plain(code), PollAction::Final), "{code:?}");
         }

@@ -127,7 +127,7 @@ const READS: [&str; 6] =
     ["describe_cluster", "echo", "list_streams", "lookup_shard", "subscription_exists", "get_stats"];
 
 /// Checks that an error's kind and predicates are consistent.
-fn check(name: &str, error: &Error, told: &str) {
+fn check(name: &str, error: &Error, reported: &str) {
     let (retryable, applied) = (error.is_retryable(), error.may_have_been_applied());
     match error.kind() {
         ErrorKind::OutcomeUnknown => assert!(applied && !retryable, "{name}: {error:?}"),
@@ -141,7 +141,7 @@ fn check(name: &str, error: &Error, told: &str) {
     if READS.contains(&name) {
         assert!(error.kind() != ErrorKind::OutcomeUnknown && !applied, "{name}: {error:?}");
     }
-    assert!(error.to_string().contains(told), "{name}: {error}");
+    assert!(error.to_string().contains(reported), "{name}: {error}");
     assert!(error.node().is_some(), "{name}: {error:?}");
 }
 
@@ -321,7 +321,7 @@ async fn p07_a_call_that_is_dropped_is_reset_on_the_wire() {
     let reset =
         eventually("the end of the call", WAIT_TIMEOUT, || async { peer.seen("Echo").pop()?.reset }).await;
     assert_eq!(reset, h2::Reason::CANCEL);
-    assert_eq!(peer.seen("Echo").len(), 1, "nobody waits for it, so it is not repeated");
+    assert_eq!(peer.seen("Echo").len(), 1, "no caller waits for it, so it is not repeated");
 }
 
 #[tokio::test]
@@ -389,8 +389,8 @@ async fn p07_calls_that_wait_for_a_program_leave_its_time_to_the_server() {
         "DeleteConnector",
     ] {
         let seen = peer.seen(method);
-        let told = seen[0].headers["grpc-timeout"].to_str().unwrap();
-        let ms: u64 = told.strip_suffix('m').unwrap().parse().unwrap();
-        assert!(ms > 20 * 60 * 1000, "{method}: {told}");
+        let reported = seen[0].headers["grpc-timeout"].to_str().unwrap();
+        let ms: u64 = reported.strip_suffix('m').unwrap().parse().unwrap();
+        assert!(ms > 20 * 60 * 1000, "{method}: {reported}");
     }
 }

@@ -128,9 +128,9 @@ async fn p12_changes_of_state_are_told() {
     let mut events = client.events();
     script.nodes(&[(&one, api::NodeState::Unavailable), (&two, api::NodeState::Running)]);
     soon(client.refresh_nodes()).await.unwrap();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for _ in 0..4 {
-        told.push(
+        reported.push(
             until(&mut events, |event| match event {
                 ClientEvent::NodeStateChanged { node, before } => Some((node.id, *before, Some(node.state))),
                 ClientEvent::NodeAdded(node) => Some((node.id, NodeState::Running, None)),
@@ -141,7 +141,7 @@ async fn p12_changes_of_state_are_told() {
         );
     }
     assert_eq!(
-        told,
+        reported,
         [
             (1, NodeState::Running, Some(NodeState::Unavailable)),
             (2, NodeState::Starting, Some(NodeState::Running)),

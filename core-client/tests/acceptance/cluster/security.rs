@@ -126,8 +126,9 @@ async fn p12_a_client_certificate_from_files_opens_a_real_node_for_everything() 
 
     let nameless = soon(builder().connect()).await.unwrap_err();
     assert_eq!(nameless.kind(), ErrorKind::Unavailable, "{nameless}");
-    let stranger = builder().identity_path(authority.path("other.pem"), authority.path("other.key")).unwrap();
-    assert!(soon(stranger.connect()).await.is_err());
+    let untrusted =
+        builder().identity_path(authority.path("other.pem"), authority.path("other.key")).unwrap();
+    assert!(soon(untrusted.connect()).await.is_err());
     // A mismatched certificate and key are reported before anything is sent.
     let mixed = builder().identity_path(authority.path("client.pem"), authority.path("other.key")).unwrap();
     let error = soon(mixed.connect()).await.unwrap_err();

@@ -234,11 +234,11 @@ async fn p17_a_batch_nobody_can_decode_is_told_and_passed_over() {
         soon(run).await.unwrap().unwrap();
         assert_eq!(consumer.stats().unreadable_batches, 1);
         assert_eq!(client.metrics().get("consumer_unreadable_batches"), Some(1));
-        let told = events.all().into_iter().find_map(|event| match event {
+        let reported = events.all().into_iter().find_map(|event| match event {
             ConsumerEvent::Unreadable { first, records, error } => Some((first, records, error)),
             _ => None,
         });
-        let (first, records, error) = told.expect("an event");
+        let (first, records, error) = reported.expect("an event");
         assert_eq!((first.unwrap().batch_id, records), (unreadable[0].batch_id, 3));
         assert_eq!(error.kind(), ErrorKind::Codec);
         let marker = node.append_batches("s", ids[0].shard_id, 1, 1).await;

@@ -119,7 +119,7 @@ async fn p04_a_leave_is_clean_only_when_the_server_has_ended_the_call() {
     consumer.ack(&ids).unwrap();
     let started = Instant::now();
     let report = soon(consumer.stop(Duration::from_millis(500))).await.unwrap();
-    assert!(!report.clean, "nobody said that the acknowledgements were read");
+    assert!(!report.clean, "the server did not confirm the acknowledgements");
     assert!(started.elapsed() >= Duration::from_millis(500) && started.elapsed() < Duration::from_secs(5));
 }
 

@@ -38,7 +38,7 @@ async fn p06_a_consumer_comes_back_from_everything_that_is_not_final() {
         ("StreamingFetch", OK, ""),
         ("StreamingFetch", UNAVAILABLE, "log not found"),
         ("StreamingFetch", ABORTED, &*invalid),
-        ("StreamingFetch", CANCELLED, "somebody"),
+        ("StreamingFetch", CANCELLED, "cancelled"),
         ("StreamingFetch", FAILED_PRECONDITION, &*wrong),
         ("StreamingFetch", INTERNAL, "rocks"),
         ("StreamingFetch", UNKNOWN, "rocks"),

@@ -97,7 +97,7 @@ fn show(report: &Report) {
     for (what, row, design) in rows {
         let Some(row) = row else { continue };
         let p99 = row.quantile(0.99);
-        let verdict = if p99 <= design { "held" } else { "NOT HELD" };
-        println!("{what}: p99 {:.2} s, design {design:?}: {verdict}", p99.as_secs_f64());
+        let outcome = if p99 <= design { "held" } else { "NOT HELD" };
+        println!("{what}: p99 {:.2} s, design {design:?}: {outcome}", p99.as_secs_f64());
     }
 }

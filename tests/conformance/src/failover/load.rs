@@ -109,9 +109,9 @@ impl Appending {
         let options = json!({ "batch_max_age_ms": 5 });
         adapter.done(&json!({ "do": "producer", "stream": STREAM, "options": options })).await?;
         let lane = load.history.lane(Promise::ExactlyOnce);
-        let mut turns = load.keys.chunks(SHARDS_PER_APPEND).cycle();
+        let mut rotation = load.keys.chunks(SHARDS_PER_APPEND).cycle();
         while *load.phases.borrow() == Phase::Load {
-            let keys = turns.next().context("no shards")?;
+            let keys = rotation.next().context("no shards")?;
             let numbers: Vec<u64> = keys.iter().map(|_| load.history.invoke(lane)).collect();
             let records: Vec<Value> = numbers
                 .iter()

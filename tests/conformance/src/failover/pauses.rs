@@ -34,8 +34,8 @@ impl Row {
     pub fn quantile(&self, share: f64) -> Duration {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();
-        let place = (share * sorted.len() as f64).ceil() as usize;
-        sorted.get(place.saturating_sub(1)).copied().unwrap_or_default()
+        let index = (share * sorted.len() as f64).ceil() as usize;
+        sorted.get(index.saturating_sub(1)).copied().unwrap_or_default()
     }
 }
 
@@ -89,14 +89,14 @@ impl Pauses {
         consuming: &[Arc<Consuming>],
         timeline: &Timeline,
     ) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for round in rounds {
             for of in consuming.iter().filter(|of| round.owned.contains(&of.language)) {
                 let Some(pause) = of.first_after(round.at).filter(|pause| *pause > DESIGN_SUBSCRIPTION)
                 else {
                     continue;
                 };
-                told.push(format!(
+                reported.push(format!(
                     "{} waited {:.2} s for a record after {round}; {}\n{}",
                     of.language,
                     pause.as_secs_f64(),
@@ -105,7 +105,7 @@ impl Pauses {
                 ));
             }
         }
-        told
+        reported
     }
 
     fn add(&mut self, fault: Fault, what: &'static str, language: &str, pause: Duration) {

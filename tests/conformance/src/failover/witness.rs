@@ -139,7 +139,7 @@ async fn follow(
         };
         let mut served = served.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        match current.filter(|(of, _)| *of == session).and_then(|(_, place)| served.get_mut(place)) {
+        match current.filter(|(of, _)| *of == session).and_then(|(_, index)| served.get_mut(index)) {
             Some(served) => served.note(now, lease),
             None => {
                 current = Some((session, served.len()));
@@ -154,8 +154,8 @@ async fn follow(
 /// Returns the longest overlap between the delivery periods of two different nodes.
 fn longest_overlap(served: &[Served]) -> Duration {
     let mut longest = Duration::ZERO;
-    for (place, one) in served.iter().enumerate() {
-        for other in served.iter().skip(place + 1).filter(|other| other.node != one.node) {
+    for (index, one) in served.iter().enumerate() {
+        for other in served.iter().skip(index + 1).filter(|other| other.node != one.node) {
             for (first, last) in one.times() {
                 let both = |(from, until): (Instant, Instant)| {
                     last.min(until).saturating_duration_since(first.max(from))

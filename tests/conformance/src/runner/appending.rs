@@ -110,9 +110,9 @@ impl Run {
             records.iter().map(|(key, payload)| json!([key, BASE64.encode(payload)])).collect();
         let command = json!({ "do": "close_producer", "records": list, "timeout_ms": timeout_ms });
         let answer = self.adapter.done(&command).await?;
-        let told =
+        let reported =
             |name: &str| answer.get(name).and_then(Value::as_u64).with_context(|| format!("no {name}"));
-        let report = [told("acknowledged")?, told("failed")?, told("unresolved")?];
+        let report = [reported("acknowledged")?, reported("failed")?, reported("unresolved")?];
         let all = records.len() as u64;
         let expected = if stored { [all, 0, 0] } else { [0, 0, all] };
         ensure!(report == expected, "acknowledged, failed, unresolved are {report:?}, not {expected:?}");

@@ -21,7 +21,7 @@ pub(super) enum Deployment {
         server: Option<ServerProcess>,
         proxy: RpcProxy,
         /// A separate cluster at the address that this one advertises.
-        stranger: Option<ServerProcess>,
+        foreign_server: Option<ServerProcess>,
         folder: tempfile::TempDir,
     },
     /// Several in-process nodes. Clients connect directly, unless the cluster must simulate a broken one.
@@ -68,7 +68,7 @@ impl Deployment {
             options: Box::new(options),
             server: Some(server),
             proxy,
-            stranger: None,
+            foreign_server: None,
             folder,
         })
     }
@@ -116,11 +116,11 @@ impl Deployment {
 
     /// Starts another cluster and returns its port.
     pub(super) fn start_other_cluster(&mut self) -> Result<u16> {
-        let Deployment::Server { stranger, folder, .. } = self else {
+        let Deployment::Server { foreign_server, folder, .. } = self else {
             anyhow::bail!("a cluster announces its own nodes; give the scenario one")
         };
         let started = ServerProcess::start(&ServerOptions::new(folder.path().join("stranger")))?;
-        Ok(stranger.insert(started).port())
+        Ok(foreign_server.insert(started).port())
     }
 
     /// The nodes of a cluster.

@@ -248,7 +248,7 @@ impl Run {
     }
 
     fn check_stored(&mut self) {
-        let mut places: BTreeMap<u64, Id> = BTreeMap::new();
+        let mut positions: BTreeMap<u64, Id> = BTreeMap::new();
         for (id, record) in &self.kept {
             let (id, record) = (*id, *record);
             match self.appends.get(&record) {
@@ -257,7 +257,7 @@ impl Run {
                     self.violations.push(Violation::FailedAndStored { record, id })
                 }
                 Some(append) => {
-                    if let Some(first) = places.insert(record, id) {
+                    if let Some(first) = positions.insert(record, id) {
                         if append.promise == Some(Promise::Duplicates) {
                             self.summary.doubled += 1;
                         } else {
@@ -286,9 +286,9 @@ impl Run {
 
     /// Checks that records are stored in append order, per lane and shard.
     fn check_order(&mut self) {
-        let mut places: HashMap<u64, Id> = HashMap::new();
+        let mut positions: HashMap<u64, Id> = HashMap::new();
         for (id, record) in &self.kept {
-            places.entry(*record).or_insert(*id);
+            positions.entry(*record).or_insert(*id);
         }
         for (promise, records) in self.lanes.values() {
             let mut newest: HashMap<u64, (u64, Id)> = HashMap::new();
@@ -296,7 +296,7 @@ impl Run {
                 let id = match self.appends.get(record).and_then(|append| append.outcome) {
                     Some(Outcome::Stored(id)) => Some(id),
                     // Under the other promises, an abandoned batch may be stored late.
-                    _ if *promise == Some(Promise::ExactlyOnce) => places.get(record).copied(),
+                    _ if *promise == Some(Promise::ExactlyOnce) => positions.get(record).copied(),
                     _ => None,
                 };
                 let Some(id) = id else { continue };

@@ -5,7 +5,7 @@ const NUMBER: usize = size_of::<u64>();
 /// Builds the payload of a record. It has `length` bytes, but at least 8.
 pub fn payload(record: u64, length: usize) -> Vec<u8> {
     let mut bytes = record.to_be_bytes().to_vec();
-    bytes.extend((NUMBER..length).map(|place| filler(record, place)));
+    bytes.extend((NUMBER..length).map(|index| filler(record, index)));
     bytes
 }
 
@@ -13,12 +13,12 @@ pub fn payload(record: u64, length: usize) -> Vec<u8> {
 pub fn record_of(payload: &[u8]) -> Option<u64> {
     let record = u64::from_be_bytes(payload.get(..NUMBER)?.try_into().ok()?);
     let rest = payload.iter().enumerate().skip(NUMBER);
-    rest.into_iter().all(|(place, byte)| *byte == filler(record, place)).then_some(record)
+    rest.into_iter().all(|(index, byte)| *byte == filler(record, index)).then_some(record)
 }
 
 /// A compressible filler byte that depends on the record and the position.
-fn filler(record: u64, place: usize) -> u8 {
-    (record.wrapping_mul(31) as u8) ^ (place as u8 & 0x0f)
+fn filler(record: u64, index: usize) -> u8 {
+    (record.wrapping_mul(31) as u8) ^ (index as u8 & 0x0f)
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Peer {
         if let Some(status) = process.try_wait()? {
             reaper::release(process.id());
             self.process = None;
-            bail!("{} exited unexpectedly ({status}); its log:\n{}", self.name, self.last_words());
+            bail!("{} exited unexpectedly ({status}); its log:\n{}", self.name, self.log_tail());
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Peer {
         while process.try_wait()?.is_none() {
             if Instant::now() > end {
                 self.process = Some(process);
-                bail!("{} did not stop within {STOP_TIMEOUT:?}; it said:\n{}", self.name, self.last_words());
+                bail!("{} did not stop within {STOP_TIMEOUT:?}; it said:\n{}", self.name, self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -116,7 +116,7 @@ impl Peer {
     }
 
     /// Returns the last lines of the log.
-    pub(super) fn last_words(&self) -> String {
+    pub(super) fn log_tail(&self) -> String {
         let log = std::fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let lines: Vec<&str> = log.lines().collect();

@@ -244,7 +244,7 @@ impl Nats {
             let leaders = peer.leaders()?;
             let of = leaders.streams.into_iter().find(|(name, _)| name == stream);
             if let Some((_, leader)) = of {
-                return self.shared.number(&leader.with_context(|| format!("nobody leads {stream}"))?);
+                return self.shared.number(&leader.with_context(|| format!("{stream} has no leader"))?);
             }
         }
         bail!("no peer that runs holds {stream}")
@@ -273,8 +273,8 @@ impl Nats {
     ///
     /// # Errors
     /// When there is no such peer.
-    pub fn last_words(&self, peer: usize) -> Result<String> {
-        Ok(self.shared.peer(peer)?.last_words())
+    pub fn log_tail(&self, peer: usize) -> Result<String> {
+        Ok(self.shared.peer(peer)?.log_tail())
     }
 }
 
@@ -292,7 +292,7 @@ impl Shared {
 
     fn number(&self, name: &str) -> Result<usize> {
         let of = |peer: &Mutex<Peer>| peer.lock().name == name;
-        self.peers.iter().position(of).with_context(|| format!("nobody is called {name}"))
+        self.peers.iter().position(of).with_context(|| format!("no peer is named {name}"))
     }
 
     fn only_peer_of(&self, stream: &str) -> Result<usize> {
@@ -315,7 +315,7 @@ impl Shared {
             }
             let Err(missing) = self.look() else { return Ok(()) };
             if Instant::now() > end {
-                let words: Vec<_> = self.peers.iter().map(|peer| peer.lock().last_words()).collect();
+                let words: Vec<_> = self.peers.iter().map(|peer| peer.lock().log_tail()).collect();
                 bail!(
                     "NATS was not ready within {READY_TIMEOUT:?}: {missing:#}; it said:\n{}",
                     words.join("\n--\n")

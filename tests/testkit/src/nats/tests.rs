@@ -34,7 +34,7 @@ async fn a_lone_server_keeps_what_it_had_when_it_is_killed() {
     assert_eq!(publish(&context, "one").await.unwrap(), 1);
     nats.kill(0).unwrap();
     assert!(nats.kill(0).unwrap_err().to_string().contains("does not run"));
-    assert!(publish(&context, "two").await.is_err(), "nobody is there");
+    assert!(publish(&context, "two").await.is_err(), "no server is running");
     nats.restart(0).unwrap();
     nats.ready().await.unwrap();
     let (_, context) = stream_on(&nats, ConnectOptions::new()).await;
@@ -89,10 +89,10 @@ async fn options_are_what_clients_meet() {
     };
     assert!(!format!("{options:?}").contains("secret"));
     let nats = Nats::start(options).unwrap();
-    let nobody = ConnectOptions::new().connect(nats.urls()).await;
-    assert!(nobody.is_err(), "without the password");
-    let somebody = ConnectOptions::with_user_and_password("me".into(), "it is \"secret\"".into());
-    let client = somebody.connect(nats.urls()).await.unwrap();
+    let anonymous = ConnectOptions::new().connect(nats.urls()).await;
+    assert!(anonymous.is_err(), "without the password");
+    let with_password = ConnectOptions::with_user_and_password("me".into(), "it is \"secret\"".into());
+    let client = with_password.connect(nats.urls()).await.unwrap();
     assert_eq!(client.server_info().max_payload, 3 << 20);
     assert!(nats.store_url("here").contains("://me:it%20is%20%22secret%22@127.0.0.1:"));
     assert!(nats.store_url("here").ends_with(&format!(":{}/here", nats.port(0))));

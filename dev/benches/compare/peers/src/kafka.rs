@@ -13,7 +13,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::work::{Clock, Received};
-use crate::{Figures, Result};
+use crate::{Measurements, Result};
 
 /// Records between two commits.
 pub const COMMIT: usize = 10_000;
@@ -35,7 +35,7 @@ impl ProducerContext for Confirmed {
     }
 }
 
-pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
+pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Measurements> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", address).set("acks", "all");
     let topic = format!("peers-{}", std::process::id());
@@ -81,5 +81,5 @@ pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
         }
     }
     consumer.commit_consumer_state(CommitMode::Sync)?;
-    Ok(Figures { append, consume: clock.stop(payloads.len()) })
+    Ok(Measurements { append, consume: clock.stop(payloads.len()) })
 }

@@ -67,7 +67,7 @@ pub fn run(address: &str, rate: u64, seconds: u64, size: usize) -> Result<()> {
     let (stored, refused) = std::mem::take(&mut *stored.0.lock().expect("nothing panics with it"));
     let stored = stored.filter(|stored| stored.left() == 0 && refused.is_none());
     let stored = stored.ok_or_else(|| format!("Kafka has not confirmed all records: {refused:?}"))?;
-    println!("{{\"append\": {}, \"delivery\": {}}}", stored.figures(), delivered.figures());
+    println!("{{\"append\": {}, \"delivery\": {}}}", stored.summary(), delivered.summary());
     Ok(())
 }
 

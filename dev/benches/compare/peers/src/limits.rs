@@ -80,11 +80,11 @@ async fn send(batch: Bytes, batches: usize, count: usize) -> Result<String> {
         .buffered(IN_FLIGHT)
         .collect::<Vec<_>>()
         .await;
-    let figures = clock.stop(count);
+    let measurements = clock.stop(count);
     for taken in sent {
         assert_eq!(taken?, batch.len() as u64);
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -23,7 +23,7 @@ use std::error::Error;
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Rates and CPU, as JSON.
-struct Figures {
+struct Measurements {
     append: String,
     consume: String,
 }
@@ -44,7 +44,7 @@ fn main() -> Result<()> {
         return Ok(());
     }
     let payloads = work::payloads(count, size);
-    let figures = match system.as_str() {
+    let measurements = match system.as_str() {
         "kafka" => kafka::run(address, &payloads)?,
         "nats" => nats::run(address, &payloads)?,
         "redis" => redis::run(address, &payloads)?,
@@ -54,6 +54,6 @@ fn main() -> Result<()> {
             );
         }
     };
-    println!("{{\"append\": {}, \"consume\": {}}}", figures.append, figures.consume);
+    println!("{{\"append\": {}, \"consume\": {}}}", measurements.append, measurements.consume);
     Ok(())
 }

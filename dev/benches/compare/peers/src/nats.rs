@@ -4,12 +4,12 @@ use async_nats::jetstream::{self, consumer, stream};
 use futures::{StreamExt, TryStreamExt};
 
 use crate::work::{Clock, Received};
-use crate::{Figures, Result};
+use crate::{Measurements, Result};
 
 const IN_FLIGHT: usize = 10_000;
 
 #[tokio::main]
-pub async fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
+pub async fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Measurements> {
     let client = async_nats::connect(address).await?;
     let context = jetstream::ContextBuilder::new().max_ack_inflight(IN_FLIGHT).build(client.clone());
     let name = format!("peers-{}", std::process::id());
@@ -53,5 +53,5 @@ pub async fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
     client.flush().await?;
     let consume = clock.stop(payloads.len());
     context.delete_stream(&name).await?;
-    Ok(Figures { append, consume })
+    Ok(Measurements { append, consume })
 }

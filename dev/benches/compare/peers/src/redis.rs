@@ -4,12 +4,12 @@ use redis::streams::{StreamReadOptions, StreamReadReply};
 use redis::{Commands, FromRedisValue};
 
 use crate::work::{CALL, Clock, Received};
-use crate::{Figures, Result};
+use crate::{Measurements, Result};
 
 /// Records per read.
 const READ: usize = 1_000;
 
-pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
+pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Measurements> {
     let mut connection = redis::Client::open(address)?.get_connection()?;
     let name = format!("peers-{}", std::process::id());
 
@@ -42,5 +42,5 @@ pub fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Figures> {
     }
     let consume = clock.stop(payloads.len());
     let () = connection.del(&name)?;
-    Ok(Figures { append, consume })
+    Ok(Measurements { append, consume })
 }

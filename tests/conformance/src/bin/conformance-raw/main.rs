@@ -237,20 +237,20 @@ impl Adapter {
         let producer = self.producer.as_ref().ok_or_else(|| missing("producer"))?;
         let mut by_shard: BTreeMap<u64, Vec<(usize, api::HStreamRecord)>> = BTreeMap::new();
         let records = command["records"].as_array().ok_or_else(|| missing("records"))?;
-        for (place, record) in records.iter().enumerate() {
+        for (index, record) in records.iter().enumerate() {
             let key = record[0].as_str().unwrap_or_default();
             let payload = BASE64.decode(record[1].as_str().unwrap_or_default());
             let record = api::HStreamRecord {
                 header: Some(api::HStreamRecordHeader { flag: 1, key: key.into(), ..Default::default() }),
                 payload: payload.map_err(|_| missing("payload"))?.into(),
             };
-            by_shard.entry(producer.shard_of(key)?).or_default().push((place, record));
+            by_shard.entry(producer.shard_of(key)?).or_default().push((index, record));
         }
         let mut ids = vec![String::new(); records.len()];
         let calls =
             by_shard.into_iter().map(|(shard_id, records)| producer.append(self.client(), shard_id, records));
-        for (place, id) in futures::future::try_join_all(calls).await?.into_iter().flatten() {
-            if let Some(slot) = ids.get_mut(place) {
+        for (index, id) in futures::future::try_join_all(calls).await?.into_iter().flatten() {
+            if let Some(slot) = ids.get_mut(index) {
                 *slot = id.to_string();
             }
         }
@@ -470,7 +470,7 @@ impl Producer {
             let request =
                 api::AppendRequest { stream_name: self.stream.clone(), shard_id, records: Some(batch) };
             let answer = within(self.delivery_timeout, client.append(request)).await?.into_inner();
-            ids.extend(chunk.iter().map(|(place, _)| *place).zip(answer.record_ids));
+            ids.extend(chunk.iter().map(|(index, _)| *index).zip(answer.record_ids));
         }
         Ok(ids)
     }

@@ -211,10 +211,10 @@ impl RecoveryTimes {
         appending: &[Arc<Appending>],
         consuming: &[Arc<Consuming>],
     ) -> Result<RecoveryTimes> {
-        let mut figures = RecoveryTimes::default();
+        let mut times = RecoveryTimes::default();
         for round in rounds {
             let mut add = |what, wait| {
-                figures.rows.entry((round.victim, round.way, what)).or_default().add(wait);
+                times.rows.entry((round.victim, round.way, what)).or_default().add(wait);
             };
             for of in appending {
                 let wait = of.first_after(round.at);
@@ -239,7 +239,7 @@ impl RecoveryTimes {
             }
             add("well again after its end", round.well_after);
         }
-        Ok(figures)
+        Ok(times)
     }
 }
 
