@@ -21,14 +21,14 @@ tests:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
               summary: "The log of node a is full: appends are refused"
-              description: "Trim or delete streams, keep records for a shorter time, or give the disk or the NATS account more room."
+              description: "Trim or delete streams, shorten the retention, or enlarge the disk or the NATS account limit."
       - alertname: HStreamAppendsFail
         eval_time: 18h
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, stream: orders }
             exp_annotations:
-              summary: "Appends to stream orders fail at node a"
-              description: "The errors of the producers say why, and so does the log of the node."
+              summary: "Appends to stream orders are failing on node a"
+              description: "Check the producers' errors and the node's log for the cause."
 
   - name: streams that cannot be reached or lack copies are one alert each, however many nodes tell it
     interval: 1m
@@ -50,8 +50,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: hstream }
             exp_annotations:
-              summary: "Records of 2 streams cannot be reached"
-              description: "The NATS servers that have them do not answer. `hstream node status` says which streams, and what to do."
+              summary: "Records of 2 streams are unreachable"
+              description: "The NATS servers that store them do not respond. `hstream node status` lists the streams and the remedy."
       - alertname: HStreamCopiesMissing
         eval_time: 5m
         exp_alerts: []
@@ -60,8 +60,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: hstream }
             exp_annotations:
-              summary: "7 streams lack copies of their records"
-              description: "A NATS server does not answer, or is behind. `hstream node status` says which. Start it again, or replace it."
+              summary: "7 streams are under-replicated"
+              description: "A NATS server is down or lagging. `hstream node status` names it. Restart or replace it."
 
   - name: a connector that fails at every try is an alert although it runs for a moment each time
     interval: 1m
@@ -76,8 +76,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, connector: people, state: failed }
             exp_annotations:
-              summary: "Connector people does not run: it is failed"
-              description: "`hstream connector list` says why, and when it is tried again."
+              summary: "Connector people is not running: its state is failed"
+              description: "`hstream connector list` shows the cause and the time of the next retry."
 
   - name: a query that has stopped is an alert, and one that falls behind unless its user has paused it
     interval: 1m
@@ -100,15 +100,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, query: late }
             exp_annotations:
-              summary: "Query late has stopped and does not go on by itself"
-              description: "The console page and `SHOW QUERIES;` say why. `RESUME QUERY late;` starts it where it stopped."
+              summary: "Query late has aborted and will not restart automatically"
+              description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY late;` resumes it from where it stopped."
       - alertname: HStreamQueryFallsBehind
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, query: slow }
             exp_annotations:
-              summary: "Query slow falls behind: its oldest unread record is 30m 0s old"
-              description: "It waits, fails again and again, or gets more than it can read. The console page and `SHOW QUERIES;` say which."
+              summary: "Query slow is lagging: its oldest unread record is 30m 0s old"
+              description: "The query is blocked, fails repeatedly or cannot keep up with its input. The console and `SHOW QUERIES;` show the cause."
 
   - name: a NATS peer that is down or behind is an alert of its own, and no node
     interval: 1m
@@ -134,8 +134,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: hstream, instance: d }
             exp_annotations:
-              summary: "Node d does not answer"
-              description: "Others take over what it serves. See its log and `hstream node status`."
+              summary: "Node d is down"
+              description: "Other nodes take over its resources. Check its log and `hstream node status`."
       - alertname: HStreamNatsPeerDown
         eval_time: 10m
         exp_alerts: []
@@ -144,19 +144,19 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: prod/hstream-nats, instance: b, pod: hstream-nats-1 }
             exp_annotations:
-              summary: "NATS peer hstream-nats-1 does not answer"
-              description: "Streams with one copy wait for it if that is there. Appends go on as long as a majority of the peers runs. See its log."
+              summary: "NATS peer hstream-nats-1 is down"
+              description: "Streams whose only replica is on this peer are unavailable. Other appends continue while a majority of the peers is up. Check its log."
           - exp_labels: { severity: critical, job: prod/hstream-nats, instance: c, pod: hstream-nats-2 }
             exp_annotations:
-              summary: "NATS peer hstream-nats-2 does not answer"
-              description: "Streams with one copy wait for it if that is there. Appends go on as long as a majority of the peers runs. See its log."
+              summary: "NATS peer hstream-nats-2 is down"
+              description: "Streams whose only replica is on this peer are unavailable. Other appends continue while a majority of the peers is up. Check its log."
       - alertname: HStreamNatsPeerBehind
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: warning, job: prod/hstream-nats, instance: a, server_id: hstream-nats-0 }
             exp_annotations:
-              summary: "NATS peer hstream-nats-0 has copies that are not up to date"
-              description: "Do not stop another peer now. `/healthz` at its port 8222 names what is behind."
+              summary: "NATS peer hstream-nats-0 has lagging replicas"
+              description: "Do not stop another peer now. `/healthz` on its port 8222 names the lagging replicas."
 
   - name: a stream of NATS without a leader is one alert, and a disk that fills is one
     interval: 1m
@@ -179,8 +179,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: prod/hstream-nats, stream_name: lost }
             exp_annotations:
-              summary: "Stream lost of NATS has no leader: nothing is written to it"
-              description: "Most of the peers with its copies are down, or do not reach each other."
+              summary: "Stream lost in NATS has no leader and accepts no writes"
+              description: "A majority of the peers with its replicas are down or cannot reach each other."
       - alertname: HStreamNatsDiskNearlyFull
         eval_time: 30m
         exp_alerts: []
@@ -190,7 +190,7 @@ tests:
           - exp_labels: { severity: warning, job: prod/hstream-nats, instance: a, server_id: hstream-nats-0 }
             exp_annotations:
               summary: "NATS peer hstream-nats-0 uses 90% of its disk"
-              description: "Appends are refused when the disks are almost full. Trim or delete streams, keep records for a shorter time, or enlarge the volumes."
+              description: "Appends are refused when the disks are almost full. Trim or delete streams, shorten the retention, or enlarge the volumes."
 
   - name: a backup that failed or never succeeded is an alert, and one that runs or succeeded is not
     interval: 1m
@@ -230,8 +230,8 @@ tests:
           - exp_labels: { severity: warning, namespace: failed, cronjob: hstream-backup }
             exp_annotations:
               summary: "The last backup of CronJob failed/hstream-backup failed"
-              description: "The log of its Job has the reason, or `kubectl describe job` if the Job got no pod."
+              description: "Check the Job's log, or `kubectl describe job` if the Job has no pod."
           - exp_labels: { severity: warning, namespace: never, cronjob: hstream-backup }
             exp_annotations:
               summary: "The last backup of CronJob never/hstream-backup failed"
-              description: "The log of its Job has the reason, or `kubectl describe job` if the Job got no pod."
+              description: "Check the Job's log, or `kubectl describe job` if the Job has no pod."

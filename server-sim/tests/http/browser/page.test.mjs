@@ -40,10 +40,10 @@ const append = (stream, ...data) =>
 test('an empty server says what to do first', async () => {
   await page.goto(cluster.url(1))
   await page.getByText(/^hstream .*stream create hello$/).waitFor()
-  await page.getByText('All 3 nodes serve').waitFor()
+  await page.getByText('All 3 nodes are healthy').waitFor()
 })
 
-test('figures and records change by themselves, and stored markup stays text', async () => {
+test('statistics and records update automatically, and stored markup stays text', async () => {
   await cluster.call(2, 'POST', 'v1/streams', { stream_name: 'orders' })
   await append('orders', MARKUP, 'user\u202egnp.exe', 'x'.repeat(100_000))
   // The node that serves the page is not the one that has stored them.
@@ -60,7 +60,7 @@ test('figures and records change by themselves, and stored markup stays text', a
   assert.ok(wider <= 0, `a long line makes the page ${wider} pixels wider`)
 })
 
-test('the keyboard leads from the list to a record and keeps its place while the list changes', async () => {
+test('the keyboard leads from the list to a record and keeps the focus while the list changes', async () => {
   await page.goto(cluster.url(1) + '#/streams')
   await page.getByRole('link', { name: 'orders' }).waitFor()
   await page.keyboard.press('/')
@@ -122,7 +122,7 @@ test('a hidden page asks for nothing', async () => {
   await page.clock.resume()
 })
 
-test('a lost node shows with its time, and the page goes on after its own node was away', async () => {
+test('a lost node shows with its time, and the page recovers after its own node restarts', async () => {
   await page.goto(cluster.url(1) + '#/streams')
   await cluster.kill(3)
   const alert = page.getByRole('alert')
@@ -130,9 +130,9 @@ test('a lost node shows with its time, and the page goes on after its own node w
   cluster.startNode(3)
   await alert.getByText('Node 3').waitFor({ state: 'detached' })
   await cluster.kill(1)
-  await alert.getByText(/No answer since \d\d:\d\d:\d\d/).waitFor()
+  await alert.getByText(/No response since \d\d:\d\d:\d\d/).waitFor()
   assert.ok(await page.getByRole('link', { name: 'orders' }).isVisible(), 'what was known stays')
   cluster.startNode(1)
-  await alert.getByText('No answer').waitFor({ state: 'detached' })
+  await alert.getByText('No response').waitFor({ state: 'detached' })
   assert.deepEqual(errors, [])
 })

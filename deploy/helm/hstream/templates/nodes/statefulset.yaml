@@ -103,7 +103,7 @@ spec:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
             timeoutSeconds: 3
-          # Only whether the process is there: a node without its store comes back by itself, and another start would not help.
+          # Checks only that the process responds: a node that loses its store recovers by itself, and a restart would not help.
           livenessProbe:
             httpGet: { path: /livez, port: http }
             periodSeconds: 10

@@ -30,32 +30,33 @@ function status(connector) {
  * @param {Connector} connector
  */
 function line(connector) {
-  const isSaid = connector.line.startsWith(connector.status.toLowerCase())
-  return element('p', { class: 'lead' }, isSaid ? tag(mark(connector), '') : status(connector), stored(connector.line))
+  const hasStatus = connector.line.startsWith(connector.status.toLowerCase())
+  return element(
+    'p',
+    { class: 'lead' },
+    hasStatus ? tag(mark(connector), '') : status(connector),
+    stored(connector.line),
+  )
 }
 
 /** @param {Connector} connector */
 function tries({ failures, next_ms: next }) {
-  if (failures === 0) return 'none failed'
-  return [counted(failures, 'failed run'), next === null ? '; no more follow' : ['; the next one at ', moment(next)]]
+  if (failures === 0) return 'none'
+  return [counted(failures, 'failed run'), next === null ? '; no further retries' : ['; next retry at ', moment(next)]]
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {Page<Connector>} page
  */
-function show(place, page) {
+function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
     given === ''
-      ? [
-          'There is no connector yet. ',
-          element('code', {}, 'hstream connector create --help'),
-          ' says how to make one.',
-        ]
-      : ['No connector has ', stored(given), ' in its name or target.']
+      ? ['No connectors yet. To create one, see ', element('code', {}, 'hstream connector create --help'), '.']
+      : ['No connector name or target contains ', stored(given), '.']
   fill(
-    place,
+    container,
     element('h1', { tabindex: '-1' }, 'Connectors'),
     filter('Filter connectors by name or target'),
     page.total === 0
@@ -70,7 +71,7 @@ function show(place, page) {
                 element('a', { href: link(['connectors', name]) }, stored(name)),
             },
             { title: 'Status', sort: 'status', cell: status },
-            { title: 'What it does', needs: 'wide', cell: (row) => stored(row.line) },
+            { title: 'Activity', needs: 'wide', cell: (row) => stored(row.line) },
             { title: 'Failed runs', sort: 'failures', isNumber: true, cell: (row) => count(row.failures) },
             { title: 'Records', sort: 'records', isNumber: true, needs: 'wider', cell: (row) => count(row.records) },
             { title: 'Kind', needs: 'wider', cell: (row) => row.kind.toLowerCase() },
@@ -89,7 +90,7 @@ function show(place, page) {
  */
 export function connector(name) {
   const path = `connectors/${encodeURIComponent(name)}`
-  const log = element('pre', { tabindex: '0', 'data-own': true, 'aria-label': 'End of the log' })
+  const log = element('pre', { tabindex: '0', 'data-own': true, 'aria-label': 'Recent log output' })
   let last = 0
   return {
     title: `Connector ${name}`,
@@ -100,29 +101,29 @@ export function connector(name) {
       if (end === undefined) return
       const isAtEnd = log.scrollTop + log.clientHeight >= log.scrollHeight - 20
       last = end.last
-      fill(log, end.text === '' ? 'It has said nothing yet.' : stored(end.text.trimEnd()))
+      fill(log, end.text === '' ? 'The log is empty.' : stored(end.text.trimEnd()))
       // Keep the scroll position if the user has scrolled up.
       if (isAtEnd) log.scrollTop = log.scrollHeight
     },
-    show: (place, answer) => detail(place, answer, log),
+    show: (container, answer) => detail(container, answer, log),
   }
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {ConnectorDetail} seen
  * @param {HTMLElement} log
  */
-function detail(place, seen, log) {
+function detail(container, seen, log) {
   fill(
-    place,
+    container,
     element('p', { class: 'way' }, element('a', { href: link(['connectors']) }, 'Connectors')),
     element('h1', { tabindex: '-1' }, stored(seen.name)),
     line(seen),
     facts([
       ['Last error', seen.error === null ? 'none' : stored(seen.error)],
-      ['Tries', tries(seen)],
-      ['Started again', counted(seen.restarts, 'time')],
+      ['Failures', tries(seen)],
+      ['Restarts', count(seen.restarts)],
       ['Delivered', `${counted(seen.records, 'record')}, ${bytes(seen.bytes)}`],
       ['Kind', [seen.kind.toLowerCase(), ' ', stored(seen.target)]],
       ['Program', stored(seen.program)],
@@ -137,7 +138,7 @@ function detail(place, seen, log) {
           { class: 'notes' },
           seen.notes.map((note) => element('li', {}, stored(note))),
         ),
-    element('h2', {}, 'End of its log'),
+    element('h2', {}, 'Recent log output'),
     log,
     element('h2', {}, 'Configuration'),
     element('pre', { tabindex: '0' }, stored(JSON.stringify(seen.config, null, 2))),

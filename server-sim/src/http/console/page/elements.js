@@ -31,16 +31,16 @@ function nodes(content) {
 
 /**
  * Updates an element's content in place. Unchanged nodes stay, which preserves selection and focus.
- * @param {Element} place
+ * @param {Element} container
  * @param {...Content} content
  */
-export function fill(place, ...content) {
+export function fill(container, ...content) {
   const wanted = document.createElement('div')
   wanted.append(...nodes(content))
   const focused = document.activeElement
-  match(place, wanted)
+  match(container, wanted)
   // Moving a row removes its focus, so restore it.
-  if (focused instanceof HTMLElement && focused !== document.activeElement && place.contains(focused)) {
+  if (focused instanceof HTMLElement && focused !== document.activeElement && container.contains(focused)) {
     focused.focus({ preventScroll: true })
   }
 }
@@ -48,25 +48,25 @@ export function fill(place, ...content) {
 /**
  * Patches the children of `place` to match those of `wanted`. Children with a `data-key` are matched by key,
  * not by position.
- * @param {Element} place
+ * @param {Element} container
  * @param {Element} wanted
  */
-function match(place, wanted) {
+function match(container, wanted) {
   const keyed = new Map()
-  for (const child of place.children) {
+  for (const child of container.children) {
     const key = child.getAttribute('data-key')
     if (key !== null) keyed.set(key, child)
   }
-  let at = place.firstChild
+  let at = container.firstChild
   for (const next of [...wanted.childNodes]) {
     const key = next instanceof Element ? next.getAttribute('data-key') : null
     const known = key === null ? at : (keyed.get(key) ?? null)
     if (known !== null && isLike(known, next)) {
       if (known === at) at = known.nextSibling
-      else place.insertBefore(known, at)
+      else container.insertBefore(known, at)
       update(known, next)
     } else {
-      place.insertBefore(next, at)
+      container.insertBefore(next, at)
     }
   }
   while (at !== null) {
@@ -140,7 +140,7 @@ export function command(text) {
   const button = element('button', { type: 'button', 'aria-label': `Copy: ${text}` }, 'Copy')
   const shown = element('div', { class: 'command', 'data-own': true }, element('code', {}, text), button)
   button.addEventListener('click', async () => {
-    button.textContent = (await copied(text)) ? 'Copied' : 'Select it'
+    button.textContent = (await copied(text)) ? 'Copied' : 'Copy manually'
     setTimeout(() => (button.textContent = 'Copy'), 2000)
   })
   return shown

@@ -17,7 +17,7 @@ import { moment, stored } from './text.js'
  * @typedef {object} View
  * @property {string} title
  * @property {() => string} path the path to poll
- * @property {(place: Element, answer: any) => void} show
+ * @property {(container: Element, answer: any) => void} show
  * @property {(signal: AbortSignal) => Promise<void>} [also] additional request, sent after rendering
  * @property {boolean} [isFixed] the content never changes, so it is not polled
  */
@@ -27,7 +27,7 @@ const VIEW_MS = 2000
 /** Poll interval of the node states, in every view. */
 const NODES_MS = 5000
 
-const place = /** @type {HTMLElement} */ (document.getElementById('content'))
+const container = /** @type {HTMLElement} */ (document.getElementById('content'))
 const trouble = /** @type {HTMLElement} */ (document.getElementById('trouble'))
 const news = /** @type {HTMLElement} */ (document.getElementById('news'))
 const served = /** @type {HTMLElement} */ (document.getElementById('served'))
@@ -94,13 +94,13 @@ function bad(node) {
 }
 
 /** Shows current problems. Screen readers do not announce unchanged text again. */
-function complain() {
+function showAlerts() {
   const [first] = [...lost.values()].sort((one, other) => one.since - other.since)
   // The overview lists the nodes itself.
-  const told = address().path.length === 0 ? [] : nodes.map(bad)
+  const nodeAlerts = address().path.length === 0 ? [] : nodes.map(bad)
   const text = () =>
-    element('p', { class: 'bad' }, 'No answer since ', moment(first.since), first.why, ' The page goes on by itself.')
-  fill(trouble, first === undefined ? told : text())
+    element('p', { class: 'bad' }, 'No response since ', moment(first.since), first.why, ' Retrying automatically.')
+  fill(trouble, first === undefined ? nodeAlerts : text())
   document.body.classList.toggle('lost', first !== undefined)
 }
 
@@ -113,12 +113,12 @@ function complain() {
  * @returns {Promise<T | undefined>}
  * @throws {Refused} if the server rejects this request
  */
-async function heard(about, signal, question) {
+async function tracked(about, signal, question) {
   try {
     const answer = await question()
     if (lost.delete(about)) {
-      if (lost.size === 0) news.textContent = 'The server answers again.'
-      complain()
+      if (lost.size === 0) news.textContent = 'The connection to the server is restored.'
+      showAlerts()
     }
     return answer
   } catch (error) {
@@ -127,9 +127,23 @@ async function heard(about, signal, question) {
     if (!isAway) throw error
     const why = error instanceof Refused ? `: ${error.message}.` : '.'
     lost.set(about, { since: lost.get(about)?.since ?? Date.now(), why })
-    complain()
+    showAlerts()
     return undefined
   }
+}
+
+/**
+ * Returns the heading of the error view.
+ * @param {unknown} error
+ */
+function errorTitle(error) {
+  const titles = /** @type {{ [status: number]: string }} */ ({
+    400: 'Invalid request',
+    401: 'Authentication required',
+    403: 'Access denied',
+    404: 'Not found',
+  })
+  return (error instanceof Refused ? titles[error.status] : undefined) ?? 'Request failed'
 }
 
 /** Shows and polls the view of the current address until the address changes. */
@@ -147,25 +161,29 @@ async function show() {
     if (isHere) entry.setAttribute('aria-current', 'page')
     else entry.removeAttribute('aria-current')
   }
-  complain()
+  showAlerts()
   while (!signal.aborted) {
     try {
-      const answer = await heard('view', signal, () => ask(view.path(), signal))
+      const answer = await tracked('view', signal, () => ask(view.path(), signal))
       if (signal.aborted) return
       if (answer !== undefined) {
-        if (isOther) place.replaceChildren()
-        view.show(place, answer)
+        if (isOther) container.replaceChildren()
+        view.show(container, answer)
         if (isOther) arrive()
         isOther = false
         // The view stays usable if the additional request fails.
-        await heard('view', signal, async () => view.also?.(signal)).catch(() => undefined)
+        await tracked('view', signal, async () => view.also?.(signal)).catch(() => undefined)
         if (view.isFixed) return
-      } else if (place.childElementCount === 0) {
-        fill(place, element('p', { class: 'note' }, 'The page waits for the server.'))
+      } else if (container.childElementCount === 0) {
+        fill(container, element('p', { class: 'note' }, 'Waiting for the server.'))
       }
     } catch (error) {
       const text = error instanceof Error ? error.message : String(error)
-      fill(place, element('h1', { tabindex: '-1' }, 'Not found'), element('p', { class: 'note' }, stored(text)))
+      fill(
+        container,
+        element('h1', { tabindex: '-1' }, errorTitle(error)),
+        element('p', { class: 'note' }, stored(text)),
+      )
     }
     await next(VIEW_MS, signal)
   }
@@ -175,7 +193,7 @@ let isOpening = true
 
 /** Moves the focus to the heading, so that screen readers announce the new view. */
 function arrive() {
-  if (!isOpening) place.querySelector('h1')?.focus({ preventScroll: true })
+  if (!isOpening) container.querySelector('h1')?.focus({ preventScroll: true })
   if (!isOpening) scrollTo(0, 0)
   isOpening = false
 }
@@ -186,14 +204,14 @@ async function follow() {
   let before = ''
   for (;;) {
     /** @type {Overview | undefined} */
-    const seen = await heard('nodes', signal, () => ask('overview', signal)).catch(() => undefined)
+    const seen = await tracked('nodes', signal, () => ask('overview', signal)).catch(() => undefined)
     if (seen !== undefined) {
       nodes = seen.nodes.filter((node) => condition(node).mark === 'bad')
       const now = nodes.map((node) => node.id).join(' ')
-      if (before !== '' && now === '') news.textContent = 'All nodes are back.'
+      if (before !== '' && now === '') news.textContent = 'All nodes have recovered.'
       before = now
-      complain()
-      fill(served, `Served by node ${seen.node}, release ${seen.version}`)
+      showAlerts()
+      fill(served, `Served by node ${seen.node}, version ${seen.version}`)
     }
     await next(NODES_MS, signal)
   }
@@ -211,7 +229,7 @@ pause.addEventListener(
 document.getElementById('skip')?.addEventListener('click', (event) => {
   // The URL fragment selects the view and must not change.
   event.preventDefault()
-  place.focus()
+  container.focus()
 })
 addEventListener('keydown', (event) => {
   const isTyping = event.target instanceof HTMLInputElement

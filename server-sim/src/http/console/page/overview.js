@@ -20,11 +20,11 @@ const past = {}
 export function condition({ state, phase, missing, is_read_only: isReadOnly }) {
   if (state === 'down') return { word: 'down', mark: 'bad' }
   if (state === 'left') return { word: 'stopped', mark: 'off' }
-  if (phase === 'no_lease') return { word: 'without its store', mark: 'bad' }
-  if (isReadOnly) return { word: 'taking no appends', mark: 'bad' }
+  if (phase === 'no_lease') return { word: 'disconnected from the store', mark: 'bad' }
+  if (isReadOnly) return { word: 'read-only', mark: 'bad' }
   if (state === 'suspect') return { word: 'suspected', mark: 'warn' }
   if (phase !== 'running') return { word: phase, mark: 'warn' }
-  return missing === null ? { word: 'serving', mark: 'good' } : { word: 'serving, no figures', mark: 'warn' }
+  return missing === null ? { word: 'serving', mark: 'good' } : { word: 'serving, no statistics', mark: 'warn' }
 }
 
 /**
@@ -42,16 +42,16 @@ export function overview() {
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {Overview} seen
  */
-function show(place, seen) {
+function show(container, seen) {
   const { traffic } = seen
   const isEmpty = seen.streams === 0
   fill(
-    place,
+    container,
     element('h1', { tabindex: '-1' }, 'Overview'),
-    seen.is_founded ? null : unfounded(),
+    seen.is_founded ? null : uninitialised(),
     attention(seen),
     isEmpty && seen.is_founded ? begin(seen.address) : null,
     element(
@@ -116,11 +116,18 @@ function attention(seen) {
     const named = element('strong', {}, `Node ${node.id}`)
     const since = node.since_ms === null ? null : [' since ', moment(node.since_ms)]
     if (node.missing === null) add(`node ${node.id}`, mark, named, ` is ${word}`, since)
-    else add(`node ${node.id}`, mark, named, ' tells no figures, and all sums lack them: ', stored(node.missing))
+    else
+      add(
+        `node ${node.id}`,
+        mark,
+        named,
+        ' reports no statistics and is excluded from the totals: ',
+        stored(node.missing),
+      )
   }
   for (const { id, free_bytes: free } of seen.nodes) {
     if (free === null || free > LITTLE) continue
-    add(`room ${id}`, 'warn', element('strong', {}, `Node ${id}`), ` has room for ${bytes(free)} of records only`)
+    add(`room ${id}`, 'warn', element('strong', {}, `Node ${id}`), ` has only ${bytes(free)} of free space for records`)
   }
   for (const { is_reachable: isReachable, text } of seen.missing_copies) {
     add(`copies ${text}`, isReachable ? 'warn' : 'bad', stored(text))
@@ -133,11 +140,7 @@ function attention(seen) {
   ) => {
     if (total <= first.length) return
     const all = link([name], { sort, descending })
-    add(
-      `more ${name}`,
-      'warn',
-      element('a', { href: all }, `${counted(total - first.length, 'more of them', 'more of them')}`),
-    )
+    add(`more ${name}`, 'warn', element('a', { href: all }, `${count(total - first.length)} more`))
   }
   for (const { name, why } of seen.failed_connectors.first) {
     add(
@@ -151,8 +154,7 @@ function attention(seen) {
   }
   more(seen.failed_connectors, 'connectors', 'failures')
   const query = (/** @type {string} */ name) => element('a', { href: link(['queries', name]) }, stored(name))
-  const waiting = (/** @type {number} */ records) =>
-    records === 1 ? '1 record waits' : `${count(records)} records wait`
+  const waiting = (/** @type {number} */ records) => `${counted(records, 'record')} pending`
   for (const { name, why } of seen.failed_queries.first) {
     add(`aborted ${name}`, 'bad', 'Query ', query(name), ' has stopped: ', stored(why))
   }
@@ -164,7 +166,7 @@ function attention(seen) {
       'warn',
       'Query ',
       query(name),
-      ` is behind; ${waiting(records)} since `,
+      ` is lagging; ${waiting(records)} since `,
       moment(since ?? 0),
       reason,
     )
@@ -184,27 +186,27 @@ function attention(seen) {
   more(seen.waiting_subscriptions, 'subscriptions', 'oldest_ms')
   const serving = seen.nodes.filter((node) => condition(node).mark === 'good').length
   if (found.length === 0) {
-    const all = serving === 1 ? 'The node serves' : `All ${serving} nodes serve`
-    return element('p', { class: 'calm' }, tag('good', `${all}, and nothing needs a look.`))
+    const all = serving === 1 ? 'The node is healthy' : `All ${serving} nodes are healthy`
+    return element('p', { class: 'calm' }, tag('good', `${all}. There are no alerts.`))
   }
   return element(
     'section',
     { class: 'attention', 'aria-labelledby': 'attention' },
-    element('h2', { id: 'attention' }, 'Needs a look'),
+    element('h2', { id: 'attention' }, 'Alerts'),
     element('ul', {}, found),
   )
 }
 
 /** @param {Overview} seen */
 function nodes(seen) {
-  const told = (/** @type {Traffic | null} */ traffic, /** @type {'records_in' | 'records_out'} */ name) =>
+  const rateOf = (/** @type {Traffic | null} */ traffic, /** @type {'records_in' | 'records_out'} */ name) =>
     traffic === null ? '–' : rate(traffic[name])
   return table(
-    'Nodes of the cluster',
+    'Cluster nodes',
     [
       {
         title: 'Node',
-        cell: (/** @type {Node} */ node) => [`${node.id}`, node.id === seen.node ? ' (this one)' : null],
+        cell: (/** @type {Node} */ node) => [`${node.id}`, node.id === seen.node ? ' (this node)' : null],
       },
       {
         title: 'State',
@@ -221,8 +223,8 @@ function nodes(seen) {
           return node.up_ms === null ? '–' : `up ${duration(node.up_ms)}`
         },
       },
-      { title: 'Written/s', isNumber: true, cell: (node) => told(node.traffic, 'records_in') },
-      { title: 'Read/s', isNumber: true, cell: (node) => told(node.traffic, 'records_out') },
+      { title: 'Written/s', isNumber: true, cell: (node) => rateOf(node.traffic, 'records_in') },
+      { title: 'Read/s', isNumber: true, cell: (node) => rateOf(node.traffic, 'records_out') },
       { title: 'Subscriptions', isNumber: true, needs: 'wide', cell: (node) => node.subscriptions ?? '–' },
       { title: 'Connectors', isNumber: true, needs: 'wider', cell: (node) => node.connectors ?? '–' },
       {
@@ -232,19 +234,19 @@ function nodes(seen) {
         cell: (node) => (node.log_bytes === null ? '–' : bytes(node.log_bytes)),
       },
       { title: 'Address', needs: 'wide', cell: (node) => stored(node.address) },
-      { title: 'Release', needs: 'wider', cell: (node) => stored(node.version) },
+      { title: 'Version', needs: 'wider', cell: (node) => stored(node.version) },
     ],
     seen.nodes,
     (node) => String(node.id),
   )
 }
 
-function unfounded() {
+function uninitialised() {
   return element(
     'section',
     { class: 'begin' },
-    element('h2', {}, 'This cluster is not founded yet'),
-    element('p', {}, 'Its nodes wait. Say this to one of them, once:'),
+    element('h2', {}, 'This cluster is not initialised'),
+    element('p', {}, 'Run this command once, against any node:'),
     command('hstream init'),
   )
 }
@@ -256,8 +258,8 @@ function begin(address) {
   return element(
     'section',
     { class: 'begin' },
-    element('h2', {}, 'Nothing here yet'),
-    element('p', {}, 'Create a stream and write a first record into it:'),
+    element('h2', {}, 'No streams yet'),
+    element('p', {}, 'Create a stream and append a record:'),
     command(`hstream${there} stream create hello`),
     command(`echo 'Hello, world' | hstream${there} append hello`),
   )

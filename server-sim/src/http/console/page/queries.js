@@ -26,17 +26,17 @@ function streamLink(name) {
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {Page<Query>} page
  */
-function show(place, page) {
+function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
     given === ''
-      ? ['There is no query yet. ', element('code', {}, 'CREATE STREAM … AS SELECT …;'), ' makes one.']
-      : ['No query, and no stream of one, has ', stored(given), ' in its name.']
+      ? ['No queries yet. Create one with ', element('code', {}, 'CREATE STREAM … AS SELECT …;')]
+      : ['No query or stream name contains ', stored(given), '.']
   fill(
-    place,
+    container,
     element('h1', { tabindex: '-1' }, 'Queries'),
     filter('Filter queries by name or stream'),
     page.total === 0
@@ -50,10 +50,10 @@ function show(place, page) {
               cell: (/** @type {Query} */ { name }) => element('a', { href: link(['queries', name]) }, stored(name)),
             },
             { title: 'Status', sort: 'status', cell: status },
-            { title: 'Behind', sort: 'records_behind', isNumber: true, cell: (row) => count(row.records_behind) },
-            { title: 'Oldest waits', sort: 'oldest_ms', isNumber: true, cell: (row) => age(row.oldest_ms) },
+            { title: 'Lag', sort: 'records_behind', isNumber: true, cell: (row) => count(row.records_behind) },
+            { title: 'Oldest pending', sort: 'oldest_ms', isNumber: true, cell: (row) => age(row.oldest_ms) },
             { title: 'Dropped', sort: 'dropped', isNumber: true, needs: 'wide', cell: (row) => count(row.dropped) },
-            { title: 'Fills', sort: 'result', needs: 'wide', cell: (row) => streamLink(row.result) },
+            { title: 'Output', sort: 'result', needs: 'wide', cell: (row) => streamLink(row.result) },
             { title: 'Results/s', isNumber: true, needs: 'wider', cell: (row) => rate(row.results) },
             { title: 'Node', isNumber: true, needs: 'wider', cell: (row) => row.node ?? '–' },
           ],
@@ -74,26 +74,23 @@ export function query(name) {
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {QueryDetail} seen
  */
-function detail(place, seen) {
+function detail(container, seen) {
   const { oldest_ms: oldest, reasons } = seen
   fill(
-    place,
+    container,
     element('p', { class: 'way' }, element('a', { href: link(['queries']) }, 'Queries')),
     element('h1', { tabindex: '-1' }, stored(seen.name)),
     element('p', { class: 'lead' }, status(seen), seen.trouble === null ? null : [' ', stored(seen.trouble)]),
     facts([
-      ['Reads', seen.sources.map((name, index) => [index > 0 ? ', ' : '', streamLink(name)])],
-      ['Fills', [streamLink(seen.result), `, which gets ${rate(seen.results)} records/s`]],
-      [
-        'Behind',
-        [counted(seen.records_behind, 'record'), oldest === null ? null : `; the oldest waits ${age(oldest)}`],
-      ],
+      ['Sources', seen.sources.map((name, index) => [index > 0 ? ', ' : '', streamLink(name)])],
+      ['Output', [streamLink(seen.result), `, ${rate(seen.results)} records/s`]],
+      ['Lag', [counted(seen.records_behind, 'record'), oldest === null ? null : `; the oldest is ${age(oldest)} old`]],
       ['Read', counted(seen.read, 'record')],
       ['Written', counted(seen.written, 'result')],
-      ['State', bytes(seen.held_bytes)],
+      ['State size', bytes(seen.held_bytes)],
       ['Node', seen.node ?? 'none'],
       ['Created', moment(seen.created_ms)],
     ]),
@@ -101,17 +98,17 @@ function detail(place, seen) {
     element('pre', { tabindex: '0' }, stored(seen.sql)),
     element('h2', {}, 'Dropped records'),
     reasons.length === 0
-      ? element('p', { class: 'note' }, 'None: every record has counted.')
+      ? element('p', { class: 'note' }, 'No records were dropped.')
       : table(
           'Dropped records by reason',
           [
             { title: 'Reason', cell: (/** @type {QueryDetail['reasons'][0]} */ { reason }) => stored(reason) },
             { title: 'Records', isNumber: true, cell: ({ records }) => count(records) },
             {
-              title: 'The last one',
+              title: 'Last record',
               cell: ({ last }) => (last === null ? '' : element('a', { href: link(['records', last]) }, last)),
             },
-            { title: 'What was wrong with it', needs: 'wide', cell: ({ why }) => stored(why) },
+            { title: 'Error', needs: 'wide', cell: ({ why }) => stored(why) },
           ],
           reasons,
           ({ reason }) => reason,

@@ -14,10 +14,10 @@ import { bytes, indented, moment, stored } from './text.js'
  * @param {string} path of the stream
  */
 export function records(path) {
-  const place = element('div', { 'data-own': true, class: 'records' }, element('p', { class: 'note' }, 'Reading …'))
+  const container = element('div', { 'data-own': true, class: 'records' }, element('p', { class: 'note' }, 'Loading …'))
   let state = ''
   return {
-    place,
+    container,
     /** @param {AbortSignal} signal */
     async look(signal) {
       const shard = address().query.get('shard')
@@ -26,18 +26,18 @@ export function records(path) {
       const newest = await ask(`${path}/records?${asked}`, signal)
       if (newest === undefined) return
       state = newest.state
-      show(place, newest)
+      show(container, newest)
     },
   }
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {Newest} newest
  */
-function show(place, newest) {
+function show(container, newest) {
   if (newest.records.length === 0) {
-    fill(place, element('p', { class: 'note' }, 'It holds no records.'))
+    fill(container, element('p', { class: 'note' }, 'No records.'))
     return
   }
   const row = (/** @type {Record} */ record) =>
@@ -50,9 +50,9 @@ function show(place, newest) {
       record.is_cut ? element('span', { class: 'more' }, bytes(record.size)) : null,
     )
   fill(
-    place,
-    element('ol', { tabindex: '0', 'aria-label': 'Newest records, the newest first' }, newest.records.map(row)),
-    newest.is_part ? element('p', { class: 'note' }, 'Of the first 64 shards that hold records.') : null,
+    container,
+    element('ol', { tabindex: '0', 'aria-label': 'Newest records, most recent first' }, newest.records.map(row)),
+    newest.is_part ? element('p', { class: 'note' }, 'Only the first 64 non-empty shards are shown.') : null,
   )
 }
 
@@ -65,11 +65,11 @@ export function record(id) {
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {RecordDetail} record
  */
-function detail(place, record) {
-  const kinds = { json: 'JSON', text: 'text', binary: 'binary, in hexadecimal digits', damaged: 'damaged' }
+function detail(container, record) {
+  const kinds = { json: 'JSON', text: 'text', binary: 'binary data, shown in hexadecimal', damaged: 'damaged data' }
   const attributes = Object.entries(record.attributes)
   /** @type {[string, Content][]} */
   const known = [
@@ -78,7 +78,7 @@ function detail(place, record) {
     ['Payload', `${bytes(record.size)} of ${kinds[record.kind]}`],
   ]
   fill(
-    place,
+    container,
     record.stream === null
       ? null
       : element('p', { class: 'way' }, element('a', { href: link(['streams', record.stream]) }, stored(record.stream))),
@@ -94,6 +94,6 @@ function detail(place, record) {
         ),
     element('h2', {}, 'Payload'),
     element('pre', { tabindex: '0' }, stored(record.kind === 'json' ? indented(record.text) : record.text)),
-    record.is_cut ? element('p', { class: 'note' }, 'Only the beginning is shown.') : null,
+    record.is_cut ? element('p', { class: 'note' }, 'The payload is truncated for display.') : null,
   )
 }

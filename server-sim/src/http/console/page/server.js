@@ -26,6 +26,6 @@ export async function ask(path, signal) {
   const response = await fetch('/console/' + path, { headers: { accept: 'application/json' }, signal: both })
   if (response.status === 204) return undefined
   if (response.ok) return response.json()
-  const told = await response.json().catch(() => ({}))
-  throw new Refused(response.status, told.message ?? `the server answers ${response.status}`)
+  const body = await response.json().catch(() => ({}))
+  throw new Refused(response.status, body.message ?? `the server responded with status ${response.status}`)
 }

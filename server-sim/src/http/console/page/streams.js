@@ -14,15 +14,15 @@ export function streams() {
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {Page<Stream>} page
  */
-function show(place, page) {
+function show(container, page) {
   const given = address().query.get('filter') ?? ''
-  const empty = given === '' ? 'There is no stream yet.' : ['No stream has ', stored(given), ' in its name.']
+  const empty = given === '' ? 'No streams yet.' : ['No stream name contains ', stored(given), '.']
   const perSecond = (/** @type {number} */ value) => `${bytes(value)}`
   fill(
-    place,
+    container,
     element('h1', { tabindex: '-1' }, 'Streams'),
     filter('Filter streams by name'),
     page.total === 0
@@ -73,30 +73,30 @@ export function stream(name) {
     title: `Stream ${name}`,
     path: () => `${path}?page=${address().query.get('page') ?? 1}`,
     also: newest.look,
-    show: (place, answer) => detail(place, answer, newest.place),
+    show: (container, answer) => detail(container, answer, newest.container),
   }
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {StreamDetail} stream
  * @param {HTMLElement} newest
  */
-function detail(place, stream, newest) {
+function detail(container, stream, newest) {
   const { traffic, shards } = stream
   const percent = (/** @type {number} */ part) =>
     `${(part * 100).toFixed(part * 100 === Math.round(part * 100) ? 0 : 1)} %`
   fill(
-    place,
+    container,
     element('p', { class: 'way' }, element('a', { href: link(['streams']) }, 'Streams')),
     element('h1', { tabindex: '-1' }, stored(stream.name)),
     facts([
       ['Written', `${rate(traffic.records_in)} records/s, ${bytes(traffic.bytes_in)}/s`],
       ['Read', `${rate(traffic.records_out)} records/s, ${bytes(traffic.bytes_out)}/s`],
       ['Failed appends', traffic.failures === 0 ? 'none' : `${rate(traffic.failures)}/s`],
-      ['Holds', counted(stream.records, 'record')],
-      ['Keeps records', stream.backlog_secs === 0 ? 'until they are trimmed' : duration(stream.backlog_secs * 1000)],
-      ['Copies', count(stream.replication_factor)],
+      ['Size', counted(stream.records, 'record')],
+      ['Retention', stream.backlog_secs === 0 ? 'until trimmed' : duration(stream.backlog_secs * 1000)],
+      ['Replicas', count(stream.replication_factor)],
       ['Created', moment(stream.created_ms)],
       [
         'Subscriptions',
@@ -119,7 +119,7 @@ function detail(place, stream, newest) {
         { title: 'Shard', cell: (/** @type {StreamDetail['shards']['rows'][0]} */ shard) => shard.id },
         { title: 'Records', isNumber: true, cell: (shard) => count(shard.records) },
         { title: 'Oldest', needs: 'wide', cell: (shard) => (shard.oldest_ms === null ? '–' : moment(shard.oldest_ms)) },
-        { title: 'Part of all keys', needs: 'wide', cell: ({ from, to }) => `${percent(from)} to ${percent(to)}` },
+        { title: 'Key range', needs: 'wide', cell: ({ from, to }) => `${percent(from)} to ${percent(to)}` },
         { title: 'Node', isNumber: true, cell: (shard) => shard.node ?? '–' },
       ],
       shards.rows,

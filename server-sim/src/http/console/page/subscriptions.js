@@ -25,18 +25,16 @@ function streamLink(name) {
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {Page<Subscription>} page
  */
-function show(place, page) {
+function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
-    given === ''
-      ? 'There is no subscription yet.'
-      : ['No subscription, and no stream of one, has ', stored(given), ' in its name.']
+    given === '' ? 'No subscriptions yet.' : ['No subscription or stream name contains ', stored(given), '.']
   const known = (/** @type {Subscription} */ row, /** @type {string} */ text) => (row.node === null ? '?' : text)
   fill(
-    place,
+    container,
     element('h1', { tabindex: '-1' }, 'Subscriptions'),
     filter('Filter subscriptions by name or stream'),
     page.total === 0
@@ -52,12 +50,17 @@ function show(place, page) {
             },
             { title: 'Stream', sort: 'stream', needs: 'wide', cell: ({ stream }) => streamLink(stream) },
             {
-              title: 'Behind',
+              title: 'Lag',
               sort: 'records_behind',
               isNumber: true,
               cell: (row) => known(row, count(row.records_behind ?? 0)),
             },
-            { title: 'Oldest waits', sort: 'oldest_ms', isNumber: true, cell: (row) => known(row, age(row.oldest_ms)) },
+            {
+              title: 'Oldest pending',
+              sort: 'oldest_ms',
+              isNumber: true,
+              cell: (row) => known(row, age(row.oldest_ms)),
+            },
             {
               title: 'Delivered/s',
               sort: 'records_out',
@@ -73,7 +76,7 @@ function show(place, page) {
           (row) => row.id,
         ),
     page.rows.some((row) => row.node === null)
-      ? element('p', { class: 'note' }, '“?”: the node that serves it does not tell its figures now.')
+      ? element('p', { class: 'note' }, '“?”: the node that owns the subscription is not reporting statistics.')
       : null,
     pager(page, 'subscription'),
   )
@@ -89,38 +92,41 @@ export function subscription(id) {
 }
 
 /**
- * @param {Element} place
+ * @param {Element} container
  * @param {SubscriptionDetail} seen
  */
-function detail(place, seen) {
+function detail(container, seen) {
   const { attached, shards } = seen
   const behind = counted(seen.records_behind ?? 0, 'record')
   const limit = seen.max_deliveries === 0 ? 'no limit' : counted(seen.max_deliveries, 'time')
   fill(
-    place,
+    container,
     element('p', { class: 'way' }, element('a', { href: link(['subscriptions']) }, 'Subscriptions')),
     element('h1', { tabindex: '-1' }, stored(seen.id)),
     seen.missing === null
       ? null
-      : element('p', { class: 'note' }, 'Its figures are missing: ', stored(seen.missing), '.'),
+      : element('p', { class: 'note' }, 'Statistics are unavailable: ', stored(seen.missing), '.'),
     facts([
       ['Stream', streamLink(seen.stream)],
-      ['Behind', seen.missing === null ? behind : '?'],
-      ['Oldest waits', seen.missing === null ? age(seen.oldest_ms) : '?'],
+      ['Lag', seen.missing === null ? behind : '?'],
+      ['Oldest pending', seen.missing === null ? age(seen.oldest_ms) : '?'],
       ['Delivered', `${rate(seen.records_out)} records/s`],
       ['Acknowledged', `${rate(seen.acks)} records/s`],
       ['Node', seen.node ?? '?'],
-      ['Delivered again after', duration(seen.ack_timeout_secs * 1000)],
-      ['Most in flight', counted(seen.max_unacked, 'record')],
+      ['Ack timeout', duration(seen.ack_timeout_secs * 1000)],
+      ['Max unacknowledged', counted(seen.max_unacked, 'record')],
       [
-        'Most deliveries',
-        [limit, seen.dead_letter_stream === null ? null : [', then to ', streamLink(seen.dead_letter_stream)]],
+        'Max deliveries',
+        [
+          limit,
+          seen.dead_letter_stream === null ? null : [', then dead-lettered to ', streamLink(seen.dead_letter_stream)],
+        ],
       ],
       ['Created', moment(seen.created_ms)],
     ]),
     element('h2', {}, 'Consumers'),
     attached.length === 0
-      ? element('p', { class: 'note' }, seen.missing === null ? 'No consumer reads it now.' : 'Not known.')
+      ? element('p', { class: 'note' }, seen.missing === null ? 'No consumers are attached.' : 'Unknown.')
       : table(
           'Consumers',
           [
@@ -128,7 +134,7 @@ function detail(place, seen) {
               title: 'Name',
               cell: (/** @type {SubscriptionDetail['attached'][0]} */ consumer) => stored(consumer.name),
             },
-            { title: 'From', cell: (consumer) => stored(consumer.uri) },
+            { title: 'Address', cell: (consumer) => stored(consumer.uri) },
             { title: 'Client', needs: 'wide', cell: (consumer) => stored(consumer.user_agent) },
           ],
           attached,
@@ -141,8 +147,8 @@ function detail(place, seen) {
           'Shards',
           [
             { title: 'Shard', cell: (/** @type {SubscriptionDetail['shards']['rows'][0]} */ shard) => shard.id },
-            { title: 'Behind', isNumber: true, cell: (shard) => count(shard.records_behind) },
-            { title: 'Oldest waits', isNumber: true, cell: (shard) => age(shard.oldest_ms) },
+            { title: 'Lag', isNumber: true, cell: (shard) => count(shard.records_behind) },
+            { title: 'Oldest pending', isNumber: true, cell: (shard) => age(shard.oldest_ms) },
             { title: 'In flight', isNumber: true, needs: 'wide', cell: (shard) => count(shard.unacked) },
           ],
           shards.rows,
