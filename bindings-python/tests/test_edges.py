@@ -596,13 +596,13 @@ class Leaks(ServerTestCase):
                 self.client = hstreamdb.sync.connect(url, token_provider=self.token, name_resolver=self.resolve)
                 self.client.create_stream(stream)
                 self.client.create_subscription(stream, stream)
-                self.unopened = self.client.producer(stream, on_batch=self.told)
-                with self.client.producer(stream, on_batch=self.told) as self.producer:
+                self.unopened = self.client.producer(stream, on_batch=self.on_report)
+                with self.client.producer(stream, on_batch=self.on_report) as self.producer:
                     self.producer.append(b"x")
-                with self.client.consumer(stream, on_event=self.told) as self.consumer:
+                with self.client.consumer(stream, on_event=self.on_report) as self.consumer:
                     pass
                 # Closed by the client alone.
-                self.other = self.client.consumer(stream, on_event=self.told).start()
+                self.other = self.client.consumer(stream, on_event=self.on_report).start()
                 self.client.close()
 
             def token(self):
@@ -611,7 +611,7 @@ class Leaks(ServerTestCase):
             def resolve(self, host):
                 return [host]
 
-            def told(self, _):
+            def on_report(self, _):
                 pass
 
         self.assert_collected([weakref.ref(Application())])

@@ -89,7 +89,7 @@ impl Arrivals {
     pub fn summary(mut self) -> String {
         self.took.sort();
         let at = |part: f64| self.took[((self.took.len() - 1) as f64 * part) as usize];
-        let figures = [at(0.5), at(0.99), self.pause].map(|time| time.as_secs_f64() * 1000.0);
-        format!("[{:.2}, {:.2}, {:.2}]", figures[0], figures[1], figures[2])
+        let millis = [at(0.5), at(0.99), self.pause].map(|time| time.as_secs_f64() * 1000.0);
+        format!("[{:.2}, {:.2}, {:.2}]", millis[0], millis[1], millis[2])
     }
 }

@@ -47,7 +47,7 @@ struct Ledger {
 }
 
 impl Ledger {
-    fn sender(&self, record: u64, result: &Result<RecordId>) {
+    fn record_result(&self, record: u64, result: &Result<RecordId>) {
         let outcome = match result {
             Ok(stored) => Outcome::Stored(id(*stored)),
             Err(error) if error.may_have_been_applied() => Outcome::Unknown,
@@ -56,18 +56,18 @@ impl Ledger {
         self.history.resolve(record, outcome);
     }
 
-    fn tell_all(&self, records: &[u64], outcome: &AppendOutcome) {
+    fn record_results(&self, records: &[u64], outcome: &AppendOutcome) {
         assert_eq!(outcome.ids.len(), records.len(), "one place per record");
         let mut reported = vec![false; records.len()];
         for (position, stored) in outcome.ids.iter().enumerate().filter_map(|(at, id)| Some((at, (*id)?))) {
             reported[position] = true;
-            self.sender(records[position], &Ok(stored));
+            self.record_result(records[position], &Ok(stored));
         }
         for (range, error) in &outcome.errors {
             for position in range.clone() {
                 // A record with both an id and an error is reported twice, which the checker detects.
                 reported[position] = true;
-                self.sender(records[position], &Err(error.clone()));
+                self.record_result(records[position], &Err(error.clone()));
             }
         }
     }
@@ -228,7 +228,7 @@ impl Caller {
         match self.producer.append(record).await {
             Ok(receipt) => {
                 self.accept(1);
-                self.await_answer(receipt, move |ledger, result| ledger.sender(number, &result));
+                self.await_answer(receipt, move |ledger, result| ledger.record_result(number, &result));
             }
             Err(error) => self.refused(number, &error),
         }
@@ -239,7 +239,7 @@ impl Caller {
         match self.producer.try_append(record) {
             Ok(receipt) => {
                 self.accept(1);
-                self.await_answer(receipt, move |ledger, result| ledger.sender(number, &result));
+                self.await_answer(receipt, move |ledger, result| ledger.record_result(number, &result));
             }
             Err(error) => self.refused(number, &error),
         }
@@ -255,7 +255,7 @@ impl Caller {
         match self.producer.append_many(batch).await {
             Ok(receipt) => {
                 self.accept(numbers.len());
-                self.await_answer(receipt, move |ledger, outcome| ledger.tell_all(&numbers, &outcome));
+                self.await_answer(receipt, move |ledger, outcome| ledger.record_results(&numbers, &outcome));
             }
             Err(error) => numbers.iter().for_each(|number| self.refused(*number, &error)),
         }
@@ -267,7 +267,7 @@ impl Caller {
         ledger.open.fetch_add(1, Ordering::AcqRel);
         let reported = numbers.clone();
         let done = Box::new(move |outcome: AppendOutcome| {
-            ledger.tell_all(&reported, &outcome);
+            ledger.record_results(&reported, &outcome);
             ledger.open.fetch_sub(1, Ordering::AcqRel);
         });
         match self.producer.try_append_many(batch, done) {
@@ -289,7 +289,7 @@ impl Caller {
             None => self.ledger.history.resolve(number, Outcome::Failed),
             Some(Ok(receipt)) => {
                 self.accept(1);
-                self.await_answer(receipt, move |ledger, result| ledger.sender(number, &result));
+                self.await_answer(receipt, move |ledger, result| ledger.record_result(number, &result));
             }
             Some(Err(error)) => self.refused(number, &error),
         }
