@@ -5,6 +5,7 @@
 //! - the generated message and service types
 //! - the encodings that both sides must agree on: record ids as text, error bodies, key hashing, batch compression,
 //!   JSON objects as protobuf `Struct`s, and the metadata keys of our extensions
+//! - the conversion of SQL type labels to plain JSON and to typed values
 //! - parsers for user input: times, numbers, sizes, names and text
 //!
 //! The `.proto` files are in `hstream/`. `cargo test` regenerates `src/generated` from them.
@@ -16,6 +17,7 @@ mod deprecated;
 pub mod directives;
 pub mod error_body;
 pub mod id_runs;
+pub mod label;
 pub mod metadata;
 pub mod parse;
 pub mod partition;
@@ -55,6 +57,9 @@ pub mod extension {
 
     /// Path of the call that starts, reads, resumes and closes a push query.
     pub const PUSH_QUERY: &str = "/hstream.server.HStreamApi/PushQuery";
+
+    /// Path of the call that reads the finite result of a `SELECT`.
+    pub const SELECT: &str = "/hstream.server.HStreamApi/Select";
 }
 
 /// The node-to-node service `hstream.internal.Node`.

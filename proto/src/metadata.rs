@@ -43,6 +43,9 @@ pub const CAPABILITY_READ_SHARDS: &str = "read-shards";
 /// Capability: the server supports `PushQuery`.
 pub const CAPABILITY_PUSH_QUERY: &str = "push-query";
 
+/// Capability: the server supports `Select`.
+pub const CAPABILITY_SELECT: &str = "select";
+
 /// `StreamingFetch` request metadata: decimal `u32`. The number of batches that the server may send before the
 /// consumer grants more credit.
 pub const BATCH_CREDIT: &str = "x-hstream-batch-credit";

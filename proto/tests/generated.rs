@@ -20,6 +20,7 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
             "hstream/extension/append.proto",
             "hstream/extension/push_query.proto",
             "hstream/extension/read.proto",
+            "hstream/extension/select.proto",
         ],
         ["."],
     )?)?;

@@ -46,7 +46,55 @@ pub struct AppendOutcome {
     #[prost(bool, tag = "6")]
     pub is_repeat: bool,
 }
-/// A message from the client in a call of `PushQuery`. The answer is a stream of hstream.server.ReadStreamResponse whose records are the rows.
+/// A message from the client in a call of `Select`, which reads the finite result of a SELECT.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SelectRequest {
+    /// First message only: a SELECT from a view, or without FROM.
+    #[prost(string, tag = "1")]
+    pub sql: ::prost::alloc::string::String,
+    /// First message only: the parameters as JSON, an array or an object. Values may have type labels. Empty if there are none.
+    #[prost(string, tag = "2")]
+    pub parameters: ::prost::alloc::string::String,
+    /// The number of further responses that the server may send. The first response needs no credit.
+    #[prost(uint32, tag = "3")]
+    pub credit: u32,
+    /// First message only: if the statement is a push query or its source is a stream, respond with `is_push_query` instead of an error.
+    #[prost(bool, tag = "4")]
+    pub detect_push_query: bool,
+}
+/// One page of a finite result.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SelectResponse {
+    /// The rows, each an encoded google.protobuf.Struct with its fields in column order.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// First response only: the column names in order.
+    #[prost(string, repeated, tag = "2")]
+    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// All warnings so far. They replace those of earlier responses.
+    #[prost(message, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<QueryWarning>,
+    /// Set in the last response. A result without it is incomplete.
+    #[prost(bool, tag = "4")]
+    pub end: bool,
+    /// The statement was not run, and the client has to call `PushQuery`. See `detect_push_query`.
+    #[prost(bool, tag = "5")]
+    pub is_push_query: bool,
+}
+/// A reason why a result may be incomplete or out of date.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueryWarning {
+    /// A short, stable category.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// The number of affected rows, or 0 if the warning is not about rows.
+    #[prost(uint64, tag = "2")]
+    pub rows: u64,
+    /// A sentence for the user.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+}
+/// A message from the client in a call of `PushQuery`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PushQueryRequest {
     /// First message only: 16 to 64 random bytes that the client chooses and keeps secret. They identify the query in later calls.
@@ -63,6 +111,25 @@ pub struct PushQueryRequest {
     /// Removes the query. The call ends with OK when the query is gone.
     #[prost(bool, tag = "4")]
     pub close: bool,
+    /// With `select` only: the parameters, as in `SelectRequest`.
+    #[prost(string, tag = "5")]
+    pub parameters: ::prost::alloc::string::String,
+}
+/// A message from the server in a call of `PushQuery`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PushQueryResponse {
+    /// Batches whose records are the rows.
+    #[prost(message, repeated, tag = "1")]
+    pub received_records: ::prost::alloc::vec::Vec<crate::api::ReceivedRecord>,
+    /// The column names in order. Only the first response of a call with `select` has them, and only if the SELECT has no `*`.
+    #[prost(string, repeated, tag = "2")]
+    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If not empty: all warnings so far. They replace those of earlier responses.
+    #[prost(message, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<QueryWarning>,
+    /// The query has reached its LIMIT, and all rows have been sent. The client still has to close the query.
+    #[prost(bool, tag = "4")]
+    pub end: bool,
 }
 /// The request of `ReadShards`. Each shard is read as by a call of `ReadShardStream` of its own, without a limit of batches. The answer is a
 /// stream of hstream.server.ReadStreamResponse; the ids of the records name the shard.
