@@ -24,6 +24,7 @@ mod retry;
 mod routing;
 mod runtime;
 mod spelling;
+mod stall;
 pub mod testing;
 mod value;
 

@@ -6,9 +6,10 @@
 use super::{Cluster, NodeAddress, connection_state::ConnectionState, pool::NodeClient};
 use crate::error::{Error, ErrorKind, Result};
 use crate::retry::ExactBackoff;
+use crate::stall::sleep_excluding_stalls;
 use hstreamdb_proto::api::EchoRequest;
 use std::{pin::pin, time::Duration};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
 /// Multiplier of the silence timeout for consumer sessions. Abandoning a session causes redeliveries, and the
@@ -24,9 +25,6 @@ const MAX_PROBE_BACKOFF_FACTOR: u32 = 8;
 /// A long-running call fails after its node has been silent for this long, even if no other node is
 /// available.
 const NODE_LOST_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Number of steps in [`sleep_excluding_stalls`].
-const SLEEP_STEPS: u32 = 5;
 
 /// The next action for an idle streaming call.
 #[derive(Debug)]
@@ -278,14 +276,6 @@ impl Cluster {
         if let ProbeAction::Abandon(_) = self.listen(node, state).await {
             sleep_until(state.node_last_heard().next_probe_slot()).await;
         }
-    }
-}
-
-/// Sleeps for `time`, not counting the time for which this process was stalled. An overloaded or suspended
-/// client also reads responses late, and must not blame the node.
-async fn sleep_excluding_stalls(time: Duration) {
-    for _ in 0..SLEEP_STEPS {
-        sleep(time / SLEEP_STEPS).await;
     }
 }
 

@@ -9,11 +9,12 @@ use crate::{
     record::{Record, RecordBatch, RecordId, codec::MAX_BATCH_BYTES},
     runtime::CallLimit,
     spelling::advice,
+    stall::sleep_excluding_stalls,
 };
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::OnceCell,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until},
 };
 
 /// Maximum number of cached producers. An evicted producer still sends the records that it accepted.
@@ -212,8 +213,17 @@ impl fmt::Debug for DirectProducers {
 /// queued behind others or holds records with a later deadline.
 async fn settled(producer: &Producer, receipt: ManyReceipt, end: Option<Instant>) -> Result<AppendOutcome> {
     let Some(end) = end else { return Ok(receipt.await) };
-    let outcome = timeout_at(end + OUTCOME_GRACE, receipt).await;
-    outcome.map_err(|_| producer.pending_timeout_error("append").with_may_have_been_applied(true))
+    // Only the batch knows whether it was sent. If a stall used up the grace period, a batch that was never
+    // sent would be reported as possibly applied.
+    let grace = async {
+        sleep_until(end).await;
+        sleep_excluding_stalls(OUTCOME_GRACE).await;
+    };
+    tokio::select! {
+        biased;
+        outcome = receipt => Ok(outcome),
+        () = grace => Err(producer.pending_timeout_error("append").with_may_have_been_applied(true)),
+    }
 }
 
 fn out_of_time(stream: &str, message: impl Into<String>) -> Error {

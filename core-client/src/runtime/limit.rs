@@ -2,7 +2,7 @@
 //!
 //! Where possible the call enforces the deadline itself, so that its error can say what it was waiting for.
 
-use crate::{error::Error, options::MAX_DURATION};
+use crate::{error::Error, options::MAX_DURATION, stall::sleep_excluding_stalls};
 use futures::{FutureExt as _, future::Either};
 use std::{
     sync::{
@@ -11,7 +11,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 tokio::task_local! {
     static LIMIT: Option<CallLimit>;
@@ -66,7 +66,7 @@ impl CallLimit {
     pub async fn exceeded(&self) {
         sleep_until(self.end).await;
         if self.is_enforced.load(Ordering::Relaxed) {
-            sleep(RESULT_GRACE).await;
+            sleep_excluding_stalls(RESULT_GRACE).await;
         }
     }
 }
