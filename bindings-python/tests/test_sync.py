@@ -3,6 +3,7 @@
 import functools
 import inspect
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -361,7 +362,8 @@ class Parity(unittest.TestCase):
     def classes_of(path):
         classes, current, name = {}, None, None
         with open(path, encoding="utf-8") as file:
-            text = file.read()
+            # Compare signatures only.
+            text = re.sub(r':\n +""".*?"""', ": ...", file.read(), flags=re.DOTALL).replace("\n\n ", "\n ")
         for block in text.split("\nclass ")[1:]:
             name = block.split(":")[0].split("(")[0]
             current = classes.setdefault(name, {})

@@ -18,7 +18,21 @@ class ClientCalls:
         replication_factor: int = ...,
         backlog_duration_secs: Union[int, timedelta] = ...,
         shard_count: int = ...,
-    ) -> Awaitable[resources.Stream]: ...
+    ) -> Awaitable[resources.Stream]:
+        """Creates a stream and returns it.
+
+        Result: `Stream`.
+
+        Raises `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or an option;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+
+        Options:
+        - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
+          servers keep one.
+        - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: no limit.
+        - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
+        """
+
     def delete_stream(
         self,
         name: str,
@@ -26,25 +40,81 @@ class ClientCalls:
         force: bool = False,
         ignore_missing: bool = False,
         timeout: Optional[float] = None,
-    ) -> Awaitable[None]: ...
-    def get_stream(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Stream]: ...
-    def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[bool]: ...
+    ) -> Awaitable[None]:
+        """Deletes a stream and its records. With `force`, the stream is deleted even if it has subscriptions:
+        each one delivers its remaining records and then ends, which frees its name. With `ignore_missing`,
+        the call succeeds if the stream does not exist.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the stream has subscriptions and `force` is not
+        set; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_stream(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Stream]:
+        """Returns the settings of a stream.
+
+        Result: `Stream`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[bool]:
+        """Returns whether a stream exists.
+
+        Result: `bool`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def list_streams(
         self,
         *,
         prefix: Optional[str] = None,
         timeout: Optional[float] = None,
-    ) -> Awaitable[List[resources.Stream]]: ...
-    def list_shards(self, stream: str, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Shard]]: ...
-    def shard_for_key(
-        self,
-        stream: str,
-        key: str,
-        *,
-        timeout: Optional[float] = None,
-    ) -> Awaitable[resources.Shard]: ...
-    def tail_record_id(self, stream: str, shard_id: int, *, timeout: Optional[float] = None) -> Awaitable[RecordId]: ...
-    def trim_stream(self, stream: str, before: Offset, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
+    ) -> Awaitable[List[resources.Stream]]:
+        """Lists all streams, or those whose name begins with `prefix`.
+
+        Result: `List[Stream]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_shards(self, stream: str, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Shard]]:
+        """Lists the shards of a stream in ascending order of key range.
+
+        Result: `List[Shard]`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def shard_for_key(self, stream: str, key: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Shard]:
+        """Returns the shard that stores the records with the given key.
+
+        Result: `Shard`.
+
+        Raises `NotFoundError`; `RoutingError` if no shard covers the key; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def tail_record_id(self, stream: str, shard_id: int, *, timeout: Optional[float] = None) -> Awaitable[RecordId]:
+        """Returns the id of the newest record in a shard. Its batch id is 0 if nothing has been appended yet.
+
+        Result: `RecordId`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def trim_stream(self, stream: str, before: Offset, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Deletes the records that were appended before a given time, in all shards. `latest` deletes all
+        records. Records that are appended during the call are kept.
+
+        `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
+        1970.
+
+        Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def trim_shard(
         self,
         stream: str,
@@ -52,14 +122,33 @@ class ClientCalls:
         before: Offset,
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[None]: ...
+    ) -> Awaitable[None]:
+        """Deletes the records of one shard before a given time, like `trim_stream`, or before a given record.
+        The whole batch that contains that record is kept.
+
+        `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
+        1970.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the
+        newest record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def trim_shards(
         self,
         stream: str,
         ids: Union[Id, Iterable[Id]],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[Dict[int, RecordId]]: ...
+    ) -> Awaitable[Dict[int, RecordId]]:
+        """Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that
+        earliest id for each shard.
+
+        Result: `Dict[int, RecordId]` by shard.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest
+        record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def create_subscription(
         self,
         subscription: str,
@@ -72,39 +161,101 @@ class ClientCalls:
         redeliver_on_disconnect: bool = ...,
         max_deliveries: int = ...,
         dead_letter_stream: str = ...,
-    ) -> Awaitable[resources.Subscription]: ...
+    ) -> Awaitable[resources.Subscription]:
+        """Creates a subscription to a stream and returns it.
+
+        Result: `Subscription`.
+
+        Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream does not exist;
+        `InvalidArgumentError`; `NotFoundError` if the dead-letter stream does not exist;
+        `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+
+        Options:
+        - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
+          redelivers it.
+        - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
+          consumers. The server splits larger batches. 0: nothing is delivered.
+        - `offset="latest"`: Start position of a new subscription. earliest: the oldest record of the
+          stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
+        - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
+          unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
+          server support.
+        - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
+          record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
+        - `dead_letter_stream`: Stream for records that have reached max_deliveries. It must exist.
+        """
+
     def delete_subscription(
         self,
         subscription: str,
         *,
         force: bool = False,
         timeout: Optional[float] = None,
-    ) -> Awaitable[None]: ...
+    ) -> Awaitable[None]:
+        """Deletes a subscription. With `force`, it is deleted even if consumers are attached.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def get_subscription(
         self,
         subscription: str,
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[Tuple[resources.Subscription, Dict[int, int]]]: ...
-    def subscription_offsets(
-        self,
-        subscription: str,
-        *,
-        timeout: Optional[float] = None,
-    ) -> Awaitable[Dict[int, int]]: ...
-    def subscription_exists(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[bool]: ...
+    ) -> Awaitable[Tuple[resources.Subscription, Dict[int, int]]]:
+        """Returns the settings and the position of a subscription.
+
+        Result: `Tuple[Subscription, Dict[int, int]]` with the subscription and, for each shard, the batch
+        up to which all records are acknowledged.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_offsets(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[Dict[int, int]]:
+        """Returns the position of a subscription: for each shard, the last batch up to which all records are
+        acknowledged.
+
+        Result: `Dict[int, int]`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_exists(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[bool]:
+        """Returns whether a subscription exists.
+
+        Result: `bool`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def list_subscriptions(
         self,
         *,
         prefix: Optional[str] = None,
         timeout: Optional[float] = None,
-    ) -> Awaitable[List[resources.Subscription]]: ...
+    ) -> Awaitable[List[resources.Subscription]]:
+        """Lists all subscriptions, or those whose id begins with `prefix`.
+
+        Result: `List[Subscription]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def list_consumers(
         self,
         subscription: str,
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[List[resources.ConsumerInfo]]: ...
+    ) -> Awaitable[List[resources.ConsumerInfo]]:
+        """Lists the consumers that are currently attached to a subscription.
+
+        Result: `List[ConsumerInfo]`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def create_shard_reader(
         self,
         stream: str,
@@ -112,9 +263,43 @@ class ClientCalls:
         *,
         timeout: Optional[float] = None,
         **options: Option,
-    ) -> Awaitable[str]: ...
-    def list_shard_readers(self, *, timeout: Optional[float] = None) -> Awaitable[List[str]]: ...
-    def delete_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
+    ) -> Awaitable[str]:
+        """Creates a polled reader on the server and returns its id. Any client that knows the id can read from
+        it. Delete it with `delete_shard_reader`.
+
+        Result: `str`.
+
+        Raises `AlreadyExistsError` if the id is in use; `NotFoundError` if the shard does not exist;
+        `InvalidArgumentError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+
+        Options:
+        - `from_="earliest"`: Start position: earliest, latest, a record id, a time, or the position of an
+          earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time if it has no Z or UTC
+          offset), or milliseconds since the Unix epoch.
+        - `timeout_ms=0`: Maximum wait for the next batch, after which the read fails with a timeout error.
+          0: no limit. For a polled reader, this is how long the server waits for new records before it
+          responds, and 0 means no wait.
+        - `reader_id`: Id of a polled reader on the server. Default: reader- followed by 16 random
+          hexadecimal digits.
+        """
+
+    def list_shard_readers(self, *, timeout: Optional[float] = None) -> Awaitable[List[str]]:
+        """Lists the ids of all polled readers. If a program is killed, its reader remains until it is deleted.
+
+        Result: `List[str]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def delete_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Deletes a polled reader. A client that is still using the reader recreates it and continues from its
+        last position.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def create_query(
         self,
         name: str,
@@ -122,34 +307,162 @@ class ClientCalls:
         *,
         namespace: Optional[str] = None,
         timeout: Optional[float] = None,
-    ) -> Awaitable[resources.Query]: ...
-    def list_queries(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Query]]: ...
-    def get_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Query]: ...
-    def terminate_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def pause_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def resume_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def delete_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def execute_query(self, sql: str, *, timeout: Optional[float] = None) -> Awaitable[List[Dict[str, Any]]]: ...
-    def parse_sql(self, sql: str, *, timeout: Optional[float] = None) -> Awaitable[Optional[str]]: ...
-    def list_views(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.View]]: ...
-    def get_view(self, view: str, *, timeout: Optional[float] = None) -> Awaitable[resources.View]: ...
+    ) -> Awaitable[resources.Query]:
+        """Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
+        AS SELECT …`. The query processes the records that are appended from now on, until it is terminated.
+        `namespace` is a prefix for the names in the statement.
+
+        Result: `Query`.
+
+        Raises `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or the statement;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
+        """
+
+    def list_queries(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Query]]:
+        """Lists all queries.
+
+        Result: `List[Query]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Query]:
+        """Returns the definition and the state of a query.
+
+        Result: `Query`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def terminate_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Terminates a query. It can then be deleted.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def pause_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Pauses a query.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def resume_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Resumes a paused or failed query.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def delete_query(self, query: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Deletes a query that has ended.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def execute_query(self, sql: str, *, timeout: Optional[float] = None) -> Awaitable[List[Dict[str, Any]]]:
+        """Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
+        without schema support encode SQL numbers and times as single-field objects, such as
+        `{"$numberLong": "22"}`.
+
+        Result: `List[Dict[str, Any]]`.
+
+        Raises `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution
+        fails; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
+    def parse_sql(self, sql: str, *, timeout: Optional[float] = None) -> Awaitable[Optional[str]]:
+        """Returns the name of the view that a statement selects from. Returns no value if this client version
+        does not know the kind of statement.
+
+        Result: `Optional[str]`.
+
+        Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `UnimplementedError`;
+        or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_views(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.View]]:
+        """Lists all views.
+
+        Result: `List[View]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_view(self, view: str, *, timeout: Optional[float] = None) -> Awaitable[resources.View]:
+        """Returns the definition and the state of a view.
+
+        Result: `View`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def delete_view(
         self,
         view: str,
         *,
         ignore_missing: bool = False,
         timeout: Optional[float] = None,
-    ) -> Awaitable[None]: ...
+    ) -> Awaitable[None]:
+        """Deletes a view and its query. Terminate the query first. With `ignore_missing`, the call succeeds if
+        the view does not exist.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the view's query has not been terminated;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
+        """
+
     def execute_view_query(
         self,
         sql: str,
         *,
         namespace: Optional[str] = None,
         timeout: Optional[float] = None,
-    ) -> Awaitable[List[Dict[str, Any]]]: ...
-    def register_schema(self, schema: resources.Schema, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def get_schema(self, owner: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Schema]: ...
-    def unregister_schema(self, owner: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
+    ) -> Awaitable[List[Dict[str, Any]]]:
+        """Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for
+        the names in the statement.
+
+        Result: `List[Dict[str, Any]]`.
+
+        Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the
+        view does not exist or its query is not running; `InternalError` if execution fails;
+        `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def register_schema(self, schema: resources.Schema, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister
+        it before you change it.
+
+        `schema`: a `Schema`.
+
+        Raises `UnimplementedError` if the server was built without schema support; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def get_schema(self, owner: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Schema]:
+        """Returns the schema of a stream.
+
+        Result: `Schema`.
+
+        Raises `NotFoundError`; `UnimplementedError` if the server was built without schema support; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def unregister_schema(self, owner: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Deletes the schema of a stream. The call succeeds if the stream has no schema.
+
+        Raises `UnimplementedError` if the server was built without schema support; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def create_connector(
         self,
         name: str,
@@ -158,10 +471,52 @@ class ClientCalls:
         config: Union[str, Mapping[str, Any]],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[resources.Connector]: ...
-    def list_connectors(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Connector]]: ...
-    def get_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Connector]: ...
-    def connector_spec(self, kind: str, target: str, *, timeout: Optional[float] = None) -> Awaitable[str]: ...
+    ) -> Awaitable[resources.Connector]:
+        """Creates and starts a connector and returns it. `target` is the external system, such as `mysql`.
+        `config` is the configuration of the connector program; see `connector_spec`. The call waits until
+        the program has validated the configuration. The server limits that time, and the client waits up to
+        an hour unless a timeout is set.
+
+        `kind`: `"source"`, `"sink"`; `config`: JSON text or a `dict`.
+
+        Result: `Connector`.
+
+        Raises `AlreadyExistsError`; `InvalidArgumentError` if the name or the kind is invalid;
+        `FailedPreconditionError` if the program rejects the configuration; `extra` has the reason;
+        `UnimplementedError` if the server has no program for the target; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_connectors(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Connector]]:
+        """Lists all connectors, except deleted ones.
+
+        Result: `List[Connector]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Connector]:
+        """Returns the configuration and the state of a connector.
+
+        Result: `Connector`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def connector_spec(self, kind: str, target: str, *, timeout: Optional[float] = None) -> Awaitable[str]:
+        """Returns the JSON schema of the configuration for a target system, as text. The same time limits
+        apply as for `create_connector`.
+
+        `kind`: `"source"`, `"sink"`.
+
+        Result: `str`.
+
+        Raises `UnimplementedError` if the server has no program for the target; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def connector_logs(
         self,
         name: str,
@@ -169,51 +524,182 @@ class ClientCalls:
         count: int = 100,
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[str]: ...
+    ) -> Awaitable[str]:
+        """Returns `count` lines of a connector's log as text, starting at line `begin`. Lines are numbered
+        from 1.
+
+        Result: `str`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def alter_connector_config(
         self,
         name: str,
         config: Union[str, Mapping[str, Any]],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[None]: ...
-    def pause_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def resume_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def delete_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def echo(self, message: str, *, timeout: Optional[float] = None) -> Awaitable[str]: ...
-    def describe_cluster(self, *, timeout: Optional[float] = None) -> Awaitable[resources.Cluster]: ...
-    def refresh_nodes(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Node]]: ...
-    def reconnect(self, *, timeout: Optional[float] = None) -> Awaitable[None]: ...
-    def lookup_shard(self, shard_id: int, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]: ...
-    def lookup_subscription(
-        self,
-        subscription: str,
-        *,
-        timeout: Optional[float] = None,
-    ) -> Awaitable[resources.Node]: ...
-    def lookup_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]: ...
-    def lookup_key(self, key: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]: ...
-    def lookup_resource(self, kind: str, id: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]: ...
+    ) -> Awaitable[None]:
+        """Changes the configuration of a connector and restarts it. The fields of `config` replace the
+        existing fields of the same name. The same time limits apply as for `create_connector`.
+
+        `config`: JSON text or a `dict`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the program rejects the configuration;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
+        """
+
+    def pause_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Pauses a connector. `resume_connector` continues from the position where it stopped.
+
+        Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def resume_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Resumes a connector from the position where it stopped.
+
+        Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def delete_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Stops and deletes a connector. The data that it has written is kept.
+
+        Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def echo(self, message: str, *, timeout: Optional[float] = None) -> Awaitable[str]:
+        """Sends a message to a node and returns the node's echo.
+
+        Result: `str`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def describe_cluster(self, *, timeout: Optional[float] = None) -> Awaitable[resources.Cluster]:
+        """Returns the nodes, the protocol version and the uptime of the cluster, as one node reports them.
+
+        Result: `Cluster`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def refresh_nodes(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Node]]:
+        """Refreshes the client's node list immediately and returns it.
+
+        Result: `List[Node]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def reconnect(self, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Drops the connections that calls and appends share, resolves host names again and rediscovers the
+        nodes. This is rarely needed, because the client replaces broken connections automatically.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_shard(self, shard_id: int, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]:
+        """Returns the node that owns a shard.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_subscription(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]:
+        """Returns the node that owns a subscription.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]:
+        """Returns the node that owns a polled reader.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_key(self, key: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]:
+        """Returns the node that a key is assigned to.
+
+        Result: `Node`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_resource(self, kind: str, id: str, *, timeout: Optional[float] = None) -> Awaitable[resources.Node]:
+        """Returns the node that owns a resource.
+
+        `kind`: `"stream"`, `"subscription"`, `"shard"`, `"shard_reader"`, `"connector"`, `"query"`,
+        `"view"`.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def admin_command(
         self,
         command: str,
         *,
         node: Optional[Union[str, Node]] = None,
         timeout: Optional[float] = None,
-    ) -> Awaitable[str]: ...
+    ) -> Awaitable[str]:
+        """Runs an admin command, such as `server stats stream_counter appends`, and returns the response as
+        JSON text. The command runs on `node`, or on any node by default. The client does not retry it if
+        the outcome is unknown.
+
+        `node`: `"host:port"` or a `Node`.
+
+        Result: `str`.
+
+        Raises `InternalError` with the usage text if the command is unknown; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def get_stats(
         self,
         node: Union[str, Node],
         stats: Sequence[str],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[resources.NodeStats]: ...
+    ) -> Awaitable[resources.NodeStats]:
+        """Returns statistics of one node. `stats` holds names from `stat_table()`. Each node counts only the
+        calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
+        statistics are part of the result.
+
+        `node`: `"host:port"` or a `Node`.
+
+        Result: `NodeStats`.
+
+        Raises `InvalidArgumentError` if a statistic is unknown; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def get_stats_all_nodes(
         self,
         stats: Sequence[str],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[resources.ClusterStats]: ...
+    ) -> Awaitable[resources.ClusterStats]:
+        """Returns statistics summed over all nodes. The result lists the nodes that did not respond; the
+        totals exclude them.
+
+        Result: `ClusterStats`.
+
+        Raises `InvalidArgumentError` if a statistic is unknown; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def stream_time_series(
         self,
         node: Union[str, Node],
@@ -222,7 +708,20 @@ class ClientCalls:
         intervals: Sequence[float],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[Optional[List[float]]]: ...
+    ) -> Awaitable[Optional[List[float]]]:
+        """Returns a per-second rate of a stream on one node, averaged over each of `intervals`. An interval is
+        given in seconds, up to 600, and ends now. Returns no value if the node has no statistics for the
+        stream.
+
+        `node`: `"host:port"` or a `Node`; `rate`: `"append_in_bytes"`, `"append_in_records"`,
+        `"append_in_requests"`, `"append_failed_requests"`.
+
+        Result: `Optional[List[float]]`.
+
+        Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def stream_time_series_all(
         self,
         node: Union[str, Node],
@@ -230,14 +729,36 @@ class ClientCalls:
         intervals: Sequence[float],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[Dict[str, List[float]]]: ...
+    ) -> Awaitable[Dict[str, List[float]]]:
+        """Like `stream_time_series`, for every stream that the node has statistics for.
+
+        `node`: `"host:port"` or a `Node`; `rate`: `"append_in_bytes"`, `"append_in_records"`,
+        `"append_in_requests"`, `"append_failed_requests"`.
+
+        Result: `Dict[str, List[float]]`.
+
+        Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def stream_time_series_all_nodes(
         self,
         rate: str,
         intervals: Sequence[float],
         *,
         timeout: Optional[float] = None,
-    ) -> Awaitable[resources.ClusterRates]: ...
+    ) -> Awaitable[resources.ClusterRates]:
+        """Returns a rate of every stream, summed over all nodes. See `stream_time_series` for `rate` and
+        `intervals`.
+
+        `rate`: `"append_in_bytes"`, `"append_in_records"`, `"append_in_requests"`,
+        `"append_failed_requests"`.
+
+        Result: `ClusterRates`.
+
+        Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
 
 class SyncClientCalls:
     def create_stream(
@@ -248,7 +769,21 @@ class SyncClientCalls:
         replication_factor: int = ...,
         backlog_duration_secs: Union[int, timedelta] = ...,
         shard_count: int = ...,
-    ) -> resources.Stream: ...
+    ) -> resources.Stream:
+        """Creates a stream and returns it.
+
+        Result: `Stream`.
+
+        Raises `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or an option;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+
+        Options:
+        - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
+          servers keep one.
+        - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: no limit.
+        - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
+        """
+
     def delete_stream(
         self,
         name: str,
@@ -256,27 +791,103 @@ class SyncClientCalls:
         force: bool = False,
         ignore_missing: bool = False,
         timeout: Optional[float] = None,
-    ) -> None: ...
-    def get_stream(self, name: str, *, timeout: Optional[float] = None) -> resources.Stream: ...
-    def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> bool: ...
-    def list_streams(
-        self,
-        *,
-        prefix: Optional[str] = None,
-        timeout: Optional[float] = None,
-    ) -> List[resources.Stream]: ...
-    def list_shards(self, stream: str, *, timeout: Optional[float] = None) -> List[resources.Shard]: ...
-    def shard_for_key(self, stream: str, key: str, *, timeout: Optional[float] = None) -> resources.Shard: ...
-    def tail_record_id(self, stream: str, shard_id: int, *, timeout: Optional[float] = None) -> RecordId: ...
-    def trim_stream(self, stream: str, before: Offset, *, timeout: Optional[float] = None) -> None: ...
-    def trim_shard(self, stream: str, shard_id: int, before: Offset, *, timeout: Optional[float] = None) -> None: ...
+    ) -> None:
+        """Deletes a stream and its records. With `force`, the stream is deleted even if it has subscriptions:
+        each one delivers its remaining records and then ends, which frees its name. With `ignore_missing`,
+        the call succeeds if the stream does not exist.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the stream has subscriptions and `force` is not
+        set; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_stream(self, name: str, *, timeout: Optional[float] = None) -> resources.Stream:
+        """Returns the settings of a stream.
+
+        Result: `Stream`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> bool:
+        """Returns whether a stream exists.
+
+        Result: `bool`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_streams(self, *, prefix: Optional[str] = None, timeout: Optional[float] = None) -> List[resources.Stream]:
+        """Lists all streams, or those whose name begins with `prefix`.
+
+        Result: `List[Stream]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_shards(self, stream: str, *, timeout: Optional[float] = None) -> List[resources.Shard]:
+        """Lists the shards of a stream in ascending order of key range.
+
+        Result: `List[Shard]`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def shard_for_key(self, stream: str, key: str, *, timeout: Optional[float] = None) -> resources.Shard:
+        """Returns the shard that stores the records with the given key.
+
+        Result: `Shard`.
+
+        Raises `NotFoundError`; `RoutingError` if no shard covers the key; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def tail_record_id(self, stream: str, shard_id: int, *, timeout: Optional[float] = None) -> RecordId:
+        """Returns the id of the newest record in a shard. Its batch id is 0 if nothing has been appended yet.
+
+        Result: `RecordId`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def trim_stream(self, stream: str, before: Offset, *, timeout: Optional[float] = None) -> None:
+        """Deletes the records that were appended before a given time, in all shards. `latest` deletes all
+        records. Records that are appended during the call are kept.
+
+        `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
+        1970.
+
+        Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def trim_shard(self, stream: str, shard_id: int, before: Offset, *, timeout: Optional[float] = None) -> None:
+        """Deletes the records of one shard before a given time, like `trim_stream`, or before a given record.
+        The whole batch that contains that record is kept.
+
+        `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
+        1970.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the
+        newest record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def trim_shards(
         self,
         stream: str,
         ids: Union[Id, Iterable[Id]],
         *,
         timeout: Optional[float] = None,
-    ) -> Dict[int, RecordId]: ...
+    ) -> Dict[int, RecordId]:
+        """Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that
+        earliest id for each shard.
+
+        Result: `Dict[int, RecordId]` by shard.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest
+        record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def create_subscription(
         self,
         subscription: str,
@@ -289,29 +900,90 @@ class SyncClientCalls:
         redeliver_on_disconnect: bool = ...,
         max_deliveries: int = ...,
         dead_letter_stream: str = ...,
-    ) -> resources.Subscription: ...
-    def delete_subscription(
-        self,
-        subscription: str,
-        *,
-        force: bool = False,
-        timeout: Optional[float] = None,
-    ) -> None: ...
+    ) -> resources.Subscription:
+        """Creates a subscription to a stream and returns it.
+
+        Result: `Subscription`.
+
+        Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream does not exist;
+        `InvalidArgumentError`; `NotFoundError` if the dead-letter stream does not exist;
+        `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+
+        Options:
+        - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
+          redelivers it.
+        - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
+          consumers. The server splits larger batches. 0: nothing is delivered.
+        - `offset="latest"`: Start position of a new subscription. earliest: the oldest record of the
+          stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
+        - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
+          unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
+          server support.
+        - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
+          record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
+        - `dead_letter_stream`: Stream for records that have reached max_deliveries. It must exist.
+        """
+
+    def delete_subscription(self, subscription: str, *, force: bool = False, timeout: Optional[float] = None) -> None:
+        """Deletes a subscription. With `force`, it is deleted even if consumers are attached.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def get_subscription(
         self,
         subscription: str,
         *,
         timeout: Optional[float] = None,
-    ) -> Tuple[resources.Subscription, Dict[int, int]]: ...
-    def subscription_offsets(self, subscription: str, *, timeout: Optional[float] = None) -> Dict[int, int]: ...
-    def subscription_exists(self, subscription: str, *, timeout: Optional[float] = None) -> bool: ...
+    ) -> Tuple[resources.Subscription, Dict[int, int]]:
+        """Returns the settings and the position of a subscription.
+
+        Result: `Tuple[Subscription, Dict[int, int]]` with the subscription and, for each shard, the batch
+        up to which all records are acknowledged.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_offsets(self, subscription: str, *, timeout: Optional[float] = None) -> Dict[int, int]:
+        """Returns the position of a subscription: for each shard, the last batch up to which all records are
+        acknowledged.
+
+        Result: `Dict[int, int]`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_exists(self, subscription: str, *, timeout: Optional[float] = None) -> bool:
+        """Returns whether a subscription exists.
+
+        Result: `bool`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def list_subscriptions(
         self,
         *,
         prefix: Optional[str] = None,
         timeout: Optional[float] = None,
-    ) -> List[resources.Subscription]: ...
-    def list_consumers(self, subscription: str, *, timeout: Optional[float] = None) -> List[resources.ConsumerInfo]: ...
+    ) -> List[resources.Subscription]:
+        """Lists all subscriptions, or those whose id begins with `prefix`.
+
+        Result: `List[Subscription]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_consumers(self, subscription: str, *, timeout: Optional[float] = None) -> List[resources.ConsumerInfo]:
+        """Lists the consumers that are currently attached to a subscription.
+
+        Result: `List[ConsumerInfo]`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def create_shard_reader(
         self,
         stream: str,
@@ -319,9 +991,43 @@ class SyncClientCalls:
         *,
         timeout: Optional[float] = None,
         **options: Option,
-    ) -> str: ...
-    def list_shard_readers(self, *, timeout: Optional[float] = None) -> List[str]: ...
-    def delete_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> None: ...
+    ) -> str:
+        """Creates a polled reader on the server and returns its id. Any client that knows the id can read from
+        it. Delete it with `delete_shard_reader`.
+
+        Result: `str`.
+
+        Raises `AlreadyExistsError` if the id is in use; `NotFoundError` if the shard does not exist;
+        `InvalidArgumentError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+
+        Options:
+        - `from_="earliest"`: Start position: earliest, latest, a record id, a time, or the position of an
+          earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time if it has no Z or UTC
+          offset), or milliseconds since the Unix epoch.
+        - `timeout_ms=0`: Maximum wait for the next batch, after which the read fails with a timeout error.
+          0: no limit. For a polled reader, this is how long the server waits for new records before it
+          responds, and 0 means no wait.
+        - `reader_id`: Id of a polled reader on the server. Default: reader- followed by 16 random
+          hexadecimal digits.
+        """
+
+    def list_shard_readers(self, *, timeout: Optional[float] = None) -> List[str]:
+        """Lists the ids of all polled readers. If a program is killed, its reader remains until it is deleted.
+
+        Result: `List[str]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def delete_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> None:
+        """Deletes a polled reader. A client that is still using the reader recreates it and continues from its
+        last position.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def create_query(
         self,
         name: str,
@@ -329,28 +1035,156 @@ class SyncClientCalls:
         *,
         namespace: Optional[str] = None,
         timeout: Optional[float] = None,
-    ) -> resources.Query: ...
-    def list_queries(self, *, timeout: Optional[float] = None) -> List[resources.Query]: ...
-    def get_query(self, query: str, *, timeout: Optional[float] = None) -> resources.Query: ...
-    def terminate_query(self, query: str, *, timeout: Optional[float] = None) -> None: ...
-    def pause_query(self, query: str, *, timeout: Optional[float] = None) -> None: ...
-    def resume_query(self, query: str, *, timeout: Optional[float] = None) -> None: ...
-    def delete_query(self, query: str, *, timeout: Optional[float] = None) -> None: ...
-    def execute_query(self, sql: str, *, timeout: Optional[float] = None) -> List[Dict[str, Any]]: ...
-    def parse_sql(self, sql: str, *, timeout: Optional[float] = None) -> Optional[str]: ...
-    def list_views(self, *, timeout: Optional[float] = None) -> List[resources.View]: ...
-    def get_view(self, view: str, *, timeout: Optional[float] = None) -> resources.View: ...
-    def delete_view(self, view: str, *, ignore_missing: bool = False, timeout: Optional[float] = None) -> None: ...
+    ) -> resources.Query:
+        """Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
+        AS SELECT …`. The query processes the records that are appended from now on, until it is terminated.
+        `namespace` is a prefix for the names in the statement.
+
+        Result: `Query`.
+
+        Raises `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or the statement;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
+        """
+
+    def list_queries(self, *, timeout: Optional[float] = None) -> List[resources.Query]:
+        """Lists all queries.
+
+        Result: `List[Query]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_query(self, query: str, *, timeout: Optional[float] = None) -> resources.Query:
+        """Returns the definition and the state of a query.
+
+        Result: `Query`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def terminate_query(self, query: str, *, timeout: Optional[float] = None) -> None:
+        """Terminates a query. It can then be deleted.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def pause_query(self, query: str, *, timeout: Optional[float] = None) -> None:
+        """Pauses a query.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def resume_query(self, query: str, *, timeout: Optional[float] = None) -> None:
+        """Resumes a paused or failed query.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def delete_query(self, query: str, *, timeout: Optional[float] = None) -> None:
+        """Deletes a query that has ended.
+
+        Raises `NotFoundError`; `FailedPreconditionError`; `UnimplementedError`; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def execute_query(self, sql: str, *, timeout: Optional[float] = None) -> List[Dict[str, Any]]:
+        """Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
+        without schema support encode SQL numbers and times as single-field objects, such as
+        `{"$numberLong": "22"}`.
+
+        Result: `List[Dict[str, Any]]`.
+
+        Raises `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution
+        fails; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
+    def parse_sql(self, sql: str, *, timeout: Optional[float] = None) -> Optional[str]:
+        """Returns the name of the view that a statement selects from. Returns no value if this client version
+        does not know the kind of statement.
+
+        Result: `Optional[str]`.
+
+        Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `UnimplementedError`;
+        or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_views(self, *, timeout: Optional[float] = None) -> List[resources.View]:
+        """Lists all views.
+
+        Result: `List[View]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_view(self, view: str, *, timeout: Optional[float] = None) -> resources.View:
+        """Returns the definition and the state of a view.
+
+        Result: `View`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def delete_view(self, view: str, *, ignore_missing: bool = False, timeout: Optional[float] = None) -> None:
+        """Deletes a view and its query. Terminate the query first. With `ignore_missing`, the call succeeds if
+        the view does not exist.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the view's query has not been terminated;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
+        """
+
     def execute_view_query(
         self,
         sql: str,
         *,
         namespace: Optional[str] = None,
         timeout: Optional[float] = None,
-    ) -> List[Dict[str, Any]]: ...
-    def register_schema(self, schema: resources.Schema, *, timeout: Optional[float] = None) -> None: ...
-    def get_schema(self, owner: str, *, timeout: Optional[float] = None) -> resources.Schema: ...
-    def unregister_schema(self, owner: str, *, timeout: Optional[float] = None) -> None: ...
+    ) -> List[Dict[str, Any]]:
+        """Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for
+        the names in the statement.
+
+        Result: `List[Dict[str, Any]]`.
+
+        Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the
+        view does not exist or its query is not running; `InternalError` if execution fails;
+        `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def register_schema(self, schema: resources.Schema, *, timeout: Optional[float] = None) -> None:
+        """Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister
+        it before you change it.
+
+        `schema`: a `Schema`.
+
+        Raises `UnimplementedError` if the server was built without schema support; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def get_schema(self, owner: str, *, timeout: Optional[float] = None) -> resources.Schema:
+        """Returns the schema of a stream.
+
+        Result: `Schema`.
+
+        Raises `NotFoundError`; `UnimplementedError` if the server was built without schema support; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def unregister_schema(self, owner: str, *, timeout: Optional[float] = None) -> None:
+        """Deletes the schema of a stream. The call succeeds if the stream has no schema.
+
+        Raises `UnimplementedError` if the server was built without schema support; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def create_connector(
         self,
         name: str,
@@ -359,57 +1193,223 @@ class SyncClientCalls:
         config: Union[str, Mapping[str, Any]],
         *,
         timeout: Optional[float] = None,
-    ) -> resources.Connector: ...
-    def list_connectors(self, *, timeout: Optional[float] = None) -> List[resources.Connector]: ...
-    def get_connector(self, name: str, *, timeout: Optional[float] = None) -> resources.Connector: ...
-    def connector_spec(self, kind: str, target: str, *, timeout: Optional[float] = None) -> str: ...
-    def connector_logs(
-        self,
-        name: str,
-        begin: int = 1,
-        count: int = 100,
-        *,
-        timeout: Optional[float] = None,
-    ) -> str: ...
+    ) -> resources.Connector:
+        """Creates and starts a connector and returns it. `target` is the external system, such as `mysql`.
+        `config` is the configuration of the connector program; see `connector_spec`. The call waits until
+        the program has validated the configuration. The server limits that time, and the client waits up to
+        an hour unless a timeout is set.
+
+        `kind`: `"source"`, `"sink"`; `config`: JSON text or a `dict`.
+
+        Result: `Connector`.
+
+        Raises `AlreadyExistsError`; `InvalidArgumentError` if the name or the kind is invalid;
+        `FailedPreconditionError` if the program rejects the configuration; `extra` has the reason;
+        `UnimplementedError` if the server has no program for the target; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_connectors(self, *, timeout: Optional[float] = None) -> List[resources.Connector]:
+        """Lists all connectors, except deleted ones.
+
+        Result: `List[Connector]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def get_connector(self, name: str, *, timeout: Optional[float] = None) -> resources.Connector:
+        """Returns the configuration and the state of a connector.
+
+        Result: `Connector`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def connector_spec(self, kind: str, target: str, *, timeout: Optional[float] = None) -> str:
+        """Returns the JSON schema of the configuration for a target system, as text. The same time limits
+        apply as for `create_connector`.
+
+        `kind`: `"source"`, `"sink"`.
+
+        Result: `str`.
+
+        Raises `UnimplementedError` if the server has no program for the target; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def connector_logs(self, name: str, begin: int = 1, count: int = 100, *, timeout: Optional[float] = None) -> str:
+        """Returns `count` lines of a connector's log as text, starting at line `begin`. Lines are numbered
+        from 1.
+
+        Result: `str`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def alter_connector_config(
         self,
         name: str,
         config: Union[str, Mapping[str, Any]],
         *,
         timeout: Optional[float] = None,
-    ) -> None: ...
-    def pause_connector(self, name: str, *, timeout: Optional[float] = None) -> None: ...
-    def resume_connector(self, name: str, *, timeout: Optional[float] = None) -> None: ...
-    def delete_connector(self, name: str, *, timeout: Optional[float] = None) -> None: ...
-    def echo(self, message: str, *, timeout: Optional[float] = None) -> str: ...
-    def describe_cluster(self, *, timeout: Optional[float] = None) -> resources.Cluster: ...
-    def refresh_nodes(self, *, timeout: Optional[float] = None) -> List[resources.Node]: ...
-    def reconnect(self, *, timeout: Optional[float] = None) -> None: ...
-    def lookup_shard(self, shard_id: int, *, timeout: Optional[float] = None) -> resources.Node: ...
-    def lookup_subscription(self, subscription: str, *, timeout: Optional[float] = None) -> resources.Node: ...
-    def lookup_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> resources.Node: ...
-    def lookup_key(self, key: str, *, timeout: Optional[float] = None) -> resources.Node: ...
-    def lookup_resource(self, kind: str, id: str, *, timeout: Optional[float] = None) -> resources.Node: ...
+    ) -> None:
+        """Changes the configuration of a connector and restarts it. The fields of `config` replace the
+        existing fields of the same name. The same time limits apply as for `create_connector`.
+
+        `config`: JSON text or a `dict`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the program rejects the configuration;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
+        """
+
+    def pause_connector(self, name: str, *, timeout: Optional[float] = None) -> None:
+        """Pauses a connector. `resume_connector` continues from the position where it stopped.
+
+        Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def resume_connector(self, name: str, *, timeout: Optional[float] = None) -> None:
+        """Resumes a connector from the position where it stopped.
+
+        Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def delete_connector(self, name: str, *, timeout: Optional[float] = None) -> None:
+        """Stops and deletes a connector. The data that it has written is kept.
+
+        Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def echo(self, message: str, *, timeout: Optional[float] = None) -> str:
+        """Sends a message to a node and returns the node's echo.
+
+        Result: `str`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def describe_cluster(self, *, timeout: Optional[float] = None) -> resources.Cluster:
+        """Returns the nodes, the protocol version and the uptime of the cluster, as one node reports them.
+
+        Result: `Cluster`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def refresh_nodes(self, *, timeout: Optional[float] = None) -> List[resources.Node]:
+        """Refreshes the client's node list immediately and returns it.
+
+        Result: `List[Node]`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def reconnect(self, *, timeout: Optional[float] = None) -> None:
+        """Drops the connections that calls and appends share, resolves host names again and rediscovers the
+        nodes. This is rarely needed, because the client replaces broken connections automatically.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_shard(self, shard_id: int, *, timeout: Optional[float] = None) -> resources.Node:
+        """Returns the node that owns a shard.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_subscription(self, subscription: str, *, timeout: Optional[float] = None) -> resources.Node:
+        """Returns the node that owns a subscription.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_shard_reader(self, reader_id: str, *, timeout: Optional[float] = None) -> resources.Node:
+        """Returns the node that owns a polled reader.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_key(self, key: str, *, timeout: Optional[float] = None) -> resources.Node:
+        """Returns the node that a key is assigned to.
+
+        Result: `Node`.
+
+        Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lookup_resource(self, kind: str, id: str, *, timeout: Optional[float] = None) -> resources.Node:
+        """Returns the node that owns a resource.
+
+        `kind`: `"stream"`, `"subscription"`, `"shard"`, `"shard_reader"`, `"connector"`, `"query"`,
+        `"view"`.
+
+        Result: `Node`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def admin_command(
         self,
         command: str,
         *,
         node: Optional[Union[str, Node]] = None,
         timeout: Optional[float] = None,
-    ) -> str: ...
+    ) -> str:
+        """Runs an admin command, such as `server stats stream_counter appends`, and returns the response as
+        JSON text. The command runs on `node`, or on any node by default. The client does not retry it if
+        the outcome is unknown.
+
+        `node`: `"host:port"` or a `Node`.
+
+        Result: `str`.
+
+        Raises `InternalError` with the usage text if the command is unknown; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def get_stats(
         self,
         node: Union[str, Node],
         stats: Sequence[str],
         *,
         timeout: Optional[float] = None,
-    ) -> resources.NodeStats: ...
-    def get_stats_all_nodes(
-        self,
-        stats: Sequence[str],
-        *,
-        timeout: Optional[float] = None,
-    ) -> resources.ClusterStats: ...
+    ) -> resources.NodeStats:
+        """Returns statistics of one node. `stats` holds names from `stat_table()`. Each node counts only the
+        calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
+        statistics are part of the result.
+
+        `node`: `"host:port"` or a `Node`.
+
+        Result: `NodeStats`.
+
+        Raises `InvalidArgumentError` if a statistic is unknown; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
+    def get_stats_all_nodes(self, stats: Sequence[str], *, timeout: Optional[float] = None) -> resources.ClusterStats:
+        """Returns statistics summed over all nodes. The result lists the nodes that did not respond; the
+        totals exclude them.
+
+        Result: `ClusterStats`.
+
+        Raises `InvalidArgumentError` if a statistic is unknown; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def stream_time_series(
         self,
         node: Union[str, Node],
@@ -418,7 +1418,20 @@ class SyncClientCalls:
         intervals: Sequence[float],
         *,
         timeout: Optional[float] = None,
-    ) -> Optional[List[float]]: ...
+    ) -> Optional[List[float]]:
+        """Returns a per-second rate of a stream on one node, averaged over each of `intervals`. An interval is
+        given in seconds, up to 600, and ends now. Returns no value if the node has no statistics for the
+        stream.
+
+        `node`: `"host:port"` or a `Node`; `rate`: `"append_in_bytes"`, `"append_in_records"`,
+        `"append_in_requests"`, `"append_failed_requests"`.
+
+        Result: `Optional[List[float]]`.
+
+        Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def stream_time_series_all(
         self,
         node: Union[str, Node],
@@ -426,11 +1439,33 @@ class SyncClientCalls:
         intervals: Sequence[float],
         *,
         timeout: Optional[float] = None,
-    ) -> Dict[str, List[float]]: ...
+    ) -> Dict[str, List[float]]:
+        """Like `stream_time_series`, for every stream that the node has statistics for.
+
+        `node`: `"host:port"` or a `Node`; `rate`: `"append_in_bytes"`, `"append_in_records"`,
+        `"append_in_requests"`, `"append_failed_requests"`.
+
+        Result: `Dict[str, List[float]]`.
+
+        Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def stream_time_series_all_nodes(
         self,
         rate: str,
         intervals: Sequence[float],
         *,
         timeout: Optional[float] = None,
-    ) -> resources.ClusterRates: ...
+    ) -> resources.ClusterRates:
+        """Returns a rate of every stream, summed over all nodes. See `stream_time_series` for `rate` and
+        `intervals`.
+
+        `rate`: `"append_in_bytes"`, `"append_in_records"`, `"append_in_requests"`,
+        `"append_failed_requests"`.
+
+        Result: `ClusterRates`.
+
+        Raises `InvalidArgumentError` if the rate is unknown or an interval is too long; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """

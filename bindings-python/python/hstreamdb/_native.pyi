@@ -1,3 +1,4 @@
+# `cargo run -p hstreamdb-surface` copies the docstrings from the sources of the extension. Edit them there.
 from datetime import date, timedelta
 from os import PathLike
 from typing import (
@@ -67,103 +68,292 @@ def connect(
     token_provider: Optional[TokenProvider] = ...,
     name_resolver: Optional[NameResolver] = ...,
     **options: Option,
-) -> Awaitable["Client"]: ...
+) -> Awaitable["Client"]:
+    """Implements `hstreamdb.connect` and returns a future."""
+
 def _connect_sync(url: str, **options: Any) -> "SyncClient": ...
-def option_table() -> List[Dict[str, str]]: ...
-def metric_table() -> List[Dict[str, str]]: ...
-def stat_table() -> List[Dict[str, Any]]: ...
-def plain_row(row: Dict[str, Any]) -> Dict[str, Any]: ...
-def hrecord_encode(value: Dict[str, Any]) -> bytes: ...
-def hrecord_decode(encoded: bytes) -> Dict[str, Any]: ...
+def option_table() -> List[Dict[str, str]]:
+    """Returns one dict per option, with the keys scope, name, kind, unit, default and doc."""
+
+def metric_table() -> List[Dict[str, str]]:
+    """Returns one dict per metric of `Client.metrics`, with the keys name, kind and doc."""
+
+def stat_table() -> List[Dict[str, Any]]:
+    """Returns one dict per statistic, with the keys name, subject, unit, level and doc. `level` is true
+    for a gauge.
+    """
+
+def plain_row(row: Dict[str, Any]) -> Dict[str, Any]:
+    """Converts the SQL values in a query row to plain values: numbers, and strings for times, intervals
+    and Base64.
+
+    >>> from hstreamdb import plain_row
+    >>> plain_row({"n": {"$numberLong": "22"}, "city": "Ulm"})
+    {'city': 'Ulm', 'n': 22}
+    """
+
+def hrecord_encode(value: Dict[str, Any]) -> bytes:
+    """Encodes a dict as a structured record. Numbers become floats.
+
+    Raises `InvalidArgumentError` if the dict cannot be stored. This includes integers beyond 2**53 that
+    a float cannot represent exactly; store those as strings.
+    """
+
+def hrecord_decode(encoded: bytes) -> Dict[str, Any]:
+    """Decodes the result of `hrecord_encode`, or the payload of a received structured record, to a dict.
+
+    Raises `CodecError` if the bytes are not a structured record.
+    """
+
 def _number_key(number: str) -> str: ...
 def _parse_record_id(text: str) -> Tuple[int, int, int]: ...
 def _published_records(batch: "ReceivedBatch", record: type, header: type, time: Any) -> List[Any]: ...
 
 @final
 class HRecord:
+    """An encoded structured record, which can be appended like a dict.
+
+    Create it from a dict, from the result of `hrecord_encode`, or from the payload of a received
+    structured record. `len()` is its size in bytes.
+
+    >>> from hstreamdb import HRecord, hrecord_encode
+    >>> record = HRecord({"a": 1})
+    >>> bytes(record) == hrecord_encode({"a": 1})
+    True
+    >>> len(HRecord(bytes(record))) == len(record)
+    True
+    """
+
     def __new__(cls, value: Union[Dict[str, Any], bytes]) -> "HRecord": ...
     def __bytes__(self) -> bytes: ...
     def __len__(self) -> int: ...
 
 @final
 class StreamPosition:
+    """A reader's position: for each shard, the last record read or the start offset.
+
+    `str()` returns one line that you can store and pass as `from_` to another reader, in any process or
+    language.
+
+    >>> from hstreamdb import RecordId, StreamPosition
+    >>> position = StreamPosition()
+    >>> position.advance(RecordId(7, 1000000000000000003, 2))
+    >>> str(position)
+    '7:>1000000000000000003-2'
+    >>> StreamPosition(str(position)) == position
+    True
+    """
+
     def __new__(cls, text: str = "") -> "StreamPosition": ...
     @property
-    def shards(self) -> List[int]: ...
-    def last_read(self, shard_id: int) -> Optional[RecordId]: ...
-    def advance(self, record_id: Id) -> None: ...
+    def shards(self) -> List[int]:
+        """The ids of the shards in this position, in ascending order."""
+
+    def last_read(self, shard_id: int) -> Optional[RecordId]:
+        """Returns the id of the last record read from a shard, or `None`."""
+
+    def advance(self, record_id: Id) -> None:
+        """Marks the record and all earlier records of its shard as read. A position never moves backwards."""
+
     def __eq__(self, __other: object) -> bool: ...
     __hash__: None  # type: ignore[assignment]
 
 @final
 class ReceivedRecord:
+    """One received record."""
+
     @property
-    def id(self) -> RecordId: ...
+    def id(self) -> RecordId:
+        """The record's `RecordId`."""
+
     @property
-    def key(self) -> str: ...
+    def key(self) -> str:
+        """The partition key; `""` if the record has none."""
+
     @property
-    def payload(self) -> bytes: ...
+    def payload(self) -> bytes:
+        """The payload as bytes, copied on first access. A structured record is in its encoded form; see
+        `value`.
+        """
+
     @property
-    def kind(self) -> str: ...
+    def kind(self) -> str:
+        """`"raw"` or `"hrecord"`."""
+
     @property
-    def attributes(self) -> Dict[str, str]: ...
+    def attributes(self) -> Dict[str, str]:
+        """The record's attributes, as a dict of strings."""
+
     @property
-    def publish_time_ms(self) -> int: ...
-    def value(self) -> Union[bytes, Dict[str, Any]]: ...
-    def json(self) -> Any: ...
-    def ack(self) -> None: ...
+    def publish_time_ms(self) -> int:
+        """Time of the append in milliseconds since 1970, set by the server."""
+
+    def value(self) -> Union[bytes, Dict[str, Any]]:
+        """Returns the payload: bytes for a raw record, a dict for a structured record.
+
+        Raises `CodecError` if a structured record is malformed.
+        """
+
+    def json(self) -> Any:
+        """Returns the dict of a structured record, or parses a raw record as JSON.
+
+        Raises `InvalidArgumentError` for a raw record that is not JSON, `CodecError` for a damaged
+        structured record.
+        """
+
+    def ack(self) -> None:
+        """Acknowledges this record. Never blocks.
+
+        Raises `InvalidArgumentError` if the record came from a reader, and `ClosedError` if the consumer
+        has stopped.
+        """
 
 @final
 class ReceivedBatch:
+    """A batch of records from one shard, decoded on first access.
+
+    `payloads`, `keys`, `ids` and the other columns each return the values of the whole batch in one
+    call. `records` creates one object per record. If the batch cannot be decoded, all of these except
+    `ids` raise `CodecError`. The batch can still be acknowledged.
+    """
+
     @property
-    def records(self) -> List[ReceivedRecord]: ...
+    def records(self) -> List[ReceivedRecord]:
+        """One `ReceivedRecord` per record, created on first access."""
+
     @property
-    def ids(self) -> Tuple[RecordId, ...]: ...
+    def ids(self) -> Tuple[RecordId, ...]:
+        """The ids of all records. Does not decode the batch."""
+
     @property
-    def keys(self) -> List[str]: ...
+    def keys(self) -> List[str]:
+        """The keys of all records; `""` for a record without one."""
+
     @property
-    def payloads(self) -> List[bytes]: ...
+    def payloads(self) -> List[bytes]:
+        """The payloads of all records as bytes. Structured records are in their encoded form."""
+
     @property
-    def attributes(self) -> List[Dict[str, str]]: ...
+    def attributes(self) -> List[Dict[str, str]]:
+        """The attributes of all records, one dict per record."""
+
     @property
-    def kinds(self) -> List[str]: ...
-    def values(self) -> List[Union[bytes, Dict[str, Any]]]: ...
+    def kinds(self) -> List[str]:
+        """`"raw"` or `"hrecord"` for each record."""
+
+    def values(self) -> List[Union[bytes, Dict[str, Any]]]:
+        """Returns the payloads of all records: bytes for a raw record, a dict for a structured record."""
+
     @property
-    def shard_id(self) -> int: ...
+    def shard_id(self) -> int:
+        """Id of the shard that holds the records."""
+
     @property
-    def publish_time_ms(self) -> int: ...
+    def publish_time_ms(self) -> int:
+        """Time of the append in milliseconds since 1970, set by the server."""
+
     @property
-    def encoded_bytes(self) -> int: ...
+    def encoded_bytes(self) -> int:
+        """Size as received, in bytes, possibly compressed."""
+
     @property
-    def is_redelivered(self) -> bool: ...
-    def ack(self) -> None: ...
+    def is_redelivered(self) -> bool:
+        """Whether this consumer has received any of these records before. Deliveries to other consumers are
+        not detected.
+        """
+
+    def ack(self) -> None:
+        """Acknowledges every record of the batch. Never blocks: the consumer sends acks in groups.
+
+        Raises `InvalidArgumentError` if the batch came from a reader, and `ClosedError` if the consumer has
+        stopped.
+        """
+
     def __len__(self) -> int: ...
     def __iter__(self) -> Iterator[ReceivedRecord]: ...
 
 @final
 class HandlerContext:
+    """The optional second argument of a handler: the attempt number and the stop signal."""
+
     @property
-    def tries(self) -> int: ...
+    def tries(self) -> int:
+        """The attempt number for this batch or record, starting at 1. Redeliveries by the server are not
+        counted.
+        """
+
     @property
-    def is_stopping(self) -> bool: ...
+    def is_stopping(self) -> bool:
+        """Whether the consumer is stopping or the run was cancelled, for example by Ctrl-C.
+
+        A handler can then raise an exception to leave its records to the next consumer.
+        """
+
     def stopping(self) -> Any:
-        """Returns an awaitable that completes when the consumer begins to stop. With `hstreamdb.sync` it blocks."""
+        """Waits until `is_stopping` is true."""
 
 @final
 class Receipt:
-    def result(self, timeout: Optional[float] = None) -> Any: ...
-    def exception(self, timeout: Optional[float] = None) -> Optional[BaseException]: ...
-    def done(self) -> bool: ...
+    """The pending result of `SyncProducer.submit`, `submit_many` or `append_nowait`. `result()` waits for
+    it.
+
+    Dropping a receipt does not cancel the append. Threads can share it.
+    """
+
+    def result(self, timeout: Optional[float] = None) -> Any:
+        """Waits for the append and returns the id (a list of ids for `submit_many`), or raises the append's
+        error.
+
+        Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case.
+        """
+
+    def exception(self, timeout: Optional[float] = None) -> Optional[BaseException]:
+        """Waits for the append and returns its error, or `None`. Times out like `result`."""
+
+    def done(self) -> bool:
+        """Returns whether the append is stored or has failed. Never blocks."""
 
 @final
 class Client(ClientCalls):
+    """A connected client, returned by `hstreamdb.connect`. `async with` closes it.
+
+    One client per process is enough: tasks, threads and event loops can share it.
+
+    Management calls take `timeout`, a limit in seconds for the whole call. By default the client's
+    timeouts apply. After `OutcomeUnknownError` the change may have been applied; the client has not
+    retried it.
+    """
+
     @property
-    def nodes(self) -> List[Node]: ...
+    def nodes(self) -> List[Node]:
+        """The cluster's nodes as last reported, as a list of `Node`. Refreshed in the background; never
+        blocks.
+        """
+
     @property
-    def is_closed(self) -> bool: ...
-    def events(self) -> "Events": ...
-    def metrics(self) -> Dict[str, Any]: ...
-    def close(self, timeout: Optional[float] = ...) -> Awaitable[None]: ...
+    def is_closed(self) -> bool:
+        """Whether `close` has finished."""
+
+    def events(self) -> "Events":
+        """Returns an iterator over future membership and connection events."""
+
+    def metrics(self) -> Dict[str, Any]:
+        """Returns the metrics of this client and all its handles, by name.
+
+        Counters and gauges are numbers. Durations are tuples of count, total seconds and maximum seconds.
+        """
+
+    def close(self, timeout: Optional[float] = ...) -> Awaitable[None]:
+        """Closes the client gracefully. Idempotent.
+
+        Producers flush and consumers send their acks. Remaining calls then fail with `ClosedError`, and the
+        connections close. Takes at most `timeout` seconds (default 30; `None`: unlimited). Inside a handler
+        it returns immediately, and the client closes after the handler returns.
+
+        Raises `TimeoutError` if something did not finish in time, or the first error of a flush. The client
+        is closed in both cases.
+        """
+
     def append(
         self,
         stream: str,
@@ -171,7 +361,16 @@ class Client(ClientCalls):
         key: Optional[str] = None,
         attributes: Attributes = None,
         **options: Option,
-    ) -> Awaitable[RecordId]: ...
+    ) -> Awaitable[RecordId]:
+        """Appends one record and returns its id once it is stored.
+
+        Use it for occasional records. A `producer` has more options and pipelines its appends.
+
+        Options: `compression`, `compression_level`.
+
+        Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
+        """
+
     def append_many(
         self,
         stream: str,
@@ -179,46 +378,152 @@ class Client(ClientCalls):
         keys: Keys = None,
         attributes: ManyAttributes = None,
         **options: Option,
-    ) -> Awaitable[List[RecordId]]: ...
+    ) -> Awaitable[List[RecordId]]:
+        """Appends records in order and returns their ids once all are stored.
+
+        Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
+        `compression`, `compression_level`.
+
+        Raises the errors of `append`. The error of the first failed record has the attributes `ids` and
+        `errors`.
+        """
+
     def read_shard_reader(
         self,
         reader_id: str,
         max_batches: int = 1,
         *,
         wait: float = 0.0,
-    ) -> Awaitable[List[ReceivedBatch]]: ...
+    ) -> Awaitable[List[ReceivedBatch]]:
+        """Polls a server-side reader once and returns up to `max_batches` batches.
+
+        The reader can belong to any program. The list is empty if nothing arrives within the reader's own
+        timeout. `wait` is an upper bound for that timeout, in seconds.
+
+        A poll advances the reader, so the client does not retry one that may have reached the server.
+        Batches can be skipped after a cancellation or an error with `may_have_been_applied`. A
+        `polled_reader` never skips batches.
+
+        Raises `NotFoundError`, `FailedPreconditionError` for a gap in the log, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def producer(
         self,
         stream: str,
         *,
         on_batch: Optional[Callable[[BatchReport], Any]] = None,
         **options: Option,
-    ) -> "Producer": ...
+    ) -> "Producer":
+        """Creates a producer for a stream.
+
+        Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`,
+        `batch_max_age_ms`, `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for
+        every batch. It runs on the event loop, or on a callback thread with `hstreamdb.sync`.
+
+        Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
+        """
+
     def consumer(
         self,
         subscription: str,
         *,
         on_event: Optional[Callable[[ConsumerEvent], Any]] = None,
         **options: Option,
-    ) -> "Consumer": ...
-    def shard_reader(self, stream: str, shard_id: int, **options: Option) -> "Reader": ...
-    def stream_reader(self, stream: str, **options: Option) -> "Reader": ...
-    def single_shard_reader(self, stream: str, **options: Option) -> "Reader": ...
-    def key_reader(self, stream: str, key: str, **options: Option) -> "Reader": ...
-    def polled_reader(self, stream: str, shard_id: int, **options: Option) -> "PolledReader": ...
-    def query(self, sql: str) -> "Rows": ...
+    ) -> "Consumer":
+        """Creates a consumer for a subscription.
+
+        Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
+        `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a
+        callback thread with `hstreamdb.sync`.
+
+        Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
+        """
+
+    def shard_reader(self, stream: str, shard_id: int, **options: Option) -> "Reader":
+        """Creates a reader for one shard.
+
+        Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
+        `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the
+        `StreamPosition` of an earlier reader.
+
+        Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
+        """
+
+    def stream_reader(self, stream: str, **options: Option) -> "Reader":
+        """Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
+        `shard_reader`.
+        """
+
+    def single_shard_reader(self, stream: str, **options: Option) -> "Reader":
+        """Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`."""
+
+    def key_reader(self, stream: str, key: str, **options: Option) -> "Reader":
+        """Creates a reader for the records of one key. It ends at the record that was newest when it opened.
+        Options and errors as for `shard_reader`.
+        """
+
+    def polled_reader(self, stream: str, shard_id: int, **options: Option) -> "PolledReader":
+        """Creates a reader for one shard that polls a server-side reader.
+
+        Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
+        """
+
+    def query(self, sql: str) -> "Rows":
+        """Creates a push query and returns an iterator over its rows.
+
+        `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The
+        query sees records appended after it starts. Add `WITH (START = EARLIEST)` to the statement to
+        include existing records.
+
+        The query starts with `with`, `open` or the first read. It ends when the iterator is closed or
+        garbage-collected. Use `execute_query` for other statements.
+        """
+
     def __aenter__(self) -> Awaitable["Client"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
 
 @final
 class SyncClient(SyncClientCalls):
+    """A connected client, returned by `hstreamdb.sync.connect`. `with` closes it.
+
+    One client per process is enough: threads can share it.
+
+    Management calls take `timeout`, a limit in seconds for the whole call. By default the client's
+    timeouts apply. After `OutcomeUnknownError` the change may have been applied; the client has not
+    retried it.
+    """
+
     @property
-    def nodes(self) -> List[Node]: ...
+    def nodes(self) -> List[Node]:
+        """The cluster's nodes as last reported, as a list of `Node`. Refreshed in the background; never
+        blocks.
+        """
+
     @property
-    def is_closed(self) -> bool: ...
-    def events(self) -> "SyncEvents": ...
-    def metrics(self) -> Dict[str, Any]: ...
-    def close(self, timeout: Optional[float] = ...) -> None: ...
+    def is_closed(self) -> bool:
+        """Whether `close` has finished."""
+
+    def events(self) -> "SyncEvents":
+        """Returns an iterator over future membership and connection events."""
+
+    def metrics(self) -> Dict[str, Any]:
+        """Returns the metrics of this client and all its handles, by name.
+
+        Counters and gauges are numbers. Durations are tuples of count, total seconds and maximum seconds.
+        """
+
+    def close(self, timeout: Optional[float] = ...) -> None:
+        """Closes the client gracefully. Idempotent.
+
+        Producers flush and consumers send their acks. Remaining calls then fail with `ClosedError`, and the
+        connections close. Takes at most `timeout` seconds (default 30; `None`: unlimited). Inside a handler
+        it returns immediately, and the client closes after the handler returns.
+
+        Raises `TimeoutError` if something did not finish in time, or the first error of a flush. The client
+        is closed in both cases.
+        """
+
     def append(
         self,
         stream: str,
@@ -226,7 +531,16 @@ class SyncClient(SyncClientCalls):
         key: Optional[str] = None,
         attributes: Attributes = None,
         **options: Option,
-    ) -> RecordId: ...
+    ) -> RecordId:
+        """Appends one record and returns its id once it is stored.
+
+        Use it for occasional records. A `producer` has more options and pipelines its appends.
+
+        Options: `compression`, `compression_level`.
+
+        Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
+        """
+
     def append_many(
         self,
         stream: str,
@@ -234,56 +548,174 @@ class SyncClient(SyncClientCalls):
         keys: Keys = None,
         attributes: ManyAttributes = None,
         **options: Option,
-    ) -> List[RecordId]: ...
-    def read_shard_reader(self, reader_id: str, max_batches: int = 1, *, wait: float = 0.0) -> List[ReceivedBatch]: ...
+    ) -> List[RecordId]:
+        """Appends records in order and returns their ids once all are stored.
+
+        Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
+        `compression`, `compression_level`.
+
+        Raises the errors of `append`. The error of the first failed record has the attributes `ids` and
+        `errors`.
+        """
+
+    def read_shard_reader(self, reader_id: str, max_batches: int = 1, *, wait: float = 0.0) -> List[ReceivedBatch]:
+        """Polls a server-side reader once and returns up to `max_batches` batches.
+
+        The reader can belong to any program. The list is empty if nothing arrives within the reader's own
+        timeout. `wait` is an upper bound for that timeout, in seconds.
+
+        A poll advances the reader, so the client does not retry one that may have reached the server.
+        Batches can be skipped after a cancellation or an error with `may_have_been_applied`. A
+        `polled_reader` never skips batches.
+
+        Raises `NotFoundError`, `FailedPreconditionError` for a gap in the log, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
+        """
+
     def producer(
         self,
         stream: str,
         *,
         on_batch: Optional[Callable[[BatchReport], Any]] = None,
         **options: Option,
-    ) -> "SyncProducer": ...
+    ) -> "SyncProducer":
+        """Creates a producer for a stream.
+
+        Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`,
+        `batch_max_age_ms`, `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for
+        every batch. It runs on the event loop, or on a callback thread with `hstreamdb.sync`.
+
+        Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
+        """
+
     def consumer(
         self,
         subscription: str,
         *,
         on_event: Optional[Callable[[ConsumerEvent], Any]] = None,
         **options: Option,
-    ) -> "SyncConsumer": ...
-    def shard_reader(self, stream: str, shard_id: int, **options: Option) -> "SyncReader": ...
-    def stream_reader(self, stream: str, **options: Option) -> "SyncReader": ...
-    def single_shard_reader(self, stream: str, **options: Option) -> "SyncReader": ...
-    def key_reader(self, stream: str, key: str, **options: Option) -> "SyncReader": ...
-    def polled_reader(self, stream: str, shard_id: int, **options: Option) -> "SyncPolledReader": ...
-    def query(self, sql: str) -> "SyncRows": ...
+    ) -> "SyncConsumer":
+        """Creates a consumer for a subscription.
+
+        Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
+        `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a
+        callback thread with `hstreamdb.sync`.
+
+        Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
+        """
+
+    def shard_reader(self, stream: str, shard_id: int, **options: Option) -> "SyncReader":
+        """Creates a reader for one shard.
+
+        Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
+        `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the
+        `StreamPosition` of an earlier reader.
+
+        Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
+        """
+
+    def stream_reader(self, stream: str, **options: Option) -> "SyncReader":
+        """Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
+        `shard_reader`.
+        """
+
+    def single_shard_reader(self, stream: str, **options: Option) -> "SyncReader":
+        """Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`."""
+
+    def key_reader(self, stream: str, key: str, **options: Option) -> "SyncReader":
+        """Creates a reader for the records of one key. It ends at the record that was newest when it opened.
+        Options and errors as for `shard_reader`.
+        """
+
+    def polled_reader(self, stream: str, shard_id: int, **options: Option) -> "SyncPolledReader":
+        """Creates a reader for one shard that polls a server-side reader.
+
+        Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
+        """
+
+    def query(self, sql: str) -> "SyncRows":
+        """Creates a push query and returns an iterator over its rows.
+
+        `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The
+        query sees records appended after it starts. Add `WITH (START = EARLIEST)` to the statement to
+        include existing records.
+
+        The query starts with `with`, `open` or the first read. It ends when the iterator is closed or
+        garbage-collected. Use `execute_query` for other statements.
+        """
+
     def __enter__(self) -> "SyncClient": ...
     def __exit__(self, *_exception: object) -> None: ...
 
 @final
 class Producer:
+    """Appends records to one stream. Open it with `async with` or `await`."""
+
     @property
-    def stream(self) -> str: ...
+    def stream(self) -> str:
+        """Name of the stream."""
+
     @property
-    def pending(self) -> Pending: ...
-    def open(self) -> Awaitable["Producer"]: ...
+    def pending(self) -> Pending:
+        """The number of unresolved records and their payload bytes, as `Pending`."""
+
+    def open(self) -> Awaitable["Producer"]:
+        """Looks up the stream's shards and returns the open producer.
+
+        Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def append(
         self,
         payload: Payload,
         key: Optional[str] = None,
         attributes: Attributes = None,
-    ) -> Awaitable[RecordId]: ...
+    ) -> Awaitable[RecordId]:
+        """Appends one record and returns its id once it is stored.
+
+        A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
+        mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
+        unless you override them.
+
+        For throughput, call it many times before awaiting: records appended while others are in flight
+        share a batch.
+
+        Within a shard, records are stored in call order. Cancellation withdraws a record that is waiting
+        for buffer space, but not one that was sent.
+
+        Raises `InvalidArgumentError` (code 207) if the record is too large, `OverloadedError` if the buffer
+        is full, `OutcomeUnknownError` if the record may or may not be stored, `NotFoundError` if the stream
+        was deleted, `TimeoutError` after `delivery_timeout_ms`, or `ClosedError`.
+        """
+
     def append_nowait(
         self,
         payload: Payload,
         key: Optional[str] = None,
         attributes: Attributes = None,
-    ) -> Awaitable[RecordId]: ...
+    ) -> Awaitable[RecordId]:
+        """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
+
+        With `hstreamdb.sync` it returns a `Receipt` instead of waiting for the outcome.
+        """
+
     def append_many(
         self,
         payloads: Iterable[Payload],
         keys: Keys = None,
         attributes: ManyAttributes = None,
-    ) -> Awaitable[List[RecordId]]: ...
+    ) -> Awaitable[List[RecordId]]:
+        """Appends records in order and returns their ids once all are stored. This is the fastest way to
+        append.
+
+        `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per
+        payload, one for all, or `None`.
+
+        Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
+        `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
+        end, error)`.
+        """
+
     def post(
         self,
         payloads: Iterable[Payload],
@@ -291,30 +723,105 @@ class Producer:
         attributes: ManyAttributes = None,
         *,
         tag: int = 0,
-    ) -> Awaitable[None]: ...
-    def flush(self) -> Awaitable[None]: ...
-    def flush_key(self, key: str) -> Awaitable[None]: ...
-    def flush_shard(self, shard_id: int) -> Awaitable[None]: ...
-    def close(self, timeout: Optional[float] = ...) -> Awaitable[CloseReport]: ...
+    ) -> Awaitable[None]:
+        """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
+
+        `tag` is a non-zero number that identifies these records in `BatchReport.parts`. A record that joins
+        no batch gets its own report. The other arguments are as for `append_many`.
+
+        Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the
+        flow-control limit. A failed call is partly appended only if its total size exceeds that limit;
+        `on_batch` reports that part.
+        """
+
+    def flush(self) -> Awaitable[None]:
+        """Sends all open batches and waits until every earlier record is stored or has failed.
+
+        Raises the first failure.
+        """
+
+    def flush_key(self, key: str) -> Awaitable[None]:
+        """Like `flush`, but only for the shard of `key`.
+
+        Raises the first failure, or `RoutingError` if no shard covers the key.
+        """
+
+    def flush_shard(self, shard_id: int) -> Awaitable[None]:
+        """Like `flush`, but only for one shard.
+
+        Raises the first failure, or `RoutingError` if the stream has no such shard.
+        """
+
+    def close(self, timeout: Optional[float] = ...) -> Awaitable[CloseReport]:
+        """Stops accepting records and returns a `CloseReport`. Idempotent.
+
+        Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons
+        the rest.
+        """
+
     def __await__(self) -> Generator[Any, None, "Producer"]: ...
     def __aenter__(self) -> Awaitable["Producer"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
 
 @final
 class SyncProducer:
+    """Appends records to one stream. Open it with `with` or `open`."""
+
     @property
-    def stream(self) -> str: ...
+    def stream(self) -> str:
+        """Name of the stream."""
+
     @property
-    def pending(self) -> Pending: ...
-    def open(self) -> "SyncProducer": ...
-    def append(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> RecordId: ...
-    def append_nowait(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> Receipt: ...
+    def pending(self) -> Pending:
+        """The number of unresolved records and their payload bytes, as `Pending`."""
+
+    def open(self) -> "SyncProducer":
+        """Looks up the stream's shards and returns the open producer.
+
+        Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def append(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> RecordId:
+        """Appends one record and returns its id once it is stored.
+
+        A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
+        mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
+        unless you override them.
+
+        For throughput, call it many times before awaiting: records appended while others are in flight
+        share a batch.
+
+        Within a shard, records are stored in call order. Cancellation withdraws a record that is waiting
+        for buffer space, but not one that was sent.
+
+        Raises `InvalidArgumentError` (code 207) if the record is too large, `OverloadedError` if the buffer
+        is full, `OutcomeUnknownError` if the record may or may not be stored, `NotFoundError` if the stream
+        was deleted, `TimeoutError` after `delivery_timeout_ms`, or `ClosedError`.
+        """
+
+    def append_nowait(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> Receipt:
+        """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
+
+        With `hstreamdb.sync` it returns a `Receipt` instead of waiting for the outcome.
+        """
+
     def append_many(
         self,
         payloads: Iterable[Payload],
         keys: Keys = None,
         attributes: ManyAttributes = None,
-    ) -> List[RecordId]: ...
+    ) -> List[RecordId]:
+        """Appends records in order and returns their ids once all are stored. This is the fastest way to
+        append.
+
+        `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per
+        payload, one for all, or `None`.
+
+        Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
+        `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
+        end, error)`.
+        """
+
     def post(
         self,
         payloads: Iterable[Payload],
@@ -322,33 +829,103 @@ class SyncProducer:
         attributes: ManyAttributes = None,
         *,
         tag: int = 0,
-    ) -> None: ...
-    def flush(self) -> None: ...
-    def flush_key(self, key: str) -> None: ...
-    def flush_shard(self, shard_id: int) -> None: ...
-    def close(self, timeout: Optional[float] = ...) -> CloseReport: ...
-    def submit(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> Receipt: ...
+    ) -> None:
+        """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
+
+        `tag` is a non-zero number that identifies these records in `BatchReport.parts`. A record that joins
+        no batch gets its own report. The other arguments are as for `append_many`.
+
+        Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the
+        flow-control limit. A failed call is partly appended only if its total size exceeds that limit;
+        `on_batch` reports that part.
+        """
+
+    def flush(self) -> None:
+        """Sends all open batches and waits until every earlier record is stored or has failed.
+
+        Raises the first failure.
+        """
+
+    def flush_key(self, key: str) -> None:
+        """Like `flush`, but only for the shard of `key`.
+
+        Raises the first failure, or `RoutingError` if no shard covers the key.
+        """
+
+    def flush_shard(self, shard_id: int) -> None:
+        """Like `flush`, but only for one shard.
+
+        Raises the first failure, or `RoutingError` if the stream has no such shard.
+        """
+
+    def close(self, timeout: Optional[float] = ...) -> CloseReport:
+        """Stops accepting records and returns a `CloseReport`. Idempotent.
+
+        Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons
+        the rest.
+        """
+
+    def submit(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> Receipt:
+        """Appends one record and returns a `Receipt`. Waits for buffer space but not for the outcome, so
+        consecutive records share a batch.
+        """
+
     def submit_many(
         self,
         payloads: Iterable[Payload],
         keys: Keys = None,
         attributes: ManyAttributes = None,
-    ) -> Receipt: ...
+    ) -> Receipt:
+        """Like `submit`, for many records. The receipt's result is the list of their ids."""
+
     def __enter__(self) -> "SyncProducer": ...
     def __exit__(self, *_exception: object) -> None: ...
 
 @final
 class Consumer:
+    """Receives the records of a subscription. Start it with `async with` or `await`.
+
+    Unacknowledged records are redelivered. The consumer reconnects automatically.
+    """
+
     @property
-    def subscription(self) -> str: ...
+    def subscription(self) -> str:
+        """Id of the subscription."""
+
     @property
-    def name(self) -> str: ...
+    def name(self) -> str:
+        """The consumer's name on the server. It may get a suffix if the requested name remains in use."""
+
     @property
-    def state(self) -> str: ...
+    def state(self) -> str:
+        """The state: `"connecting"`, `"connected"`, `"reconnecting"`, `"stopping"` or `"closed"`."""
+
     @property
-    def stats(self) -> ConsumerStats: ...
-    def start(self) -> Awaitable["Consumer"]: ...
-    async def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch]: ...
+    def stats(self) -> ConsumerStats:
+        """The consumer's counters, as `ConsumerStats`."""
+
+    def start(self) -> Awaitable["Consumer"]:
+        """Starts the consumer and returns it.
+
+        Returns once the consumer is attached, or after the request timeout. In the second case it keeps
+        trying in the background.
+
+        Raises `NotFoundError` for an unknown subscription, `InvalidArgumentError` for an invalid name,
+        `UnauthenticatedError` or `ClosedError`.
+        """
+
+    async def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch]:
+        """Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no
+        batch.
+
+        With `timeout`, it raises `TimeoutError` if no batch arrives within that many seconds. The consumer
+        keeps running.
+
+        An error that ends the consumer is raised once, after the batches already received: `NotFoundError`,
+        `FailedPreconditionError` if the subscription is deleted, `UnauthenticatedError` or
+        `InvalidArgumentError`.
+        """
+
     async def run(
         self,
         handler: Callable[..., Any],
@@ -356,7 +933,24 @@ class Consumer:
         on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
         with_context: bool = False,
         **options: Option,
-    ) -> None: ...
+    ) -> None:
+        """Calls `handler` for every batch and acknowledges the batch when the handler returns.
+
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
+        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
+        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
+        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+
+        With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
+        `concurrency` threads.
+
+        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
+        caused by the handler's exception.
+        """
+
     async def run_records(
         self,
         handler: Callable[..., Any],
@@ -364,11 +958,50 @@ class Consumer:
         on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
         with_context: bool = False,
         **options: Option,
-    ) -> None: ...
-    def ack(self, ids: Union[Id, Iterable[Id]]) -> None: ...
-    def flush_acks(self) -> Awaitable[None]: ...
-    def stop_delivery(self) -> None: ...
-    def stop(self, timeout: Optional[float] = ...) -> Awaitable[StopReport]: ...
+    ) -> None:
+        """Calls `handler` for every record and acknowledges the record when the handler returns.
+
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
+        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
+        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
+        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+
+        With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
+        `concurrency` threads.
+
+        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
+        caused by the handler's exception.
+        """
+
+    def ack(self, ids: Union[Id, Iterable[Id]]) -> None:
+        """Acknowledges one record id or an iterable of ids. Never blocks.
+
+        Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are
+        waiting for a connection. None of the ids is acknowledged in that case.
+        """
+
+    def flush_acks(self) -> Awaitable[None]:
+        """Waits until all earlier acks have been sent.
+
+        The protocol does not confirm acks. Only a clean `stop` proves that the server has read them.
+
+        Raises `ClosedError` if the consumer ends first.
+        """
+
+    def stop_delivery(self) -> None:
+        """Stops delivery but keeps sending acks, so that handlers can finish before `stop`."""
+
+    def stop(self, timeout: Optional[float] = ...) -> Awaitable[StopReport]:
+        """Stops the consumer and returns a `StopReport`. Idempotent.
+
+        Waits at most `timeout` seconds (default 30; `None`: unlimited) for handlers to finish and acks to
+        be sent. No handler starts after this call, even if it is not awaited. Inside a handler it returns
+        immediately and reports that handler as unfinished.
+        """
+
     def __await__(self) -> Generator[Any, None, "Consumer"]: ...
     def __aenter__(self) -> Awaitable["Consumer"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
@@ -377,16 +1010,49 @@ class Consumer:
 
 @final
 class SyncConsumer:
+    """Receives the records of a subscription. Start it with `with` or `start`.
+
+    Unacknowledged records are redelivered. The consumer reconnects automatically.
+    """
+
     @property
-    def subscription(self) -> str: ...
+    def subscription(self) -> str:
+        """Id of the subscription."""
+
     @property
-    def name(self) -> str: ...
+    def name(self) -> str:
+        """The consumer's name on the server. It may get a suffix if the requested name remains in use."""
+
     @property
-    def state(self) -> str: ...
+    def state(self) -> str:
+        """The state: `"connecting"`, `"connected"`, `"reconnecting"`, `"stopping"` or `"closed"`."""
+
     @property
-    def stats(self) -> ConsumerStats: ...
-    def start(self) -> "SyncConsumer": ...
-    def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch]: ...
+    def stats(self) -> ConsumerStats:
+        """The consumer's counters, as `ConsumerStats`."""
+
+    def start(self) -> "SyncConsumer":
+        """Starts the consumer and returns it.
+
+        Returns once the consumer is attached, or after the request timeout. In the second case it keeps
+        trying in the background.
+
+        Raises `NotFoundError` for an unknown subscription, `InvalidArgumentError` for an invalid name,
+        `UnauthenticatedError` or `ClosedError`.
+        """
+
+    def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch]:
+        """Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no
+        batch.
+
+        With `timeout`, it raises `TimeoutError` if no batch arrives within that many seconds. The consumer
+        keeps running.
+
+        An error that ends the consumer is raised once, after the batches already received: `NotFoundError`,
+        `FailedPreconditionError` if the subscription is deleted, `UnauthenticatedError` or
+        `InvalidArgumentError`.
+        """
+
     def run(
         self,
         handler: Callable[..., Any],
@@ -394,7 +1060,24 @@ class SyncConsumer:
         on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
         with_context: bool = False,
         **options: Option,
-    ) -> None: ...
+    ) -> None:
+        """Calls `handler` for every batch and acknowledges the batch when the handler returns.
+
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
+        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
+        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
+        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+
+        With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
+        `concurrency` threads.
+
+        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
+        caused by the handler's exception.
+        """
+
     def run_records(
         self,
         handler: Callable[..., Any],
@@ -402,11 +1085,50 @@ class SyncConsumer:
         on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
         with_context: bool = False,
         **options: Option,
-    ) -> None: ...
-    def ack(self, ids: Union[Id, Iterable[Id]]) -> None: ...
-    def flush_acks(self) -> None: ...
-    def stop_delivery(self) -> None: ...
-    def stop(self, timeout: Optional[float] = ...) -> StopReport: ...
+    ) -> None:
+        """Calls `handler` for every record and acknowledges the record when the handler returns.
+
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
+        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
+        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
+        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+
+        With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
+        `concurrency` threads.
+
+        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
+        caused by the handler's exception.
+        """
+
+    def ack(self, ids: Union[Id, Iterable[Id]]) -> None:
+        """Acknowledges one record id or an iterable of ids. Never blocks.
+
+        Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are
+        waiting for a connection. None of the ids is acknowledged in that case.
+        """
+
+    def flush_acks(self) -> None:
+        """Waits until all earlier acks have been sent.
+
+        The protocol does not confirm acks. Only a clean `stop` proves that the server has read them.
+
+        Raises `ClosedError` if the consumer ends first.
+        """
+
+    def stop_delivery(self) -> None:
+        """Stops delivery but keeps sending acks, so that handlers can finish before `stop`."""
+
+    def stop(self, timeout: Optional[float] = ...) -> StopReport:
+        """Stops the consumer and returns a `StopReport`. Idempotent.
+
+        Waits at most `timeout` seconds (default 30; `None`: unlimited) for handlers to finish and acks to
+        be sent. No handler starts after this call, even if it is not awaited. Inside a handler it returns
+        immediately and reports that handler as unfinished.
+        """
+
     def __enter__(self) -> "SyncConsumer": ...
     def __exit__(self, *_exception: object) -> None: ...
     def __iter__(self) -> "SyncConsumer": ...
@@ -414,17 +1136,51 @@ class SyncConsumer:
 
 @final
 class Reader:
+    """Reads a shard, stream or key from a position, without a subscription. Open it with `async with` or
+    `await`.
+
+    After a lost connection it resumes automatically, without duplicates or gaps.
+    """
+
     @property
-    def stream(self) -> str: ...
-    def open(self) -> Awaitable["Reader"]: ...
-    async def next_batch(self) -> Optional[ReceivedBatch]: ...
+    def stream(self) -> str:
+        """Name of the stream."""
+
+    def open(self) -> Awaitable["Reader"]:
+        """Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
+
+        Raises `NotFoundError` for an unknown stream or shard, `InvalidArgumentError` for contradictory
+        bounds or a position or record id of other shards, `UnavailableError` or `ClosedError`.
+        """
+
+    async def next_batch(self) -> Optional[ReceivedBatch]:
+        """Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
+
+        Cancel-safe: a cancellation or timeout loses no batch.
+
+        An error that ends the reader is raised once: `NotFoundError`, `InvalidArgumentError`, or
+        `UnavailableError` after the cluster has been unreachable for a minute. If `timeout_ms` is set and
+        no batch arrives in time, it raises `TimeoutError` and the reader stays usable.
+        """
+
     @property
-    def position(self) -> StreamPosition: ...
+    def position(self) -> StreamPosition:
+        """The position after the last batch returned. Pass it as `from_` to resume with another reader.
+
+        The batch of a cancelled call does not count: the next call returns it.
+        """
+
     @property
-    def gaps(self) -> List[ReadGap]: ...
+    def gaps(self) -> List[ReadGap]:
+        """The last 100 gaps that the reader skipped, as `ReadGap`, oldest first."""
+
     @property
-    def gap_count(self) -> int: ...
-    def close(self) -> Awaitable[None]: ...
+    def gap_count(self) -> int:
+        """Total number of gaps so far."""
+
+    def close(self) -> Awaitable[None]:
+        """Stops reading. Idempotent."""
+
     def __await__(self) -> Generator[Any, None, "Reader"]: ...
     def __aenter__(self) -> Awaitable["Reader"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
@@ -433,17 +1189,50 @@ class Reader:
 
 @final
 class SyncReader:
+    """Reads a shard, stream or key from a position, without a subscription. Open it with `with` or `open`.
+
+    After a lost connection it resumes automatically, without duplicates or gaps.
+    """
+
     @property
-    def stream(self) -> str: ...
-    def open(self) -> "SyncReader": ...
-    def next_batch(self) -> Optional[ReceivedBatch]: ...
+    def stream(self) -> str:
+        """Name of the stream."""
+
+    def open(self) -> "SyncReader":
+        """Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
+
+        Raises `NotFoundError` for an unknown stream or shard, `InvalidArgumentError` for contradictory
+        bounds or a position or record id of other shards, `UnavailableError` or `ClosedError`.
+        """
+
+    def next_batch(self) -> Optional[ReceivedBatch]:
+        """Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
+
+        Cancel-safe: a cancellation or timeout loses no batch.
+
+        An error that ends the reader is raised once: `NotFoundError`, `InvalidArgumentError`, or
+        `UnavailableError` after the cluster has been unreachable for a minute. If `timeout_ms` is set and
+        no batch arrives in time, it raises `TimeoutError` and the reader stays usable.
+        """
+
     @property
-    def position(self) -> StreamPosition: ...
+    def position(self) -> StreamPosition:
+        """The position after the last batch returned. Pass it as `from_` to resume with another reader.
+
+        The batch of a cancelled call does not count: the next call returns it.
+        """
+
     @property
-    def gaps(self) -> List[ReadGap]: ...
+    def gaps(self) -> List[ReadGap]:
+        """The last 100 gaps that the reader skipped, as `ReadGap`, oldest first."""
+
     @property
-    def gap_count(self) -> int: ...
-    def close(self) -> None: ...
+    def gap_count(self) -> int:
+        """Total number of gaps so far."""
+
+    def close(self) -> None:
+        """Stops reading. Idempotent."""
+
     def __enter__(self) -> "SyncReader": ...
     def __exit__(self, *_exception: object) -> None: ...
     def __iter__(self) -> "SyncReader": ...
@@ -451,50 +1240,156 @@ class SyncReader:
 
 @final
 class PolledReader:
+    """Reads one shard by polling a server-side reader. Open it with `async with` or `await`.
+
+    It never prefetches. Otherwise prefer `Client.shard_reader`, which is faster and leaves no state on
+    the server.
+    """
+
     @property
-    def stream(self) -> str: ...
+    def stream(self) -> str:
+        """Name of the stream."""
+
     @property
-    def shard_id(self) -> int: ...
-    def open(self) -> Awaitable["PolledReader"]: ...
-    async def read(self, max_batches: int = 1) -> List[ReceivedBatch]: ...
+    def shard_id(self) -> int:
+        """Id of the shard."""
+
+    def open(self) -> Awaitable["PolledReader"]:
+        """Creates the reader on the server and returns this object. `"latest"` is resolved at this point.
+
+        Raises `AlreadyExistsError` if the reader id is in use, `NotFoundError` for an unknown shard,
+        `InvalidArgumentError`, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    async def read(self, max_batches: int = 1) -> List[ReceivedBatch]:
+        """Returns the next batches, at most `max_batches`, or an empty list if none arrives within
+        `timeout_ms`.
+
+        Cancel-safe: a cancellation or timeout loses no batch.
+
+        Raises `InvalidArgumentError` if `max_batches` is 0, `NotFoundError` if the shard was deleted,
+        `UnavailableError`, `TimeoutError` or `ClosedError`. The next read resumes at the same position.
+        """
+
     @property
-    def position(self) -> StreamPosition: ...
+    def position(self) -> StreamPosition:
+        """The position after the last batch that `read` returned. Another reader can resume from it."""
+
     @property
-    def reader_id(self) -> Optional[str]: ...
+    def reader_id(self) -> Optional[str]:
+        """The reader's current id on the server, or `None` if it has none. The id changes when the reader is
+        recreated.
+        """
+
     @property
-    def gaps(self) -> List[ReadGap]: ...
+    def gaps(self) -> List[ReadGap]:
+        """The last 100 gaps that the reader skipped, as `ReadGap`, oldest first."""
+
     @property
-    def gap_count(self) -> int: ...
-    def close(self) -> Awaitable[None]: ...
+    def gap_count(self) -> int:
+        """Total number of gaps so far."""
+
+    def close(self) -> Awaitable[None]:
+        """Stops reading and deletes the reader on the server. Can be called again, also after an error.
+
+        If the deletion fails, the error names the reader id that remains on the server.
+        """
+
     def __await__(self) -> Generator[Any, None, "PolledReader"]: ...
     def __aenter__(self) -> Awaitable["PolledReader"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
 
 @final
 class SyncPolledReader:
+    """Reads one shard by polling a server-side reader. Open it with `with` or `open`.
+
+    It never prefetches. Otherwise prefer `SyncClient.shard_reader`, which is faster and leaves no state
+    on the server.
+    """
+
     @property
-    def stream(self) -> str: ...
+    def stream(self) -> str:
+        """Name of the stream."""
+
     @property
-    def shard_id(self) -> int: ...
-    def open(self) -> "SyncPolledReader": ...
-    def read(self, max_batches: int = 1) -> List[ReceivedBatch]: ...
+    def shard_id(self) -> int:
+        """Id of the shard."""
+
+    def open(self) -> "SyncPolledReader":
+        """Creates the reader on the server and returns this object. `"latest"` is resolved at this point.
+
+        Raises `AlreadyExistsError` if the reader id is in use, `NotFoundError` for an unknown shard,
+        `InvalidArgumentError`, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def read(self, max_batches: int = 1) -> List[ReceivedBatch]:
+        """Returns the next batches, at most `max_batches`, or an empty list if none arrives within
+        `timeout_ms`.
+
+        Cancel-safe: a cancellation or timeout loses no batch.
+
+        Raises `InvalidArgumentError` if `max_batches` is 0, `NotFoundError` if the shard was deleted,
+        `UnavailableError`, `TimeoutError` or `ClosedError`. The next read resumes at the same position.
+        """
+
     @property
-    def position(self) -> StreamPosition: ...
+    def position(self) -> StreamPosition:
+        """The position after the last batch that `read` returned. Another reader can resume from it."""
+
     @property
-    def reader_id(self) -> Optional[str]: ...
+    def reader_id(self) -> Optional[str]:
+        """The reader's current id on the server, or `None` if it has none. The id changes when the reader is
+        recreated.
+        """
+
     @property
-    def gaps(self) -> List[ReadGap]: ...
+    def gaps(self) -> List[ReadGap]:
+        """The last 100 gaps that the reader skipped, as `ReadGap`, oldest first."""
+
     @property
-    def gap_count(self) -> int: ...
-    def close(self) -> None: ...
+    def gap_count(self) -> int:
+        """Total number of gaps so far."""
+
+    def close(self) -> None:
+        """Stops reading and deletes the reader on the server. Can be called again, also after an error.
+
+        If the deletion fails, the error names the reader id that remains on the server.
+        """
+
     def __enter__(self) -> "SyncPolledReader": ...
     def __exit__(self, *_exception: object) -> None: ...
 
 @final
 class Rows:
-    def open(self) -> Awaitable["Rows"]: ...
-    async def next_batch(self) -> Optional[List[Dict[str, Any]]]: ...
-    def close(self) -> Awaitable[None]: ...
+    """An async iterator over the rows of a push query, returned by `Client.query`. `async with` closes it.
+
+    Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
+    bounded.
+    """
+
+    def open(self) -> Awaitable["Rows"]:
+        """Starts the query and returns this iterator. Otherwise the first read starts it.
+
+        Raises `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the
+        message has the position), `NotFoundError` for an unknown stream, `UnimplementedError` if the server
+        does not support queries, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    async def next_batch(self) -> Optional[List[Dict[str, Any]]]:
+        """Waits for at least one row and returns all available rows as a list, or `None` after `close`.
+
+        Cancel-safe: a cancellation or timeout loses no row.
+
+        An error that ends the query is raised once: `FailedPreconditionError` or `NotFoundError` if it has
+        ended on the server, or `UnavailableError` after the cluster has been unreachable for a minute.
+        """
+
+    def close(self) -> Awaitable[None]:
+        """Ends the query and deletes its resources on the server. Can be called again, also after an error.
+
+        If the deletion fails, the error names what remains on the server.
+        """
+
     def __await__(self) -> Generator[Any, None, "Rows"]: ...
     def __aenter__(self) -> Awaitable["Rows"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
@@ -503,9 +1398,35 @@ class Rows:
 
 @final
 class SyncRows:
-    def open(self) -> "SyncRows": ...
-    def next_batch(self) -> Optional[List[Dict[str, Any]]]: ...
-    def close(self) -> None: ...
+    """An iterator over the rows of a push query, returned by `SyncClient.query`. `with` closes it.
+
+    Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
+    bounded.
+    """
+
+    def open(self) -> "SyncRows":
+        """Starts the query and returns this iterator. Otherwise the first read starts it.
+
+        Raises `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the
+        message has the position), `NotFoundError` for an unknown stream, `UnimplementedError` if the server
+        does not support queries, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def next_batch(self) -> Optional[List[Dict[str, Any]]]:
+        """Waits for at least one row and returns all available rows as a list, or `None` after `close`.
+
+        Cancel-safe: a cancellation or timeout loses no row.
+
+        An error that ends the query is raised once: `FailedPreconditionError` or `NotFoundError` if it has
+        ended on the server, or `UnavailableError` after the cluster has been unreachable for a minute.
+        """
+
+    def close(self) -> None:
+        """Ends the query and deletes its resources on the server. Can be called again, also after an error.
+
+        If the deletion fails, the error names what remains on the server.
+        """
+
     def __enter__(self) -> "SyncRows": ...
     def __exit__(self, *_exception: object) -> None: ...
     def __iter__(self) -> "SyncRows": ...
@@ -513,21 +1434,41 @@ class SyncRows:
 
 @final
 class Events:
-    def next(self) -> Awaitable[Optional[ClientEvent]]: ...
+    """An async iterator over the membership and connection events of a client.
+
+    It buffers 256 unread events and then drops the oldest; see `dropped`.
+    """
+
+    def next(self) -> Awaitable[Optional[ClientEvent]]:
+        """Returns the next `ClientEvent`, or `None` after the `"closed"` event."""
+
     @property
-    def dropped(self) -> int: ...
+    def dropped(self) -> int:
+        """Number of events dropped because the buffer was full."""
+
     def __aiter__(self) -> "Events": ...
     def __anext__(self) -> Awaitable[ClientEvent]: ...
 
 @final
 class SyncEvents:
-    def next(self) -> Optional[ClientEvent]: ...
+    """An iterator over the membership and connection events of a client.
+
+    It buffers 256 unread events and then drops the oldest; see `dropped`.
+    """
+
+    def next(self) -> Optional[ClientEvent]:
+        """Returns the next `ClientEvent`, or `None` after the `"closed"` event."""
+
     @property
-    def dropped(self) -> int: ...
+    def dropped(self) -> int:
+        """Number of events dropped because the buffer was full."""
+
     def __iter__(self) -> "SyncEvents": ...
     def __next__(self) -> ClientEvent: ...
 
 class HStreamError(Exception):
+    """Base class of all client errors. The message is one line that says what to do."""
+
     kind: Optional[str]
     operation: Optional[str]
     resource: Optional[str]
@@ -549,19 +1490,50 @@ class HStreamError(Exception):
     #: For `append_many`: every failed range as (start, end, error).
     errors: Optional[List[Tuple[int, int, "HStreamError"]]]
 
-class UnavailableError(HStreamError): ...
-class RoutingError(HStreamError): ...
-class NotFoundError(HStreamError): ...
-class AlreadyExistsError(HStreamError): ...
-class InvalidArgumentError(HStreamError): ...
-class FailedPreconditionError(HStreamError): ...
-class UnauthenticatedError(HStreamError): ...
-class PermissionDeniedError(HStreamError): ...
-class TimeoutError(HStreamError): ...
-class OutcomeUnknownError(HStreamError): ...
-class OverloadedError(HStreamError): ...
-class ClosedError(HStreamError): ...
-class CancelledError(HStreamError): ...
-class CodecError(HStreamError): ...
-class UnimplementedError(HStreamError): ...
-class InternalError(HStreamError): ...
+class UnavailableError(HStreamError):
+    """No node could serve the call."""
+
+class RoutingError(HStreamError):
+    """The call reached a node that does not own the resource, even after a new lookup."""
+
+class NotFoundError(HStreamError):
+    """The resource does not exist."""
+
+class AlreadyExistsError(HStreamError):
+    """A resource with that name already exists."""
+
+class InvalidArgumentError(HStreamError):
+    """The input is invalid; a retry with the same input cannot succeed."""
+
+class FailedPreconditionError(HStreamError):
+    """The state of the resource does not allow the call."""
+
+class UnauthenticatedError(HStreamError):
+    """Credentials are missing or wrong."""
+
+class PermissionDeniedError(HStreamError):
+    """The credentials do not allow the call."""
+
+class TimeoutError(HStreamError):
+    """The deadline passed."""
+
+class OutcomeUnknownError(HStreamError):
+    """The response was lost after the request was sent, so the call may have been applied."""
+
+class OverloadedError(HStreamError):
+    """A limit was reached: flow control, a queue or a server quota."""
+
+class ClosedError(HStreamError):
+    """The client, producer, consumer or reader was closed."""
+
+class CancelledError(HStreamError):
+    """The caller cancelled the call."""
+
+class CodecError(HStreamError):
+    """Bytes could not be decoded or encoded."""
+
+class UnimplementedError(HStreamError):
+    """The server does not support the call."""
+
+class InternalError(HStreamError):
+    """The server failed or sent an invalid response."""

@@ -7,6 +7,7 @@ mod erlang;
 mod node;
 mod output;
 mod python;
+mod python_docstrings;
 mod text;
 
 use anyhow::{Context as _, Result, bail};
@@ -22,7 +23,13 @@ fn main() -> Result<()> {
         .ancestors()
         .nth(2)
         .context("cannot find the repository root")?;
-    let all = [docs::files(), erlang::files(), node::files(), python::files()];
+    let all = [
+        docs::files(),
+        erlang::files(),
+        node::files(),
+        python::files(),
+        vec![python_docstrings::file(root)?],
+    ];
     // One failure does not stop the other files.
     let problems: Vec<_> = all
         .into_iter()

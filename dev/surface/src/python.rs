@@ -3,6 +3,7 @@
 use crate::{
     node::{POLLED, structs},
     output::GeneratedFile,
+    python_docstrings::docstring,
     text::{lines, wrap},
 };
 use hstreamdb::bindings::{
@@ -309,8 +310,12 @@ fn stubs(waited_for: impl Fn(&str) -> String) -> String {
                 options(scope).map(|option| format!("{}: {} = ...", option.name, option_type(option))),
             ),
         }
-        let tail = format!(") -> {}: ...", waited_for(&result(call)));
+        if !file.is_empty() {
+            file.push('\n');
+        }
+        let tail = format!(") -> {}:", waited_for(&result(call)));
         file.push_str(&listed(&format!("def {}(", call.name), &parameters, &tail, PYTHON_WIDTH));
+        file.push_str(&docstring(&documentation(call), "        "));
     }
     file
 }
