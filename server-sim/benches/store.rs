@@ -82,9 +82,14 @@ fn mib_per_s(bytes: u64, took: Duration) -> f64 {
 }
 
 /// Resident memory of this process in bytes.
+#[cfg(target_os = "linux")]
 fn resident() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    status.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or_default() * 4096
+    procfs::process::Process::myself().and_then(|process| process.status()).unwrap().vmrss.unwrap() * 1024
+}
+
+#[cfg(not(target_os = "linux"))]
+fn resident() -> u64 {
+    0
 }
 
 /// A workload of `in_flight` callers, each with one outstanding batch of `batch` bytes.

@@ -157,9 +157,12 @@ fn report(what: &str, base: u64, now: u64) {
 }
 
 /// Resident memory of this process in bytes.
+#[cfg(target_os = "linux")]
 fn resident() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").expect("/proc");
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("VmRSS");
-    let kib: u64 = line.split_whitespace().nth(1).and_then(|text| text.parse().ok()).expect("a number");
-    kib * 1024
+    procfs::process::Process::myself().and_then(|process| process.status()).unwrap().vmrss.unwrap() * 1024
+}
+
+#[cfg(not(target_os = "linux"))]
+fn resident() -> u64 {
+    0
 }

@@ -17,21 +17,23 @@ struct ResourceCounts {
     files: Vec<String>,
 }
 
+#[cfg(target_os = "linux")]
 fn census() -> ResourceCounts {
+    use procfs::process::{FDTarget, Process};
+
     let mut census = ResourceCounts { threads: BTreeMap::new(), sockets: 0, files: Vec::new() };
-    for task in std::fs::read_dir("/proc/self/task").unwrap() {
-        // A thread that has just exited has no name.
-        if let Ok(name) = std::fs::read_to_string(task.unwrap().path().join("comm")) {
-            *census.threads.entry(name.trim().to_owned()).or_default() += 1;
-        }
+    let process = Process::myself().unwrap();
+    // A thread that has just exited cannot be read.
+    for stat in process.tasks().unwrap().filter_map(|task| task.ok()?.stat().ok()) {
+        *census.threads.entry(stat.comm).or_default() += 1;
     }
-    for descriptor in std::fs::read_dir("/proc/self/fd").unwrap() {
-        let Ok(target) = std::fs::read_link(descriptor.unwrap().path()) else { continue };
-        let target = target.to_string_lossy().into_owned();
-        if target.starts_with("socket:") {
-            census.sockets += 1;
-        } else if target.contains(&of_this_process()) {
-            census.files.push(target);
+    for descriptor in process.fd().unwrap().flatten() {
+        match descriptor.target {
+            FDTarget::Socket(_) => census.sockets += 1,
+            FDTarget::Path(path) if path.to_string_lossy().contains(&of_this_process()) => {
+                census.files.push(path.to_string_lossy().into_owned());
+            }
+            _ => {}
         }
     }
     census

@@ -303,7 +303,7 @@ async fn reads_by_key_have_places_of_their_own() {
     assert!(extra.as_str().unwrap().contains("reads by key"), "{extra}");
     node.client.read_shard_stream(read_from_the_start(shard)).await.expect("other reads have theirs");
     drop((credits, first));
-    hstream_testkit::eventually("the place is free again", DEADLINE, || {
+    hstream_testkit::eventually("the permit is free again", DEADLINE, || {
         let mut client = node.client.clone();
         async move { client.read_stream_by_key(tokio_stream::iter([request(1)])).await.ok() }
     })
@@ -312,13 +312,14 @@ async fn reads_by_key_have_places_of_their_own() {
 }
 
 /// Resident memory of a process in MiB.
+#[cfg(target_os = "linux")]
 fn resident(id: u32) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() / 1024
+    let process = procfs::process::Process::new(id.try_into().unwrap()).unwrap();
+    usize::try_from(process.status().unwrap().vmrss.unwrap()).unwrap() / 1024
 }
 
 /// Returns a process's peak resident memory once it has stopped growing.
+#[cfg(target_os = "linux")]
 async fn settled(id: u32) -> usize {
     let (mut most, mut calm) = (0, 0);
     while calm < 20 {

@@ -51,10 +51,11 @@ async fn other_users_can_read_neither_data_nor_core_dumps_whatever_the_server_wa
     for path in all {
         assert_eq!(mode(&path) & 0o077, 0, "{}", path.display());
     }
-    if cfg!(target_os = "linux") {
-        let limits = std::fs::read_to_string(format!("/proc/{}/limits", server.0.id())).unwrap();
-        let core = limits.lines().find_map(|line| line.strip_prefix("Max core file size")).unwrap();
-        assert!(["0", "1"].contains(&core.split_whitespace().next().unwrap()), "{core}");
+    #[cfg(target_os = "linux")]
+    {
+        let process = procfs::process::Process::new(server.0.id().try_into().unwrap()).unwrap();
+        let core = process.limits().unwrap().max_core_file_size.soft_limit;
+        assert!(matches!(core, procfs::process::LimitValue::Value(0 | 1)), "{core:?}");
     }
 }
 

@@ -524,12 +524,13 @@ mod embedded {
     }
 
     /// Simulates a volume snapshot: copies all files at one instant while the server appends and consumers acknowledge.
+    #[cfg(target_os = "linux")]
     fn snapshot(server: &ServerProcess, data_dir: &Path) -> tempfile::TempDir {
         let copy = tempfile::tempdir().unwrap();
         server.pause().unwrap();
         let end = Instant::now() + DEADLINE;
-        let status = format!("/proc/{}/status", server.id());
-        while !std::fs::read_to_string(&status).unwrap().contains("T (stopped)") {
+        let process = procfs::process::Process::new(server.id().try_into().unwrap()).unwrap();
+        while process.stat().unwrap().state != 'T' {
             assert!(Instant::now() < end, "the server does not stand still");
             std::thread::yield_now();
         }

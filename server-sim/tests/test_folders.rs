@@ -15,9 +15,9 @@ struct ForTests {
 }
 
 impl ForTests {
-    fn start(place: &Path) -> ForTests {
+    fn start(location: &Path) -> ForTests {
         let mut command = Command::new(BINARY);
-        command.arg("--for-tests").env("TMPDIR", place).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.arg("--for-tests").env("TMPDIR", location).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = Killed(command.spawn().unwrap());
         let mut output = BufReader::new(process.0.stdout.take().unwrap()).lines();
         let lines = answer(&mut output);
@@ -42,15 +42,15 @@ fn answer(output: &mut Lines<BufReader<ChildStdout>>) -> Vec<String> {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn the_next_start_removes_what_killed_servers_have_left_and_nothing_else() {
-    let place = tempfile::tempdir().unwrap();
-    let [running, killed, mut paused] = [(); 3].map(|()| ForTests::start(place.path()));
+    let location = tempfile::tempdir().unwrap();
+    let [running, killed, mut paused] = [(); 3].map(|()| ForTests::start(location.path()));
     paused.pause();
     let left = [killed, paused].map(|of| (of.folder.clone(), of.server.clone()));
     for (folder, server) in &left {
         assert!(folder.join("data").exists());
         // An exited process has an empty command line, even before it is reaped.
-        let command_line = format!("/proc/{server}/cmdline");
-        let has_ended = async || std::fs::read(&command_line).unwrap_or_default().is_empty().then_some(());
+        let command_line = || procfs::process::Process::new(server.parse().unwrap())?.cmdline();
+        let has_ended = async || command_line().unwrap_or_default().is_empty().then_some(());
         hstream_testkit::eventually("the server ends", DEADLINE, has_ended).await;
     }
     let start = running.folder.file_name().unwrap().to_str().unwrap().rsplit_once('-').unwrap().0;
@@ -58,25 +58,25 @@ async fn the_next_start_removes_what_killed_servers_have_left_and_nothing_else()
     let (earlier, linked, link) = ("hstream-test-Xy3kQ9", "linked", format!("{start}-Xy3kQ9"));
     let mut kept = vec![earlier.to_owned(), linked.to_owned()];
     let foreign = format!("{start}-Xy3kQ8");
-    std::fs::create_dir(place.path().join(&foreign)).unwrap();
+    std::fs::create_dir(location.path().join(&foreign)).unwrap();
     // Only root can change a folder's owner.
-    match std::os::unix::fs::chown(place.path().join(&foreign), Some(65534), None) {
+    match std::os::unix::fs::chown(location.path().join(&foreign), Some(65534), None) {
         Ok(()) => kept.push(foreign),
-        Err(_) => std::fs::remove_dir(place.path().join(&foreign)).unwrap(),
+        Err(_) => std::fs::remove_dir(location.path().join(&foreign)).unwrap(),
     }
     for folder in &kept {
-        std::fs::create_dir_all(place.path().join(folder)).unwrap();
-        std::fs::write(place.path().join(folder).join("server.log"), "").unwrap();
+        std::fs::create_dir_all(location.path().join(folder)).unwrap();
+        std::fs::write(location.path().join(folder).join("server.log"), "").unwrap();
     }
-    std::os::unix::fs::symlink(linked, place.path().join(link)).unwrap();
+    std::os::unix::fs::symlink(linked, location.path().join(link)).unwrap();
 
-    let next = ForTests::start(place.path());
+    let next = ForTests::start(location.path());
     for (folder, _) in left {
         let is_gone = async || (!folder.exists()).then_some(());
         hstream_testkit::eventually("the folder is removed", DEADLINE, is_gone).await;
     }
     assert!(running.folder.join("data").exists() && next.folder.join("data").exists());
     for folder in kept {
-        assert!(place.path().join(&folder).join("server.log").exists(), "{folder}");
+        assert!(location.path().join(&folder).join("server.log").exists(), "{folder}");
     }
 }

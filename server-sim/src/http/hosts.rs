@@ -160,6 +160,7 @@ mod tests {
 
     #[test]
     fn the_name_of_the_machine_is_one_of_the_node() {
+        // `procfs` has no accessor for the host name.
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
         assert!(hosts(&[]).allows(machine.trim(), true), "{machine}");
     }

@@ -334,9 +334,8 @@ impl IoNode {
 
     /// Returns the node's resident memory in bytes.
     pub fn memory(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.id())).expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a size");
-        line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
+        let process = procfs::process::Process::new(self.id().try_into().expect("a pid")).expect("it runs");
+        process.status().expect("it runs").vmrss.expect("a size") << 10
     }
 
     pub async fn until_no_process_is_left(&self) {
@@ -359,7 +358,8 @@ impl Drop for IoNode {
 
 /// Returns the number of delivered records that a connector reports.
 pub fn counted(connector: &Connector) -> u64 {
-    let counts = connector.offsets.iter().filter_map(|place| place.fields.get("records")?.kind.as_ref());
+    let counts =
+        connector.offsets.iter().filter_map(|position| position.fields.get("records")?.kind.as_ref());
     counts
         .map(|count| match count {
             prost_types::value::Kind::NumberValue(count) => *count as u64,

@@ -34,13 +34,12 @@ impl Notes {
 
 /// Returns the processes whose arguments contain a path in this folder.
 pub fn processes_below(folder: &Path) -> Vec<u32> {
-    let folder = folder.as_os_str().as_encoded_bytes();
-    let entries = fs::read_dir("/proc").expect("Linux").flatten();
-    entries
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .filter(|pid| {
-            let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            arguments.windows(folder.len()).any(|part| part == folder)
+    let folder = folder.to_str().expect("a UTF-8 path");
+    let processes = procfs::process::all_processes().expect("Linux").flatten();
+    processes
+        .filter(|process| {
+            process.cmdline().unwrap_or_default().iter().any(|argument| argument.contains(folder))
         })
+        .map(|process| process.pid.unsigned_abs())
         .collect()
 }

@@ -23,11 +23,12 @@ async fn a_secret_is_seen_by_the_program_only() {
     let logs = node.logs("people").await;
     assert!(logs.contains("cannot connect to db://me:") && logs.contains("GET /?password="), "{logs}");
     let command_lines = node.processes().into_iter().map(|pid| {
-        String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default()).into_owned()
+        let process = procfs::process::Process::new(pid.try_into().expect("a pid"));
+        process.and_then(|process| process.cmdline()).unwrap_or_default().join(" ")
     });
     let seen = [format!("{failed:?}"), format!("{listed:?}"), logs, node.log(), command_lines.collect()];
-    for (place, text) in ["get", "list", "its log", "the server's log", "command lines"].iter().zip(seen) {
-        assert!(!text.contains("hunter2"), "the secret is in {place}: {text}");
+    for (location, text) in ["get", "list", "its log", "the server's log", "command lines"].iter().zip(seen) {
+        assert!(!text.contains("hunter2"), "the secret is in {location}: {text}");
     }
 }
 
@@ -49,9 +50,9 @@ async fn a_program_gets_a_short_environment_and_a_folder_of_its_own() {
     assert_eq!(names, expected);
     assert_eq!(environment["PYTHONUNBUFFERED"], "1");
     assert_eq!(start["beside"], json!([]), "the working directory is empty");
-    for place in ["HOME", "TMPDIR", "AIRBYTE_STAGING_DIRECTORY"] {
-        let path = environment[place].as_str().expect("a path");
-        assert!(path.starts_with(node.folder().to_str().expect("text")), "{place} is {path}");
+    for location in ["HOME", "TMPDIR", "AIRBYTE_STAGING_DIRECTORY"] {
+        let path = environment[location].as_str().expect("a path");
+        assert!(path.starts_with(node.folder().to_str().expect("text")), "{location} is {path}");
     }
     assert_eq!(start["modes"], json!({"--config": "0o600", "--catalog": "0o600"}));
     assert_eq!(start["pid"], start["group"], "it has a group of its own");

@@ -7,7 +7,6 @@
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
-use std::fs;
 
 /// The unique identity of a Linux process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,31 +56,37 @@ impl Process {
 }
 
 /// Returns the boot id and the PID namespace of this process.
+#[cfg(target_os = "linux")]
 fn here() -> Option<(String, String)> {
     // A `/proc` from another PID namespace describes different processes.
-    if fs::read_link("/proc/self").ok()?.to_string_lossy() != std::process::id().to_string() {
+    if u32::try_from(procfs::process::Process::myself().ok()?.pid) != Ok(std::process::id()) {
         return None;
     }
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    let namespace = fs::read_link("/proc/self/ns/pid").ok()?;
-    Some((boot.trim().to_owned(), namespace.to_string_lossy().into_owned()))
+    let boot = procfs::sys::kernel::random::boot_id().ok()?;
+    // Lease records store the text of this link, which `procfs` does not expose.
+    let namespace = std::fs::read_link("/proc/self/ns/pid").ok()?;
+    Some((boot, namespace.to_string_lossy().into_owned()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn here() -> Option<(String, String)> {
+    None
 }
 
 impl Stat {
-    fn of(pid: u32) -> Option<Stat> {
-        Stat::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-    }
-
     #[cfg(target_os = "linux")]
-    fn parse(text: &str) -> Option<Stat> {
-        use procfs::FromRead as _;
-        let stat = procfs::process::Stat::from_read(text.as_bytes()).ok()?;
-        Some(Stat { state: stat.state, threads: stat.num_threads.try_into().ok()?, started: stat.starttime })
+    fn of(pid: u32) -> Option<Stat> {
+        Stat::summarise(&procfs::process::Process::new(pid.try_into().ok()?).ok()?.stat().ok()?)
     }
 
     #[cfg(not(target_os = "linux"))]
-    fn parse(_: &str) -> Option<Stat> {
+    fn of(_: u32) -> Option<Stat> {
         None
+    }
+
+    #[cfg(target_os = "linux")]
+    fn summarise(stat: &procfs::process::Stat) -> Option<Stat> {
+        Some(Stat { state: stat.state, threads: stat.num_threads.try_into().ok()?, started: stat.starttime })
     }
 
     /// Whether the process is a zombie with no other threads, which could still be running.
@@ -93,13 +98,18 @@ impl Stat {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+    use procfs::FromRead as _;
     use std::process::{Command, Stdio};
+
+    fn parse(text: &str) -> Option<Stat> {
+        Stat::summarise(&procfs::process::Stat::from_read(text.as_bytes()).ok()?)
+    }
 
     #[test]
     fn a_process_that_was_killed_is_gone_and_one_that_runs_is_not() {
         let me = Process::current().unwrap();
         assert!(!me.is_gone());
-        assert!(Process { started: me.started + 1, ..me.clone() }.is_gone(), "the number is somebody else's");
+        assert!(Process { started: me.started + 1, ..me.clone() }.is_gone(), "the pid was reused");
         let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let started = Stat::of(child.id()).unwrap().started;
         let other = Process { pid: child.id(), started, ..me.clone() };
@@ -111,18 +121,18 @@ mod tests {
             Process { boot: "another start".into(), ..other.clone() },
             Process { namespace: "pid:[1]".into(), ..other },
         ] {
-            assert!(!elsewhere.is_gone(), "nobody here knows: {elsewhere:?}");
+            assert!(!elsewhere.is_gone(), "the exit cannot be confirmed here: {elsewhere:?}");
         }
     }
 
     #[test]
     fn names_with_brackets_do_not_shift_the_fields() {
         let numbers: Vec<String> = (4..=52).map(|field| field.to_string()).collect();
-        let stat = |state| Stat::parse(&format!("7 (a) b (c)) {state} {}", numbers.join(" "))).unwrap();
+        let stat = |state| parse(&format!("7 (a) b (c)) {state} {}", numbers.join(" "))).unwrap();
         assert_eq!(stat('S'), Stat { state: 'S', threads: 20, started: 22 });
         assert!(!stat('Z').is_dead(), "its other threads go on");
         assert!(Stat { threads: 1, ..stat('Z') }.is_dead());
-        assert_eq!(Stat::parse("7 (a"), None);
-        assert_eq!(Stat::parse("7 (a) S 1"), None);
+        assert_eq!(parse("7 (a"), None);
+        assert_eq!(parse("7 (a) S 1"), None);
     }
 }

@@ -55,9 +55,9 @@ pub(super) fn command(program: &Program, arguments: &[OsString], folder: &RunFol
 /// Appends the command to the fixed arguments, or substitutes it for `{}`. Some programs accept
 /// their own options only after the command.
 fn join(fixed: &[String], command: &[OsString]) -> Vec<OsString> {
-    let place = fixed.iter().position(|argument| argument == COMMAND_PLACEHOLDER);
-    let (before, behind) = match place {
-        Some(place) => (fixed.get(..place), fixed.get(place + 1..)),
+    let position = fixed.iter().position(|argument| argument == COMMAND_PLACEHOLDER);
+    let (before, behind) = match position {
+        Some(position) => (fixed.get(..position), fixed.get(position + 1..)),
         None => (Some(fixed), None),
     };
     let before = before.unwrap_or_default().iter().map(OsString::from);
@@ -78,6 +78,7 @@ fn prepare(server: Pid) -> Result<(), Errno> {
     let current = Some(limit.maximum.unwrap_or(OPEN_FILES).min(OPEN_FILES));
     setrlimit(Resource::Nofile, Rlimit { current, ..limit })?;
     // Make the OOM killer choose connectors before the server. Some containers forbid this.
+    // This runs between fork and exec, where `procfs` must not be used because it allocates.
     let file = rustix::fs::open(c"/proc/self/oom_score_adj", OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty());
     if let Ok(file) = file {
         let _ = rustix::io::write(file, b"1000");

@@ -71,6 +71,7 @@ fn used(folder: &Path, session: i32, limit: u64) -> u64 {
     }
     let processes = ProcessInfo::all().unwrap_or_default();
     for process in processes.iter().filter(|process| process.session == session) {
+        // `procfs` gives neither the metadata of a deleted file nor paths that are not UTF-8.
         let open = fs::read_dir(format!("/proc/{}/fd", process.pid));
         for file in open.into_iter().flatten().flatten().map(|entry| entry.path()) {
             let is_ours = || fs::read_link(&file).is_ok_and(|path| path.starts_with(folder));
@@ -88,12 +89,12 @@ fn used(folder: &Path, session: i32, limit: u64) -> u64 {
 struct Sum {
     bytes: u64,
     /// Inodes that may be seen twice: hard links, and deleted files that are open more than once.
-    met: HashSet<u64>,
+    seen_inodes: HashSet<u64>,
 }
 
 impl Sum {
     fn add(&mut self, data: &Metadata) {
-        if data.is_dir() || data.nlink() == 1 || self.met.insert(data.ino()) {
+        if data.is_dir() || data.nlink() == 1 || self.seen_inodes.insert(data.ino()) {
             self.bytes += (data.blocks() * 512).max(MIN_FILE_BYTES);
         }
     }

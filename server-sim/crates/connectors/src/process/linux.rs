@@ -24,6 +24,8 @@ mod calls {
 
     /// Sets close-on-exec on all descriptors above stderr. Those that the server inherited may lack
     /// it.
+    ///
+    /// This runs between fork and exec, where `procfs` must not be used because it allocates.
     pub fn close_at_exec() -> Result<(), Errno> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let folder = rustix::fs::open(c"/proc/self/fd", flags, Mode::empty())?;

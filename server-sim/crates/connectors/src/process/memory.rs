@@ -10,11 +10,11 @@
 //! before the server.
 
 use super::group::{Group, Limit};
+use super::proc_files;
 use super::system::ProcessInfo;
-use std::fs;
 use std::time::Duration;
 
-/// Interval between checks. A check takes about 6 µs per process on the machine.
+/// Interval between checks. Each check reads the state of every process on the machine.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 const MIB: u64 = 1 << 20;
@@ -40,7 +40,7 @@ pub(super) fn check(watched: &mut Vec<LimitedGroup>) {
         if of_group().map(resident).sum::<u64>() <= *limit {
             continue;
         }
-        let used: u64 = of_group().map(|process| share(process).unwrap_or_else(|| resident(process))).sum();
+        let used: u64 = of_group().map(proportional).sum();
         if used > *limit {
             let text = format!("it uses {} MiB of memory, and the limit is {} MiB", used / MIB, limit / MIB);
             group.kill_for(Limit::Memory, &text);
@@ -48,27 +48,13 @@ pub(super) fn check(watched: &mut Vec<LimitedGroup>) {
     }
 }
 
-/// Returns the anonymous, shared and swapped bytes of a process. File-backed pages can be evicted,
-/// so they do not count.
 fn resident(process: &ProcessInfo) -> u64 {
-    let text = fs::read_to_string(format!("/proc/{}/status", process.pid)).unwrap_or_default();
-    sum(&text, &["RssAnon", "RssShmem", "VmSwap"]).unwrap_or_default()
+    proc_files::resident_bytes(process.pid).unwrap_or_default()
 }
 
-/// Like [`resident`], but divides shared pages among the processes that use them (PSS).
-fn share(process: &ProcessInfo) -> Option<u64> {
-    let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.pid)).ok()?;
-    sum(&text, &["Pss_Anon", "Pss_Shmem", "SwapPss"])
-}
-
-/// Sums lines such as `RssAnon: 120 kB`, in bytes. Returns `None` if the first name is missing.
-fn sum(text: &str, names: &[&str]) -> Option<u64> {
-    let value = |name: &&str| {
-        let line = text.lines().find_map(|line| line.strip_prefix(*name)?.strip_prefix(':'))?;
-        line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()
-    };
-    names.first().and_then(value)?;
-    Some(names.iter().filter_map(value).sum::<u64>() * 1024)
+/// Falls back to RSS if the kernel does not report PSS.
+fn proportional(process: &ProcessInfo) -> u64 {
+    proc_files::proportional_bytes(process.pid).unwrap_or_else(|| resident(process))
 }
 
 #[cfg(test)]
@@ -76,10 +62,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_added_and_missing_ones_are_told_from_zero() {
-        let text = "Name:\ta\nRssAnon:\t     100 kB\nRssFile:\t 7 kB\nVmSwap:\t 28 kB\n";
-        assert_eq!(sum(text, &["RssAnon", "RssShmem", "VmSwap"]), Some(128 * 1024));
-        assert_eq!(sum(text, &["Pss_Anon", "VmSwap"]), None);
+    #[cfg(target_os = "linux")]
+    fn a_process_whose_name_is_not_utf8_is_listed_and_measured() {
+        use std::io::Read as _;
+        use std::process::{Command, Stdio};
+
+        let script = r"printf 'a\377b' > /proc/self/comm && echo && read line";
+        let mut command = Command::new("sh");
+        let mut child =
+            command.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        child.stdout.as_mut().unwrap().read_exact(&mut [0]).expect("the shell has renamed itself");
+        let pid = rustix::process::Pid::from_child(&child);
+        let listed = ProcessInfo::all().unwrap().into_iter().find(|process| process.pid == pid);
+        let sizes = listed.map(|process| (resident(&process), proportional(&process)));
+        // Closes stdin, which ends the shell.
+        child.wait().unwrap();
+        let (rss, pss) = sizes.expect("the process is listed");
+        assert!(rss > 0 && pss > 0, "RSS {rss}, PSS {pss}");
     }
 
     #[test]

@@ -27,6 +27,7 @@ mod lines;
 mod linux;
 mod memory;
 mod orphans;
+mod proc_files;
 mod reaper;
 mod run_folder;
 mod system;

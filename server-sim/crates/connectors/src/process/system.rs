@@ -1,13 +1,12 @@
 //! Reads process information from `/proc`.
 
-use super::linux;
+use super::{linux, proc_files};
 use hstream_store::Backoff;
 use rustix::process::Pid;
 use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use std::{fs, io, thread};
+use std::{io, thread};
 
 /// Time to wait for killed processes. Only a hung disk or network file system delays them longer.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,26 +33,8 @@ pub(super) struct ProcessInfo {
 impl ProcessInfo {
     /// Returns the process with this pid, if it exists.
     pub fn of(pid: Pid) -> Option<ProcessInfo> {
-        ProcessInfo::parse(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-    }
-
-    #[cfg(target_os = "linux")]
-    fn parse(pid: Pid, text: &str) -> Option<ProcessInfo> {
-        use procfs::FromRead as _;
-        let stat = procfs::process::Stat::from_read(text.as_bytes()).ok()?;
-        let is_dead = matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1;
-        // The session is -1 while the kernel releases a process.
-        (stat.session >= 0).then_some(ProcessInfo {
-            pid,
-            session: stat.session,
-            started: stat.starttime,
-            is_dead,
-        })
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn parse(_: Pid, _: &str) -> Option<ProcessInfo> {
-        None
+        let proc_files::Stat { session, started, is_dead } = proc_files::stat(pid)?;
+        Some(ProcessInfo { pid, session, started, is_dead })
     }
 
     /// Returns all visible processes, except zombies.
@@ -61,13 +42,8 @@ impl ProcessInfo {
     /// # Errors
     /// `/proc` cannot be read.
     pub fn all() -> io::Result<Vec<ProcessInfo>> {
-        let mut found = Vec::new();
-        for entry in fs::read_dir("/proc")? {
-            let name = entry?.file_name();
-            let pid = name.to_str().and_then(|name| name.parse().ok()).and_then(Pid::from_raw);
-            found.extend(pid.and_then(ProcessInfo::of).filter(|process| !process.is_dead));
-        }
-        Ok(found)
+        let processes = proc_files::pids()?.into_iter().filter_map(ProcessInfo::of);
+        Ok(processes.filter(|process| !process.is_dead).collect())
     }
 
     /// Returns whether this process still runs. A new process with the same pid does not count.
@@ -77,18 +53,14 @@ impl ProcessInfo {
 
     /// Returns whether the process or an ancestor was started as a connector in one of `folders`.
     pub fn was_started_below(&self, folders: &[impl AsRef<Path>]) -> bool {
-        let environment = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
-        environment.split(|byte| *byte == 0).any(|variable| {
-            FOLDER_VARIABLES.iter().any(|name| {
-                let value = variable.strip_prefix(name.as_bytes()).and_then(|rest| rest.strip_prefix(b"="));
-                value.is_some_and(|value| is_below(Path::new(OsStr::from_bytes(value)), folders))
-            })
-        })
+        let environment = proc_files::environment(self.pid).unwrap_or_default();
+        let mut values = FOLDER_VARIABLES.iter().filter_map(|name| environment.get(OsStr::new(name)));
+        values.any(|value| is_below(Path::new(value), folders))
     }
 
     /// Whether its working directory is in one of these folders.
     pub fn works_below(&self, folders: &[impl AsRef<Path>]) -> bool {
-        fs::read_link(format!("/proc/{}/cwd", self.pid)).is_ok_and(|path| is_below(&path, folders))
+        proc_files::cwd(self.pid).is_some_and(|path| is_below(&path, folders))
     }
 
     fn kill(&self) {
@@ -135,24 +107,12 @@ pub(super) fn kill_all(belongs: impl Fn(&ProcessInfo, &[ProcessInfo]) -> bool) -
 /// # Errors
 /// `/proc` cannot be read.
 pub(super) fn boot() -> io::Result<String> {
-    Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
+    proc_files::boot_id()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn names_with_brackets_do_not_shift_the_fields() {
-        let pid = Pid::INIT;
-        let numbers: Vec<String> = (4..=52).map(|field| field.to_string()).collect();
-        let stat = |state| ProcessInfo::parse(pid, &format!("1 (a) b (c)) {state} {}", numbers.join(" ")));
-        assert_eq!(stat("S"), Some(ProcessInfo { pid, session: 6, started: 22, is_dead: false }));
-        assert!(!stat("Z").unwrap().is_dead, "its other threads go on");
-        assert_eq!(ProcessInfo::parse(pid, "1 (a"), None);
-        assert_eq!(ProcessInfo::parse(pid, "1 (a) S 1"), None);
-    }
 
     #[test]
     fn this_process_is_seen_with_its_environment() {

@@ -34,10 +34,14 @@ fn script(text: &str) -> impl FnOnce(&mut Program) {
 }
 
 /// Returns the resident memory of this process in MiB.
+#[cfg(target_os = "linux")]
 fn resident() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1024
+    procfs::process::Process::myself().and_then(|process| process.status()).unwrap().vmrss.unwrap() / 1024
+}
+
+#[cfg(not(target_os = "linux"))]
+fn resident() -> u64 {
+    0
 }
 
 async fn filled(records: u32, bytes: usize) -> Node {
