@@ -33,6 +33,6 @@ pub(super) fn delaying(node: NodeId, delay: Duration) {
 
 pub(super) fn ready(node: NodeId) {
     tracing::info!(%node, "Cluster is ready!");
-    // The upstream server reports its recovered queries and connectors here.
-    tracing::info!(%node, "recovered tasks: none");
+    // Scripts for upstream servers may wait for "recovered tasks". Each task is recovered by its owner, independently.
+    tracing::info!(%node, "recovered tasks are not listed here: queries and connectors resume in the background");
 }
