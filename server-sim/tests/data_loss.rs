@@ -62,7 +62,7 @@ async fn a_polled_reader_is_told_once_and_goes_on_behind_the_gap() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, _, left) = damaged(dir.path()).await;
     let mut received = Vec::new();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     loop {
         let poll = ReadShardRequest { reader_id: "r".into(), max_records: 3 };
         match node.client.read_shard(poll).await {
@@ -74,11 +74,11 @@ async fn a_polled_reader_is_told_once_and_goes_on_behind_the_gap() {
                 received.extend(payloads(&records));
             }
             // Upstream clients treat this error as an empty read and poll again.
-            Err(status) => told.push((received.len(), refusal(Err::<(), _>(status)))),
+            Err(status) => reported.push((received.len(), refusal(Err::<(), _>(status)))),
         }
     }
     assert_eq!(received, left);
-    let [(before, (code, Some((number, class, _))))] = &told[..] else { panic!("{told:?}") };
+    let [(before, (code, Some((number, class, _))))] = &reported[..] else { panic!("{reported:?}") };
     assert_eq!(
         (*before, *code, *number, class.as_str()),
         (BATCHES / 2, Code::DataLoss, 903, "DataLossGapError")
@@ -131,13 +131,13 @@ async fn a_streamed_read_that_asks_is_told_what_is_lost_and_what_was_trimmed() {
     let answer = client.read_shard_stream(asking(read)).await.unwrap();
     assert_eq!(answer.metadata().get(READ_GAPS).unwrap(), "1");
     let mut answer = answer.into_inner();
-    let (mut told, mut received) = (Vec::new(), Vec::new());
+    let (mut reported, mut received) = (Vec::new(), Vec::new());
     while let Some(message) = answer.message().await.unwrap() {
         let (gaps, batches): (Vec<_>, Vec<_>) =
             message.received_records.into_iter().partition(|received| received.record.is_none());
         received.extend(payloads(&batches));
         let known = received.len();
-        told.extend(gaps.into_iter().map(|gap| (known, gap.record_ids)));
+        reported.extend(gaps.into_iter().map(|gap| (known, gap.record_ids)));
     }
     let id = |batch_id, batch_index| RecordId { shard_id: shard, batch_id, batch_index };
     let trimmed = first + BATCHES as u64 - 1 - received.len() as u64 - 1;
@@ -145,7 +145,7 @@ async fn a_streamed_read_that_asks_is_told_what_is_lost_and_what_was_trimmed() {
     assert_eq!(received, left[left.len() - received.len()..]);
     let before = (lost - trimmed - 1) as usize;
     assert_eq!(
-        told,
+        reported,
         [
             (0, vec![id(first + 1, GAP_TRIMMED), id(trimmed, 0)]),
             (before, vec![id(lost, GAP_LOST), id(lost, 0)])
@@ -156,14 +156,14 @@ async fn a_streamed_read_that_asks_is_told_what_is_lost_and_what_was_trimmed() {
         ReadStreamByKeyRequest { stream_name: "s".into(), read_record_count: 100, ..Default::default() };
     let request = asking(tokio_stream::iter([request]));
     let mut answer = client.read_stream_by_key(request).await.unwrap().into_inner();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     while let Some(message) = answer.message().await.unwrap() {
         if message.received_records.is_empty() {
-            told.push(message.record_ids);
+            reported.push(message.record_ids);
         }
     }
-    assert_eq!(told[1..], [vec![id(lost, GAP_LOST), id(lost, 0)]]);
-    assert_eq!(told[0][1], id(trimmed, 0));
+    assert_eq!(reported[1..], [vec![id(lost, GAP_LOST), id(lost, 0)]]);
+    assert_eq!(reported[0][1], id(trimmed, 0));
     node.stop().await;
 }
 

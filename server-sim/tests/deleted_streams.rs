@@ -19,7 +19,7 @@ async fn subscriptions(client: &mut Client) -> Vec<String> {
 }
 
 /// Asserts that the consumer's call ends with a stream-deleted error.
-async fn told(consumer: &mut Consumer) {
+async fn reported(consumer: &mut Consumer) {
     let status: Status = consumer.end().await.unwrap_err();
     assert_eq!(status.code(), Code::NotFound, "{status}");
     assert!(status.message().contains("stream s was deleted"), "{status}");
@@ -37,7 +37,7 @@ async fn set_up_code_that_makes_a_stream_again_goes_on_with_its_subscription() {
     delete(&mut client, "s").await;
     let shard = create(&mut client, "s", 1).await[0];
     subscribe(&mut client, "sub", "s").await;
-    told(&mut consumer).await;
+    reported(&mut consumer).await;
     append(&mut client, shard, "new").await;
     let mut consumer = attach(&client, "sub", "c").await;
     assert_eq!(consumer.take().await, ["new"]);
@@ -72,7 +72,7 @@ async fn records_that_are_left_keep_the_name_until_they_are_acknowledged() {
     assert_eq!(consumer.take().await, ["one"]);
     assert_eq!(subscriptions(&mut node.client).await, ["sub"]);
     assert_eq!(consumer.take().await, ["two"]);
-    told(&mut consumer).await;
+    reported(&mut consumer).await;
     subscribe(&mut node.client, "sub", "s").await;
     node.stop().await;
 }

@@ -135,16 +135,16 @@ async fn probes_learn_without_a_token_whether_a_node_serves() {
     assert_eq!(watch.message().await.unwrap().map(said), Some(ServingStatus::Serving));
     // A health watch is notified of the shutdown and does not delay it.
     let began = Instant::now();
-    let heard = tokio::spawn(async move {
-        let mut heard = Vec::new();
+    let statuses = tokio::spawn(async move {
+        let mut statuses = Vec::new();
         while let Ok(Some(answer)) = watch.message().await {
-            heard.push(said(answer));
+            statuses.push(said(answer));
         }
-        heard
+        statuses
     });
     node.stop().await;
     assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
-    assert_eq!(heard.await.unwrap(), [ServingStatus::NotServing]);
+    assert_eq!(statuses.await.unwrap(), [ServingStatus::NotServing]);
 }
 
 #[tokio::test]

@@ -47,17 +47,18 @@ async fn every_lookup_answers_with_the_addresses_of_the_listener_it_came_through
         (outside[0], vec![("one.test", outside[0]), ("two.test", outside[1])]),
         (outside[1], vec![("one.test", outside[0]), ("two.test", outside[1])]),
     ];
-    for (port, told) in expected {
-        let told: Vec<_> = told.into_iter().map(|(host, port)| (host.to_owned(), u32::from(port))).collect();
+    for (port, reported) in expected {
+        let reported: Vec<_> =
+            reported.into_iter().map(|(host, port)| (host.to_owned(), u32::from(port))).collect();
         let mut client = connect(port).await;
         let cluster = client.describe_cluster(()).await.unwrap().into_inner();
-        assert_eq!(addresses(&cluster.server_nodes), told);
+        assert_eq!(addresses(&cluster.server_nodes), reported);
         let status: Vec<_> =
             cluster.server_nodes_status.iter().map(|status| status.node.clone().unwrap()).collect();
         assert_eq!(status, cluster.server_nodes);
         assert!(cluster.server_nodes_status.iter().all(|status| status.state() == NodeState::Running));
 
-        let first = &told[..1];
+        let first = &reported[..1];
         let shard = client.lookup_shard(LookupShardRequest { shard_id: 7 }).await.unwrap().into_inner();
         assert_eq!((shard.shard_id, addresses(shard.server_node.as_slice())), (7, first.to_vec()));
         let key = client.lookup_key(LookupKeyRequest { partition_key: "k".into() }).await.unwrap();
@@ -194,7 +195,7 @@ async fn with_an_authority_for_clients_only_its_clients_come_in() {
     let port = node.address().port();
     let identity = |(certificate, key)| servers.client().identity(Identity::from_pem(certificate, key));
     assert!(!can_call(port, servers.client()).await, "no certificate");
-    assert!(!can_call(port, identity(servers.sign("client.test"))).await, "signed by somebody else");
+    assert!(!can_call(port, identity(servers.sign("client.test"))).await, "signed by another authority");
     assert!(can_call(port, identity(clients.sign("client.test"))).await);
     node.shutdown(Duration::from_secs(5)).await;
 }

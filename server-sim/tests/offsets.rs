@@ -26,7 +26,7 @@ enum Position {
     Time(u64),
 }
 
-fn place() -> impl Strategy<Value = Position> {
+fn position() -> impl Strategy<Value = Position> {
     prop_oneof![
         Just(Position::Earliest),
         Just(Position::Latest),
@@ -46,8 +46,8 @@ impl Model {
         &self.batches[self.trimmed..]
     }
 
-    fn offset(&self, place: Position) -> Offset {
-        match place {
+    fn offset(&self, position: Position) -> Offset {
+        match position {
             Position::Earliest => Offset::Earliest,
             Position::Latest => Offset::Latest,
             Position::Time(ms) => Offset::Time(ms),
@@ -58,8 +58,8 @@ impl Model {
         }
     }
 
-    fn batch_id(&self, place: Position) -> Lsn {
-        match self.offset(place) {
+    fn batch_id(&self, position: Position) -> Lsn {
+        match self.offset(position) {
             Offset::Record(id) => id.batch_id,
             _ => unreachable!("only asked for records"),
         }
@@ -70,14 +70,14 @@ impl Model {
         let after_start = match from {
             None | Some(Position::Earliest) => true,
             Some(Position::Latest) => false,
-            Some(place @ Position::Batch(_)) => lsn >= self.batch_id(place),
+            Some(position @ Position::Batch(_)) => lsn >= self.batch_id(position),
             Some(Position::Time(ms)) => time >= ms,
         };
         let before_end = match until {
             None | Some(Position::Latest) => true,
             // This is the lowest possible LSN, which precedes all stored batches.
             Some(Position::Earliest) => false,
-            Some(place @ Position::Batch(_)) => lsn <= self.batch_id(place),
+            Some(position @ Position::Batch(_)) => lsn <= self.batch_id(position),
             Some(Position::Time(ms)) => time <= ms,
         };
         after_start && before_end
@@ -92,7 +92,7 @@ async fn read(
     until: Position,
 ) -> Option<Vec<Lsn>> {
     let log = store.log();
-    let (from, until) = (from.map(|place| model.offset(place)), model.offset(until));
+    let (from, until) = (from.map(|position| model.offset(position)), model.offset(until));
     let range = match ShardRange::resolve(&*log, SHARD, from, Some(until)).await {
         Ok(range) => range,
         Err(error) => {
@@ -147,14 +147,14 @@ proptest! {
         // Time between consecutive batches. Equal timestamps are common.
         steps in proptest::collection::vec(0u64..5, 0..10),
         trim in 0usize..10,
-        offsets in proptest::collection::vec((proptest::option::of(place()), place()), 12),
+        offsets in proptest::collection::vec((proptest::option::of(position()), position()), 12),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let clock = Arc::new(AtomicU64::new(1));
-            let told = clock.clone();
+            let reported = clock.clone();
             let options = EmbeddedOptions {
-                clock: Arc::new(move || told.load(Ordering::SeqCst)),
+                clock: Arc::new(move || reported.load(Ordering::SeqCst)),
                 ..EmbeddedOptions::default()
             };
             let store = EmbeddedStore::open(Arc::new(FaultDisk::new()), options).await.unwrap();

@@ -267,7 +267,7 @@ async fn before_a_stop_consumers_are_sent_to_a_node_that_knows_all_they_acknowle
     assert_eq!(stack.two.owner().await, 2);
     let mut new = stack.two.attach(Claiming::IfPlacedHere).await.unwrap();
     assert_eq!(new.next_id().await.batch_id, last.batch_id + 1);
-    assert!(start.elapsed() < LEASE, "nobody was waited for: {:?}", start.elapsed());
+    assert!(start.elapsed() < LEASE, "the takeover did not wait: {:?}", start.elapsed());
     assert_eq!(stack.one.attach(Claiming::Anyhow).await.err(), Some(NotServed::Elsewhere(NodeId(2))));
 }
 

@@ -179,21 +179,24 @@ async fn trims_before_a_time_leave_the_records_of_that_time() {
     let points = |answer: tonic::Response<TrimShardsResponse>| answer.into_inner().trim_points;
     // A time before all records trims nothing.
     for time in ["1000000000000", "-5"] {
-        let told = points(client.trim_shards(trim("s", &[], time)).await.unwrap());
-        assert_eq!(told.keys().collect::<HashSet<_>>(), shards.iter().collect());
+        let reported = points(client.trim_shards(trim("s", &[], time)).await.unwrap());
+        assert_eq!(reported.keys().collect::<HashSet<_>>(), shards.iter().collect());
         for shard in &shards {
             let stored = read_all(client, *shard).await;
-            assert_eq!(told[shard], stored[0].record_ids[0].to_string());
+            assert_eq!(reported[shard], stored[0].record_ids[0].to_string());
             assert_eq!(payloads(&stored), ["old"]);
         }
     }
     // Trim a single shard up to a future time.
     let (future, named) = ("4000000000000", format!("{}-0-0", shards[0]));
-    let told = points(client.trim_shards(trim("s", &[&named], future)).await.unwrap());
-    assert_eq!(told.len(), 1);
+    let reported = points(client.trim_shards(trim("s", &[&named], future)).await.unwrap());
+    assert_eq!(reported.len(), 1);
     let new = append(client, shards[0], "new").await;
     // On JetStream, ids have gaps.
-    assert!(told[&shards[0]].parse::<RecordId>().unwrap() <= new, "what comes later stays: {told:?} {new}");
+    assert!(
+        reported[&shards[0]].parse::<RecordId>().unwrap() <= new,
+        "what comes later stays: {reported:?} {new}"
+    );
     assert_eq!(payloads(&read_all(client, shards[0]).await), ["new"]);
     assert_eq!(payloads(&read_all(client, shards[1]).await), ["old"]);
 

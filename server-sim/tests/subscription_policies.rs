@@ -56,16 +56,16 @@ async fn records_delivered_too_often_go_to_the_dead_letter_stream_once() {
     // The acknowledged record is redelivered too if its acknowledgement arrived after the ack timeout.
     again.retain(|payload| payload != "fine");
     assert_eq!(again, ["poison", "poison too"]);
-    let mut buried = Vec::new();
+    let mut dead_lettered = Vec::new();
     poll("the records are put aside", async || {
-        buried.clear();
+        dead_lettered.clear();
         for shard in &dead {
-            buried.extend(records_of(&read_all(&mut client, *shard).await));
+            dead_lettered.extend(records_of(&read_all(&mut client, *shard).await));
         }
-        buried.len() == 2
+        dead_lettered.len() == 2
     })
     .await;
-    let mut told: Vec<_> = buried
+    let mut reported: Vec<_> = dead_lettered
         .iter()
         .map(|record| {
             let header = record.header.clone().unwrap();
@@ -75,9 +75,12 @@ async fn records_delivered_too_often_go_to_the_dead_letter_stream_once() {
             (header.key.clone(), attribute("dead-letter-record-id"), record.payload.clone())
         })
         .collect();
-    told.sort();
+    reported.sort();
     let from = |index: u32| RecordId { batch_index: index, ..id }.to_string();
-    assert_eq!(told, [("a".into(), from(0), "poison".into()), ("c".into(), from(2), "poison too".into())]);
+    assert_eq!(
+        reported,
+        [("a".into(), from(0), "poison".into()), ("c".into(), from(2), "poison too".into())]
+    );
     consumer.silent().await;
     poll("the checkpoint passes them", async || {
         let request = GetSubscriptionRequest { id: "sub".into() };
@@ -215,7 +218,7 @@ async fn operators_see_the_lag_and_move_a_subscription() {
     let foreign = format!("{}-{}-0", shard + 1, ids[0].batch_id);
     let (code, body) = refusal(client.send_admin_command(seek(&foreign, "-f")).await);
     assert_eq!((code, body.unwrap().0), (Code::InvalidArgument, 210));
-    assert_eq!(payloads(&[consumer.next().await]), ["c"], "a refused move sends nobody away");
+    assert_eq!(payloads(&[consumer.next().await]), ["c"], "a refused seek disconnects no consumer");
 
     let moved = table(&mut client, &format!("server sub seek sub --to {} -f", ids[1])).await;
     assert_eq!(moved, [[shard.to_string(), ids[1].batch_id.to_string(), ids[1].to_string()]]);

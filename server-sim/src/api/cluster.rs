@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn clients_are_told_states_they_know_and_never_of_a_node_that_left() {
-        for (member, phase, told) in [
+        for (member, phase, reported) in [
             (MemberState::Alive, Phase::Starting, Some(NodeState::Starting)),
             (MemberState::Alive, Phase::Running, Some(NodeState::Running)),
             (MemberState::Alive, Phase::Draining, Some(NodeState::Unavailable)),
@@ -149,11 +149,11 @@ mod tests {
             (MemberState::Down, Phase::Running, Some(NodeState::Dead)),
             (MemberState::Left, Phase::Draining, None),
         ] {
-            assert_eq!(state(member, phase), told, "{member:?} {phase:?}");
-            let expected = matches!(told, Some(NodeState::Starting | NodeState::Running));
+            assert_eq!(state(member, phase), reported, "{member:?} {phase:?}");
+            let expected = matches!(reported, Some(NodeState::Starting | NodeState::Running));
             assert_eq!(usable(member, phase, true), expected, "{member:?} {phase:?}");
         }
-        assert!(usable(MemberState::Alive, Phase::NoLease, false), "nobody else is any better");
+        assert!(usable(MemberState::Alive, Phase::NoLease, false), "no other node is healthier");
         assert!(!usable(MemberState::Alive, Phase::Draining, false));
     }
 }

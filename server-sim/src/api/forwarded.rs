@@ -67,7 +67,7 @@ impl CallsForOthers for ForwardedCalls {
 
     async fn get_figures(&self, request: Request<FiguresRequest>) -> Result<Response<Figures>, Status> {
         let node = self.check(&request)?;
-        let figures = node_stats::for_peer(&node, &request.into_inner()).await;
-        figures.map(Response::new).map_err(status)
+        let statistics = node_stats::for_peer(&node, &request.into_inner()).await;
+        statistics.map(Response::new).map_err(status)
     }
 }

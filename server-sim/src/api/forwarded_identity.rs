@@ -116,11 +116,11 @@ mod tests {
         let written = encode(&key, NodeId(7), &caller).to_bytes().unwrap();
         assert_eq!(read(&key, NodeId(7), &written), Some(caller));
         assert_eq!(read(&key, NodeId(8), &written), None);
-        for place in 0..written.len() {
+        for position in 0..written.len() {
             let mut changed = written.to_vec();
-            changed[place] ^= 1;
+            changed[position] ^= 1;
             assert_eq!(read(&key, NodeId(7), &changed), None);
-            assert_eq!(read(&key, NodeId(7), &written[..place]), None);
+            assert_eq!(read(&key, NodeId(7), &written[..position]), None);
         }
     }
 }

@@ -63,7 +63,7 @@ fn rate(rates: impl Fn(usize, &[Duration]) -> Vec<f64>, known: &[(&str, usize)],
 }
 
 fn streams(node: &NodeContext) -> Vec<StreamFigures> {
-    let figures = |id: u64, stats: &StreamStats| {
+    let statistics = |id: u64, stats: &StreamStats| {
         let rate = |name| rate(|series, window| stats.rates(series, window), StreamStats::SERIES, name);
         StreamFigures {
             id,
@@ -76,7 +76,8 @@ fn streams(node: &NodeContext) -> Vec<StreamFigures> {
     };
     let counted = node.stats.streams();
     let all = counted.iter().map(|(id, stats)| figures(id.0, stats));
-    all.filter(|figures| *figures != StreamFigures { id: figures.id, ..StreamFigures::default() }).collect()
+    all.filter(|statistics| *statistics != StreamFigures { id: statistics.id, ..StreamFigures::default() })
+        .collect()
 }
 
 async fn subscriptions(node: &NodeContext) -> Vec<SubscriptionFigures> {

@@ -21,20 +21,20 @@ pub(super) struct Peer {
     generation: u64,
     internal: SocketAddr,
     /// The node's role in the call, for error messages, such as "serves the subscription".
-    does: &'static str,
+    role: &'static str,
 }
 
 impl Peer {
     /// Returns the peer with this id, unless it is unknown or gone.
-    pub(super) fn find(node: &Access, id: NodeId, does: &'static str) -> Option<Peer> {
+    pub(super) fn find(node: &Access, id: NodeId, role: &'static str) -> Option<Peer> {
         let members = node.members();
         let member = members.get(id).filter(|member| !members.is_gone(member.id))?;
-        Some(Peer::new(node, member, does))
+        Some(Peer::new(node, member, role))
     }
 
-    pub(super) fn new(node: &Access, member: &Member, does: &'static str) -> Peer {
+    pub(super) fn new(node: &Access, member: &Member, role: &'static str) -> Peer {
         let Member { id, generation, internal, .. } = *member;
-        Peer { node: node.clone(), id, generation, internal, does }
+        Peer { node: node.clone(), id, generation, internal, role }
     }
 
     /// Returns a client for the node service on the peer's internal port.
@@ -86,7 +86,7 @@ impl Peer {
         let gone = async { members.wait_for(another).await.is_ok() };
         tokio::select! {
             () = self.node.stop.cancelled() => "the server is stopping".to_owned(),
-            told = gone => match told {
+            outcome = gone => match outcome {
                 true => self.unreachable_reason("it is down or has restarted"),
                 // Membership updates have ended, so this node is about to stop.
                 false => std::future::pending().await,
@@ -100,7 +100,7 @@ impl Peer {
     }
 
     pub(super) fn unreachable_reason(&self, why: &str) -> String {
-        format!("node {}, which {}, cannot be reached: {why}", self.id, self.does)
+        format!("node {}, which {}, cannot be reached: {why}", self.id, self.role)
     }
 }
 

@@ -207,7 +207,7 @@ impl File {
             let error = error.without_snippet();
             let reason = error.render_with_formatter(&UserMessageFormatter);
             let reason = reason.lines().next().unwrap_or_default();
-            let line = error.location().and_then(|place| usize::try_from(place.line()).ok());
+            let line = error.location().and_then(|location| usize::try_from(location.line()).ok());
             let key = line.and_then(|line| text.lines().nth(line.checked_sub(1)?)).and_then(key_in);
             if let (Some(line), Some(key @ ("security-protocol" | "security-protocols"))) = (line, key) {
                 return format!("is wrong at {key:?} in line {line}: {TLS_KEYS}");

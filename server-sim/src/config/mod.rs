@@ -268,9 +268,9 @@ fn check_internal_port(
 
 /// Builds the warning for an upstream metadata store. It omits the value, which may contain a password.
 fn foreign_store(name: &str, shared: bool) -> String {
-    let place = if shared { "--store" } else { "--data-dir" };
+    let location = if shared { "--store" } else { "--data-dir" };
     format!(
-        "{name}: NO ZOOKEEPER OR RQLITE IS USED OR NEEDED; metadata are kept in {place}, and what is stored there stays there"
+        "{name}: NO ZOOKEEPER OR RQLITE IS USED OR NEEDED; metadata are kept in {location}, and what is stored there stays there"
     )
 }
 

@@ -96,8 +96,8 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
     let copies: Vec<(&str, usize)> =
         copies.into_iter().filter_map(|(name, number)| Some((name, number?))).collect();
     if let Some((name, number)) = copies.iter().find(|(_, number)| !REPLICAS.contains(number)) {
-        let (least, most) = (REPLICAS.start(), REPLICAS.end());
-        return Err(format!("{name}: {number} is not between {least} and {most}"));
+        let (least, max) = (REPLICAS.start(), REPLICAS.end());
+        return Err(format!("{name}: {number} is not between {least} and {max}"));
     }
     if let Some(((name, number), (other, less))) =
         copies.iter().zip(copies.iter().skip(1)).find(|((_, number), (_, next))| number > next)
@@ -108,8 +108,8 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
         |name: &str, given: Option<u64>, range: std::ops::RangeInclusive<u64>, default: Duration| match given
         {
             Some(ms) if !range.contains(&ms) => {
-                let (least, most) = (range.start(), range.end());
-                Err(format!("{name}: {ms} is not between {least} and {most} milliseconds"))
+                let (least, max) = (range.start(), range.end());
+                Err(format!("{name}: {ms} is not between {least} and {max} milliseconds"))
             }
             given => Ok(given.map_or(default, Duration::from_millis)),
         };

@@ -178,7 +178,7 @@ mod tests {
     async fn a_refusal_without_a_text_gets_one_and_others_stay_as_they_are() {
         let own = "HTTP/1.1 431 X\r\ncontent-length: 2\r\n\r\n{}";
         let bare = "HTTP/1.1 431 X\r\ncontent-length: 0\r\n\r\n";
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for head in [own, bare] {
             let (server, mut client) = duplex(7);
             let mut server = WatchedSocket::new(server);
@@ -188,10 +188,10 @@ mod tests {
             });
             let mut answer = String::new();
             client.read_to_string(&mut answer).await.unwrap();
-            told.push(answer);
+            reported.push(answer);
         }
-        assert_eq!(told[0], own);
-        let (head, body) = told[1].split_once("\r\n\r\n").unwrap();
+        assert_eq!(reported[0], own);
+        let (head, body) = reported[1].split_once("\r\n\r\n").unwrap();
         assert!(head.starts_with("HTTP/1.1 431 Request Header Fields Too Large\r\n"), "{head}");
         assert!(head.contains(&format!("content-length: {}\r\n", body.len())), "{head}");
         let body: serde_json::Value = serde_json::from_str(body).unwrap();

@@ -177,15 +177,15 @@ impl TestClusterBuilder {
         }
         // Bind the ports of all nodes before any node looks for the others.
         self.config.cluster.seed_nodes = vec!["known once all sockets are open".to_owned()];
-        let mut places = Vec::new();
+        let mut node_slots = Vec::new();
         let store = SharedStore::open(&self.config).await?;
         for number in 0..self.nodes {
             let mut config = self.config_of(number)?;
             let machine = Machine::boot(&mut config, &store).await?;
-            places.push((config, machine));
+            node_slots.push((config, machine));
         }
-        let seeds: Vec<String> = places.iter().map(|(_, machine)| machine.internal.to_string()).collect();
-        let starting = places.into_iter().map(async |(mut config, mut machine)| {
+        let seeds: Vec<String> = node_slots.iter().map(|(_, machine)| machine.internal.to_string()).collect();
+        let starting = node_slots.into_iter().map(async |(mut config, mut machine)| {
             config.cluster.seed_nodes.clone_from(&seeds);
             machine.start(config.clone()).await?;
             Ok(NodeSlot::new(config, machine))

@@ -23,14 +23,14 @@ impl Pause {
     /// blocked.
     pub(super) fn hold(&self, runtime: &Handle) -> oneshot::Receiver<()> {
         *self.state.held.lock() = true;
-        let (still, heard) = oneshot::channel();
+        let (still, confirmation) = oneshot::channel();
         let state = self.state.clone();
         runtime.spawn(async move {
             // Fails if the caller has stopped waiting.
             let _ = still.send(());
             state.released.wait_while(&mut state.held.lock(), |held| *held);
         });
-        heard
+        confirmation
     }
 
     /// Unfreezes the runtime.

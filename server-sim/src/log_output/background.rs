@@ -13,7 +13,7 @@ const MAX_QUEUED_LINES: usize = 8192;
 /// about a second if `output` is stalled.
 pub(super) fn write_to<W: Write + Send + 'static>(output: W, color: bool) -> (NonBlocking, WorkerGuard) {
     let dropped = Arc::<OnceLock<ErrorCounter>>::default();
-    let counted = DropReporter { output, color, dropped: Arc::clone(&dropped), told: 0, failed: 0 };
+    let counted = DropReporter { output, color, dropped: Arc::clone(&dropped), reported: 0, failed: 0 };
     let builder = NonBlockingBuilder::default().buffered_lines_limit(MAX_QUEUED_LINES).thread_name("log");
     let (writer, end) = builder.finish(counted);
     let _ = dropped.set(writer.error_counter());
@@ -27,7 +27,7 @@ struct DropReporter<W> {
     /// Lines dropped because the queue was full.
     dropped: Arc<OnceLock<ErrorCounter>>,
     /// Dropped lines that have already been reported.
-    told: usize,
+    reported: usize,
     /// Failed writes since the last report.
     failed: usize,
 }
@@ -48,11 +48,11 @@ impl<W: Write> Write for DropReporter<W> {
     /// Called when the queue is empty.
     fn flush(&mut self) -> io::Result<()> {
         let dropped = self.dropped.get().map_or(0, ErrorCounter::dropped_lines);
-        let missing = dropped - self.told + self.failed;
+        let missing = dropped - self.reported + self.failed;
         if missing > 0 {
             let text = format!("{missing} lines are missing here: the log could not be written in time");
             self.output.write_all(line::own(Level::WARN, self.color, &text).as_bytes())?;
-            (self.told, self.failed) = (dropped, 0);
+            (self.reported, self.failed) = (dropped, 0);
         }
         self.output.flush()
     }
@@ -143,7 +143,7 @@ mod tests {
             output: Full(written.clone(), 0),
             color: false,
             dropped: Arc::default(),
-            told: 0,
+            reported: 0,
             failed: 0,
         };
         for line in ["a\n", "b\n", "c\n"] {

@@ -51,7 +51,7 @@ pub(super) fn own(level: Level, color: bool, text: &str) -> String {
 }
 
 /// Writes the prefix of a line.
-fn begin(writer: &mut dyn fmt::Write, color: bool, of: Level, target: &str, place: u32) -> fmt::Result {
+fn begin(writer: &mut dyn fmt::Write, color: bool, of: Level, target: &str, location: u32) -> fmt::Result {
     let (name, ansi) = level(of);
     if color {
         write!(writer, "[\x1b[{ansi}m{name}\x1b[0m]")?;
@@ -59,7 +59,7 @@ fn begin(writer: &mut dyn fmt::Write, color: bool, of: Level, target: &str, plac
         write!(writer, "[{name}]")?;
     }
     let time = chrono::Local::now().format("%Y-%m-%dT%H:%M:%S%z");
-    write!(writer, "[{time}][{target}:{place}][thread#{}]", THREAD.with(|id| *id))?;
+    write!(writer, "[{time}][{target}:{location}][thread#{}]", THREAD.with(|id| *id))?;
     match NODE.get() {
         Some(node) => write!(writer, "[node#{node}]"),
         None => Ok(()),
@@ -132,8 +132,8 @@ mod tests {
         assert!(chrono::DateTime::parse_from_str(time, "%Y-%m-%dT%H:%M:%S%z").is_ok(), "{line}");
         let rest = parts[4];
         assert!(rest.starts_with("[hstream_server::log_output::line::tests:"), "{line}");
-        let (place, message) = rest.split_once("][thread#").unwrap();
-        assert!(place.rsplit_once(':').unwrap().1.parse::<u32>().is_ok(), "{line}");
+        let (location, message) = rest.split_once("][thread#").unwrap();
+        assert!(location.rsplit_once(':').unwrap().1.parse::<u32>().is_ok(), "{line}");
         let (thread, message) = message.split_once(']').unwrap();
         assert!(thread.parse::<u64>().unwrap() > 0, "{line}");
         assert_eq!(message, "it is so shard=7");

@@ -268,7 +268,7 @@ impl Access {
     }
 
     /// Returns notices about under-replicated visible streams, with cause and remedy.
-    pub(crate) fn copy_notices(&self) -> Vec<ReplicaWarning> {
+    pub(crate) fn replica_warnings(&self) -> Vec<ReplicaWarning> {
         let Resources { log, streams, .. } = self.node.as_server();
         replica_warnings(&**log, streams, |stream| self.can_see(stream))
     }

@@ -49,8 +49,8 @@ impl InternalServer {
             .max_encoding_message_size(usize::MAX);
         let clients = InterceptedService::new(clients, VerifyForwarded(node.clone()));
         let (sender, opened) = mpsc::channel(ACCEPT_QUEUE_LEN);
-        let door = ListenSocket { socket, key: None, tls: None };
-        background::spawn(door.serve(Acceptor::new(&limits, sender)));
+        let listen_socket = ListenSocket { socket, key: None, tls: None };
+        background::spawn(listen_socket.serve(Acceptor::new(&limits, sender)));
         let stop = CancellationToken::new();
         let routes = Routes::new(service.into_server()).add_service(clients).prepare();
         // Relayed consumers are charged like direct ones.

@@ -62,7 +62,7 @@ impl NodeSockets {
             let address = socket.local_addr().map_err(failed)?;
             Ok::<_, StartError>((ListenSocket { socket, key, tls }, address))
         };
-        let (door, address) = open(config.port, None, grpc.clone().filter(|_| config.enable_tls))?;
+        let (listen_socket, address) = open(config.port, None, grpc.clone().filter(|_| config.enable_tls))?;
         let host = config.advertised_address.clone().unwrap_or_else(|| {
             if !config.bind_address.is_unspecified() {
                 return config.bind_address.to_string();
@@ -70,12 +70,12 @@ impl NodeSockets {
             tracing::warn!("clients are told to connect to 127.0.0.1; set --advertised-address for others");
             Ipv4Addr::LOCALHOST.to_string()
         });
-        let mut clients = vec![door];
+        let mut clients = vec![listen_socket];
         let mut advertised = Advertised { main: Address { host, port: address.port() }, extra: Vec::new() };
         for extra in &config.extra_listeners {
             let key = Some(extra.key.clone());
-            let (door, address) = open(extra.port, key, grpc.clone().filter(|_| extra.tls))?;
-            clients.push(door);
+            let (listen_socket, address) = open(extra.port, key, grpc.clone().filter(|_| extra.tls))?;
+            clients.push(listen_socket);
             let address = Address { host: extra.host.clone(), port: address.port() };
             advertised.extra.push((extra.key.clone(), address));
         }

@@ -95,14 +95,14 @@ impl ClientServer {
             HttpPort::open(socket, context, stop.clone())
         });
         let threshold = Acceptor::new(&config.limits, sender);
-        let (places, calls) = (threshold.permits(), CallLimits::new(&config.limits, max_request_bytes));
-        for door in sockets.clients() {
-            background::spawn(door.serve(threshold.clone()));
+        let (permits, calls) = (threshold.permits(), CallLimits::new(&config.limits, max_request_bytes));
+        for listen_socket in sockets.clients() {
+            background::spawn(listen_socket.serve(threshold.clone()));
         }
         let routes = Routes::new(calls.layer(service)).add_service(health.service(&config.limits)).prepare();
         let services = ResponseLayer { shared_store: config.store.is_some() }.layer(GrpcOnly.layer(routes));
         let server = transport::serve(Services::new(services), connections, KEEPALIVE, stop.clone());
-        let connections = places;
+        let connections = permits;
         ClientServer {
             progress,
             health,

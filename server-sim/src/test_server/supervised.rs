@@ -40,7 +40,7 @@ impl Supervised {
         // `child` keeps the other end of the server's stdin open for as long as this process lives.
         let child = self.command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn();
         let mut child = child.map_err(|error| format!("cannot start the server: {error}"))?;
-        let (sender, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         if let Some(stdout) = child.stdout.take() {
             std::thread::spawn(move || {
                 let lines = BufReader::new(stdout).lines().map_while(Result::ok);
@@ -49,7 +49,7 @@ impl Supervised {
             });
         }
         let pid = child.id();
-        match timeout(START_TIMEOUT, told).await {
+        match timeout(START_TIMEOUT, receiver).await {
             Ok(Ok(lines)) if !lines.is_empty() => {
                 self.child = Some(child);
                 let (port, data_dir, log) = (self.port, self.data_dir.display(), self.log.display());

@@ -63,7 +63,7 @@ async fn a_node_that_comes_back_has_its_ports_whatever_happened_to_them_meanwhil
     cluster.stop(1).await.unwrap();
     let stranger = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     let refused = stranger.bind(&address.into()).unwrap_err();
-    assert_eq!(refused.kind(), std::io::ErrorKind::AddrInUse, "nobody is given the port by chance");
+    assert_eq!(refused.kind(), std::io::ErrorKind::AddrInUse, "the port stays reserved");
     let refused = tokio::net::TcpStream::connect(address).await.unwrap_err();
     assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
     // The restart waits if another process holds the port briefly, as a newly spawned process can.

@@ -44,9 +44,10 @@ async fn through_a_listener_that_only_one_node_has_everything_is_reached_there()
     let members = cluster.members(1).await.unwrap().unwrap();
     let port = members.get(members.me).unwrap().advertised.through(Some("inside"))[0].port;
     let mut inside = connect(port).await;
-    let told = describe(&mut inside).await;
-    let told: Vec<_> = told.server_nodes.iter().map(|node| (node.id, &*node.host, node.port)).collect();
-    assert_eq!(told, [(1, "one.test", u32::from(port))]);
+    let reported = describe(&mut inside).await;
+    let reported: Vec<_> =
+        reported.server_nodes.iter().map(|node| (node.id, &*node.host, node.port)).collect();
+    assert_eq!(reported, [(1, "one.test", u32::from(port))]);
     for shard_id in 0..20 {
         let found = inside.lookup_shard(LookupShardRequest { shard_id }).await.unwrap().into_inner();
         assert_eq!(found.server_node.unwrap().id, 1);

@@ -112,9 +112,9 @@ async fn a_node_that_falls_silent_is_unavailable_before_it_is_dead_and_no_client
     cluster.kill(2).await.unwrap();
     let mut seen = Vec::new();
     poll("the node is found dead", async || {
-        let told = describe(&mut one).await;
-        let state = states(&told)[&2];
-        assert_eq!(usable(&told).contains(&2), state == NodeState::Running, "{state:?}");
+        let reported = describe(&mut one).await;
+        let state = states(&reported)[&2];
+        assert_eq!(usable(&reported).contains(&2), state == NodeState::Running, "{state:?}");
         if seen.last() != Some(&state) {
             seen.push(state);
         }
@@ -141,7 +141,7 @@ async fn a_node_that_left_in_order_is_not_listed_any_more() {
 }
 
 #[tokio::test]
-async fn whoever_comes_through_a_listener_is_told_the_addresses_of_its_key_on_every_node() {
+async fn a_client_of_a_listener_gets_the_addresses_of_its_key_on_every_node() {
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig {
         extra_listeners: parse_listeners("inside:hstream://inside.test:0").unwrap(),
@@ -164,10 +164,10 @@ async fn whoever_comes_through_a_listener_is_told_the_addresses_of_its_key_on_ev
         member.advertised.through(Some("inside"))[0].port
     };
     let mut client = connect(port_of(2)).await;
-    let told = describe(&mut client).await.server_nodes;
-    let told: Vec<_> = told.into_iter().map(|node| (node.id, node.host, node.port)).collect();
+    let reported = describe(&mut client).await.server_nodes;
+    let reported: Vec<_> = reported.into_iter().map(|node| (node.id, node.host, node.port)).collect();
     let expected = [2, 1].map(|id| (id, "inside.test".to_owned(), u32::from(port_of(id))));
-    assert_eq!(told, expected);
+    assert_eq!(reported, expected);
     // Lookups return the same addresses.
     for shard_id in 0..8 {
         let found = client.lookup_shard(LookupShardRequest { shard_id }).await.unwrap().into_inner();
@@ -185,10 +185,10 @@ async fn several_seeds_wait_for_init_and_lookups_wait_with_them() {
     }
     for client in &mut clients {
         poll("the nodes see each other", async || states(&describe(client).await).len() == 3).await;
-        let told = describe(client).await;
-        assert!(states(&told).values().all(|state| *state == NodeState::Starting), "{told:?}");
-        assert_eq!(usable(&told).len(), 3, "clients that never ask again know all nodes");
-        assert_eq!(told.cluster_up_time, 0);
+        let reported = describe(client).await;
+        assert!(states(&reported).values().all(|state| *state == NodeState::Starting), "{reported:?}");
+        assert_eq!(usable(&reported).len(), 3, "clients that never ask again know all nodes");
+        assert_eq!(reported.cluster_up_time, 0);
         let ready = command(client, "server ready").await;
         assert_eq!(ready, serde_json::json!({ "type": "error", "content": "Cluster is not ready!" }));
     }
@@ -200,10 +200,13 @@ async fn several_seeds_wait_for_init_and_lookups_wait_with_them() {
     });
     let mut hurried = clients[2].clone();
     let hurried = hurried.lookup_shard(LookupShardRequest { shard_id: 1 });
-    assert!(tokio::time::timeout(Duration::from_millis(200), hurried).await.is_err(), "nobody places yet");
+    assert!(
+        tokio::time::timeout(Duration::from_millis(200), hurried).await.is_err(),
+        "no node assigns resources yet"
+    );
     for _ in 0..2 {
-        let told = command(&mut clients[1], "server init").await;
-        assert_eq!(told["content"], "Server successfully received init signal");
+        let reported = command(&mut clients[1], "server init").await;
+        assert_eq!(reported["content"], "Server successfully received init signal");
     }
     let found = tokio::time::timeout(DEADLINE, waiting).await.expect("the lookup is answered").unwrap();
     found.expect("with a node");

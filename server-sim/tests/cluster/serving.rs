@@ -46,8 +46,8 @@ async fn records_are_appended_and_read_through_any_node() {
     let request = ListShardsRequest { stream_name: "s".into() };
     let shard = wires[0].list_shards(request).await.unwrap().into_inner().shards[0].shard_id;
     let mut ids = Vec::new();
-    for turn in 0..9 {
-        ids.push(append(&mut wires[turn % 3], shard, &format!("record {turn}")).await);
+    for round in 0..9 {
+        ids.push(append(&mut wires[round % 3], shard, &format!("record {round}")).await);
     }
     for (node, wire) in wires.iter_mut().enumerate() {
         let offset = |offset: SpecialOffset| {

@@ -59,7 +59,7 @@ async fn reads_wait_for_a_store_that_is_gone_for_all() {
         cluster.cut_off_store(node).await.unwrap();
     }
     for client in &mut clients {
-        poll("nobody serves", async || {
+        poll("no node serves", async || {
             states(&describe(client).await).values().all(|state| *state == NodeState::Unavailable)
         })
         .await;

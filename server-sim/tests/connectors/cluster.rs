@@ -292,7 +292,7 @@ async fn only_nodes_with_the_program_run_a_connector() {
         .await;
 
     // All nodes give the same answer.
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     for node in 1..=3 {
         let mut wire = cluster.wire(node).await;
         let all =
@@ -301,9 +301,9 @@ async fn only_nodes_with_the_program_run_a_connector() {
         let request = GetConnectorLogsRequest { name: "lake0".into(), begin: 1, count: 1 };
         let logs = wire.get_connector_logs(request).await.expect("a log").into_inner().logs;
         assert!(logs.contains("run 1 begins"), "{logs}");
-        told.insert((nodes, logs));
+        reported.insert((nodes, logs));
     }
-    assert_eq!(told.len(), 1, "{told:?}");
+    assert_eq!(reported.len(), 1, "{reported:?}");
 
     cluster.process(3).kill().expect("it is killed");
     let lacks = |now: &ConnectorInfo| now.state == ConnectorState::Failed;

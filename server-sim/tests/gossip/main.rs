@@ -37,7 +37,7 @@ fn a_bad_network_keeps_nobody_away_and_hides_no_death() {
     let noticed = killed.elapsed();
     println!("a node killed with SIGKILL is down for all four others after {noticed:?}");
     assert!(noticed <= SLACK_FACTOR * (FIRST_PROBE + SUSPICION), "only after {noticed:?}");
-    assert!(noticed >= SUSPICION / 2, "nobody can have been so sure after {noticed:?}");
+    assert!(noticed >= SUSPICION / 2, "the suspicion cannot have expired after {noticed:?}");
 
     let left = Instant::now();
     cluster.terminate(5);

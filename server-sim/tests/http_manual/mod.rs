@@ -33,14 +33,14 @@ fn examples_of_the_http_manual_work_one_after_another() {
         .current_dir(dir.path())
         .output()
         .unwrap();
-    let (told, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let (reported, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     let log = std::fs::read_to_string(dir.path().join("server.log")).unwrap_or_default();
-    assert!(output.status.success(), "{said}\n{told}\n{log}");
+    assert!(output.status.success(), "{said}\n{reported}\n{log}");
     for expected in [r#""stored":10000"#, r#""data":{"id":1,"price":9.5}"#] {
-        assert!(told.contains(expected), "{expected} in {told}");
+        assert!(reported.contains(expected), "{expected} in {reported}");
     }
     // A fetch returns the available records: at least one, and at most the ten requested.
-    let acknowledged = told.split_once(r#""acknowledged":"#).expect("records are acknowledged").1;
+    let acknowledged = reported.split_once(r#""acknowledged":"#).expect("records are acknowledged").1;
     let acknowledged: usize = acknowledged.split('}').next().unwrap().parse().unwrap();
-    assert!((1..=10).contains(&acknowledged), "{acknowledged} in {told}");
+    assert!((1..=10).contains(&acknowledged), "{acknowledged} in {reported}");
 }

@@ -218,7 +218,7 @@ async fn metrics_and_console_tell_how_far_queries_are_and_what_they_dropped() {
     server.done(Method::POST, "/v1/streams/rides/records", r#"{"data":"no ride"}"#).await;
     server.wait_for("/console/queries/late", json!({"read": 3, "written": 1, "records_behind": 0})).await;
     let metrics = async || ask(server.http, Method::GET, "/metrics", &[], "").await.body;
-    let told = metrics().await;
+    let reported = metrics().await;
     for (sample, expected) in [
         ("hstream_queries", 1.0),
         (r#"hstream_query_state{query="late",state="running"}"#, 1.0),
@@ -230,9 +230,9 @@ async fn metrics_and_console_tell_how_far_queries_are_and_what_they_dropped() {
         (r#"hstream_exporter_query_total_input_records{query_id="late",server_host="127.0.0.1"}"#, 3.0),
         (r#"hstream_exporter_query_total_execute_errors{query_id="late",server_host="127.0.0.1"}"#, 1.0),
     ] {
-        assert_eq!(value(&told, sample), expected, "{sample}");
+        assert_eq!(value(&reported, sample), expected, "{sample}");
     }
-    assert!(told.contains(r#"hstream_query_dropped_records_total{query="late",reason=""#), "{told}");
+    assert!(reported.contains(r#"hstream_query_dropped_records_total{query="late",reason=""#), "{reported}");
 
     let list = server.get("/console/queries?filter=RIDES&sort=oldest_ms").await;
     assert_eq!((&list["total"], &list["rows"][0]["name"]), (&json!(1), &json!("late")), "{list}");

@@ -100,11 +100,11 @@ async fn a_store_that_stands_still_refuses_appends_in_time_and_stores_none_twice
     client.append(stamped(shard, 0, 0, "0")).await.unwrap();
     nats.pause(0).unwrap();
     // Use the timeout of upstream Java clients, which retry only on UNAVAILABLE.
-    let patience = Duration::from_secs(5);
+    let time_limit = Duration::from_secs(5);
     let mut appended = stamped(shard, 0, 1, "1");
     let mut created = tonic::Request::new(stream("t", 1));
-    appended.set_timeout(patience);
-    created.set_timeout(patience);
+    appended.set_timeout(time_limit);
+    created.set_timeout(time_limit);
     let mut other = client.clone();
     let (appended, created) = tokio::join!(client.append(appended), other.create_stream(created));
     assert_eq!((refusal(appended).0, refusal(created).0), (Code::Unavailable, Code::Unavailable));

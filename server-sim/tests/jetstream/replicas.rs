@@ -41,7 +41,7 @@ async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_na
 
     let mut node = start(&nats, "a", 1).await;
     let client = &mut node.client;
-    assert_eq!(copies(client, stream("usual", 1)).await, 3, "a released client sends 1 if nobody has chosen");
+    assert_eq!(copies(client, stream("usual", 1)).await, 3, "a released client sends 1 by default");
     assert_eq!(copies(client, Stream { replication_factor: 9, ..stream("many", 1) }).await, 3);
     // A shard in each lane.
     assert_eq!(copies(client, one_copy("single", 8)).await, 1);
@@ -68,8 +68,8 @@ async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_na
         let expected = &expected;
         async move {
             let command = AdminCommandRequest { command: "server stream check".into() };
-            let told = client.send_admin_command(command).await.unwrap().into_inner().result;
-            expected.iter().all(|notice| told.contains(notice)).then_some(())
+            let reported = client.send_admin_command(command).await.unwrap().into_inner().result;
+            expected.iter().all(|notice| reported.contains(notice)).then_some(())
         }
     })
     .await;

@@ -13,8 +13,8 @@ async fn what_a_killed_node_served_goes_on_long_before_its_lease_is_over() {
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let internal = [(); NODES].map(|()| free_port());
     let seeds = internal.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let starts = internal.into_iter().enumerate().map(|(place, internal_port)| {
-        let id = (place + 1).to_string();
+    let starts = internal.into_iter().enumerate().map(|(position, internal_port)| {
+        let id = (position + 1).to_string();
         let flags = ["--server-id", &id, "--seed-nodes", &seeds, "--auto-init", "--lease-ms", "300000"];
         let options = ServerOptions {
             binary: env!("CARGO_BIN_EXE_hstream-server").into(),

@@ -72,7 +72,7 @@ async fn surprise_25_the_answering_node_comes_first_with_the_address_it_advertis
 }
 
 #[tokio::test]
-async fn surprise_25_whoever_comes_through_another_listener_is_told_its_address() {
+async fn surprise_25_a_client_of_another_listener_gets_its_address() {
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig {
         port: 0,
@@ -83,14 +83,14 @@ async fn surprise_25_whoever_comes_through_another_listener_is_told_its_address(
     let mut node = TestNode::start_with(config).await;
     let inside = node.node.advertised().extra[0].1.port;
     let main = u32::from(node.node.address().port());
-    let told = |cluster: DescribeClusterResponse| {
+    let reported = |cluster: DescribeClusterResponse| {
         let first = cluster.server_nodes.into_iter().next().unwrap();
         (first.host, first.port)
     };
     let cluster = node.client.describe_cluster(()).await.unwrap().into_inner();
-    assert_eq!(told(cluster), ("127.0.0.1".to_owned(), main));
+    assert_eq!(reported(cluster), ("127.0.0.1".to_owned(), main));
     let cluster = connect(inside).await.describe_cluster(()).await.unwrap().into_inner();
-    assert_eq!(told(cluster), ("inside.test".to_owned(), u32::from(inside)));
+    assert_eq!(reported(cluster), ("inside.test".to_owned(), u32::from(inside)));
     node.stop().await;
 }
 

@@ -55,8 +55,8 @@ impl Filled {
         filled
     }
 
-    fn time(&self, place: Position) -> Option<i64> {
-        match place {
+    fn time(&self, position: Position) -> Option<i64> {
+        match position {
             Time(number) => Some(self.times[number]),
             Before => Some(self.times[0] - 1),
             After => Some(self.times[BATCHES - 1] + 3_600_000),
@@ -64,11 +64,11 @@ impl Filled {
         }
     }
 
-    fn of_shard(&self, place: Position) -> Option<ShardOffset> {
+    fn of_shard(&self, position: Position) -> Option<ShardOffset> {
         let at_time = |timestamp_in_ms| {
             shard_offset::Offset::TimestampOffset(TimestampOffset { timestamp_in_ms, strict_accuracy: true })
         };
-        let offset = match place {
+        let offset = match position {
             Absent => return None,
             Empty => None,
             Earliest => Some(shard_offset::Offset::SpecialOffset(0)),
@@ -78,13 +78,13 @@ impl Filled {
                 let id = RecordId { shard_id: self.ids[0].shard_id + 1, ..self.ids[0] };
                 Some(shard_offset::Offset::RecordOffset(id))
             }
-            Time(_) | Before | After => self.time(place).map(at_time),
+            Time(_) | Before | After => self.time(position).map(at_time),
         };
         Some(ShardOffset { offset })
     }
 
-    fn of_stream(&self, place: Position) -> Option<StreamOffset> {
-        let offset = match self.of_shard(place)?.offset {
+    fn of_stream(&self, position: Position) -> Option<StreamOffset> {
+        let offset = match self.of_shard(position)?.offset {
             Some(shard_offset::Offset::SpecialOffset(special)) => {
                 Some(stream_offset::Offset::SpecialOffset(special))
             }
@@ -97,8 +97,8 @@ impl Filled {
     }
 
     /// Resolves a start to a batch index as upstream servers do. Returns error 901 for a record of another shard.
-    fn start(&self, place: Position) -> Result<usize, i32> {
-        Ok(match place {
+    fn start(&self, position: Position) -> Result<usize, i32> {
+        Ok(match position {
             Absent | Empty | Earliest | Before => 0,
             Latest | After => BATCHES,
             Record(number) | Time(number) => number,
@@ -202,9 +202,9 @@ async fn a_whole_stream_takes_conflicts_for_nothing_to_read() {
     let client = &mut node.client;
     let shard = create(client, "s", 1).await[0];
     let filled = Filled::fill(client, shard).await;
-    let places = POSITIONS.into_iter().filter(|place| !matches!(place, Record(_) | Elsewhere));
-    for from in places.clone() {
-        for until in places.clone().filter(|until| !matches!(until, Absent | Empty)) {
+    let positions = POSITIONS.into_iter().filter(|position| !matches!(position, Record(_) | Elsewhere));
+    for from in positions.clone() {
+        for until in positions.clone().filter(|until| !matches!(until, Absent | Empty)) {
             let request = ReadStreamRequest {
                 stream_name: "s".into(),
                 from: filled.of_stream(from),
@@ -230,27 +230,27 @@ async fn a_polled_reader_starts_where_its_offset_was_when_it_was_created() {
     let client = &mut node.client;
     let shard = create(client, "s", 1).await[0];
     let filled = Filled::fill(client, shard).await;
-    let places: Vec<Position> =
-        POSITIONS.into_iter().filter(|place| !matches!(place, Absent | Empty)).collect();
-    for (number, place) in places.iter().enumerate() {
+    let positions: Vec<Position> =
+        POSITIONS.into_iter().filter(|position| !matches!(position, Absent | Empty)).collect();
+    for (number, position) in positions.iter().enumerate() {
         let request = CreateShardReaderRequest {
             stream_name: "s".into(),
             shard_id: shard,
-            shard_offset: filled.of_shard(*place),
+            shard_offset: filled.of_shard(*position),
             reader_id: format!("r{number}"),
             timeout: 0,
         };
         let created = client.create_shard_reader(request).await;
-        assert_eq!(created.is_ok(), filled.start(*place).is_ok(), "{place:?}");
+        assert_eq!(created.is_ok(), filled.start(*position).is_ok(), "{position:?}");
     }
     append(client, shard, "later").await;
-    for (number, place) in places.iter().enumerate() {
-        let Ok(start) = filled.start(*place) else { continue };
+    for (number, position) in positions.iter().enumerate() {
+        let Ok(start) = filled.start(*position) else { continue };
         let request = ReadShardRequest { reader_id: format!("r{number}"), max_records: 100 };
         let received = payloads(&client.read_shard(request).await.unwrap().into_inner().received_records);
         let mut expected: Vec<String> = (start..BATCHES).map(|number| number.to_string()).collect();
         expected.push("later".into());
-        assert_eq!(received, expected, "{place:?}");
+        assert_eq!(received, expected, "{position:?}");
     }
     node.stop().await;
 }

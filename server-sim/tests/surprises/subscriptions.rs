@@ -87,8 +87,8 @@ async fn surprise_18_is_fixed_the_window_is_never_overshot() {
         consumer.ack(vec![received[0]]).await;
         received.extend(consumer.next().await.record_ids);
         consumer.silent().await;
-        let places: Vec<u32> = received.iter().map(|id| id.batch_index).collect();
-        assert_eq!(places, (0..=window as u32).map(|record| record % 3).collect::<Vec<_>>());
+        let positions: Vec<u32> = received.iter().map(|id| id.batch_index).collect();
+        assert_eq!(positions, (0..=window as u32).map(|record| record % 3).collect::<Vec<_>>());
     }
     let blocked = Subscription { max_unacked_records: 0, ..subscription("blocked", "s", 600) };
     client.create_subscription(blocked).await.unwrap();

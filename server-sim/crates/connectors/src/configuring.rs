@@ -57,7 +57,7 @@ impl Connectors {
         config: &str,
     ) -> Result<ConnectorInfo> {
         let name = connector.name();
-        let _turn = connector.turn.lock().await;
+        let _guard = connector.turn.lock().await;
         let exists = || ServerError::new(Class::ConnectorExists, name);
         match self.manager.find(name).await {
             Ok(_) => return Err(exists()),
@@ -88,9 +88,9 @@ impl Connectors {
             secrets::check_new(&definition.config.own).map_err(refused)?;
             let files = connector.files(&definition.task).await;
             let files = files.map_err(|error| failed(self.context.folder_error(&error)))?;
-            let turn = self.context.run_slots.command().await;
+            let slot = self.context.run_slots.command().await;
             let (checked, new) = self.check(program, &definition, &files.folder, &files.log).await;
-            drop(turn);
+            drop(slot);
             merge(&mut definition.config.own, new);
             let stored = async {
                 checked?;
@@ -224,7 +224,7 @@ impl Connectors {
         // Keep only the fields that the program changed, such as a refreshed token.
         new.retain(|key, value| wanted.config.own.get(key) != Some(value));
         let connector = self.manager.entry(name);
-        let _turn = connector.turn.lock().await;
+        let _guard = connector.turn.lock().await;
         let claim = self.manager.claim(name).await?;
         if let Err(error) = checked {
             // The old configuration stays, and may hold the token that was just refreshed.

@@ -84,13 +84,13 @@ impl ConnectorContext {
     /// # Errors
     /// An I/O error, worded for the user.
     pub async fn scratch_dir(&self) -> Result<ScratchDir, Failure> {
-        let turn = self.run_slots.command().await;
+        let slot = self.run_slots.command().await;
         let open = async {
             let launcher = self.launcher()?;
             let name = format!("{SCRATCH_PREFIX}{:016x}", rand::random::<u64>());
             let folder = TaskFolder::open(&self.tasks, &name).await?;
             let log = TaskLog::open(&folder).await?;
-            Ok(ScratchDir { launcher, folder, log, _turn: turn })
+            Ok(ScratchDir { launcher, folder, log, _guard: slot })
         };
         open.await.map_err(|error: io::Error| Failure::passing(self.folder_error(&error)))
     }

@@ -238,7 +238,7 @@ impl Connectors {
     pub async fn pause(&self, name: &str) -> Result<()> {
         self.manager.find(name).await?;
         let connector = self.manager.entry(name);
-        let _turn = connector.turn.lock().await;
+        let _guard = connector.turn.lock().await;
         let claim = self.manager.claim(name).await?;
         let shown = self.get(name).await?;
         if shown.status.is_final() {
@@ -262,7 +262,7 @@ impl Connectors {
     pub async fn resume(&self, name: &str) -> Result<()> {
         self.manager.find(name).await?;
         let connector = self.manager.entry(name);
-        let _turn = connector.turn.lock().await;
+        let _guard = connector.turn.lock().await;
         let claim = self.manager.claim(name).await?;
         let shown = self.get(name).await?;
         let runs = connector.is_active();
@@ -292,7 +292,7 @@ impl Connectors {
         self.manager.find(name).await?;
         let connector = self.manager.entry(name);
         {
-            let _turn = connector.turn.lock().await;
+            let _guard = connector.turn.lock().await;
             let claim = self.manager.claim(name).await?;
             // After this write the connector is deleted, even if this node crashes.
             let definition = connector.want(&claim, DesiredState::Deleted).await?;

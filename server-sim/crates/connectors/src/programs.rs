@@ -119,13 +119,13 @@ mod tests {
         Candidate { node: NodeId(node), session: Some(session) }
     }
 
-    fn places(said: &[(&str, &str)]) -> NodePrograms {
-        let mut places = NodePrograms::default();
-        for (node, text) in said {
-            places
+    fn node_programs(published: &[(&str, &str)]) -> NodePrograms {
+        let mut node_programs = NodePrograms::default();
+        for (node, text) in published {
+            node_programs
                 .apply(node, Some(&Versioned { value: Bytes::copy_from_slice(text.as_bytes()), version: 1 }));
         }
-        places
+        node_programs
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_connector_goes_to_nodes_with_its_program_and_a_new_one_to_nodes_with_any() {
-        let places = places(&[
+        let node_programs = node_programs(&[
             ("1", r#"{"session": 5, "sources": ["faker"]}"#),
             ("2", r#"{"session": 5, "sinks": ["faker"], "views": ["of a later release"]}"#),
             ("3", r#"{"session": 5}"#),
@@ -155,27 +155,27 @@ mod tests {
             (4, Fitness::Useless, Fitness::Useless),
             (5, Fitness::Useless, Fitness::Useless),
         ] {
-            let fitness = |program| places.fitness(program, node(number, 5));
+            let fitness = |program| node_programs.fitness(program, node(number, 5));
             assert_eq!((fitness(Some(FAKER)), fitness(None)), (with_it, any), "node {number}");
         }
         let all: Vec<Candidate> = (1..=5).map(|number| node(number, 5)).collect();
-        assert_eq!(places.with(ConnectorKind::Sink, "faker", &all), [NodeId(2)]);
-        assert_eq!(places.with(ConnectorKind::Sink, "lake", &all), []);
+        assert_eq!(node_programs.with(ConnectorKind::Sink, "faker", &all), [NodeId(2)]);
+        assert_eq!(node_programs.with(ConnectorKind::Sink, "lake", &all), []);
     }
 
     #[test]
     fn what_an_earlier_session_had_does_not_count() {
-        let mut places = places(&[("1", r#"{"session": 5, "sources": ["faker"]}"#)]);
-        let fitness = |places: &NodePrograms, session| {
-            places.fitness(Some(FAKER), Candidate { node: NodeId(1), session })
+        let mut node_programs = node_programs(&[("1", r#"{"session": 5, "sources": ["faker"]}"#)]);
+        let fitness = |node_programs: &NodePrograms, session| {
+            node_programs.fitness(Some(FAKER), Candidate { node: NodeId(1), session })
         };
         // The lease of a new session may become visible after the list written in that session.
         for (session, expected) in
             [(None, Fitness::Serves), (Some(4), Fitness::Serves), (Some(6), Fitness::Useless)]
         {
-            assert_eq!(fitness(&places, session), expected, "{session:?}");
+            assert_eq!(fitness(&node_programs, session), expected, "{session:?}");
         }
-        places.apply("1", None);
-        assert_eq!(fitness(&places, Some(5)), Fitness::Useless);
+        node_programs.apply("1", None);
+        assert_eq!(fitness(&node_programs, Some(5)), Fitness::Useless);
     }
 }

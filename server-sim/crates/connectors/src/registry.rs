@@ -160,7 +160,7 @@ pub enum NoProgram {
     #[error(
         "this server has no {kind} {target:?}; {}; the operator adds one in the configuration file, under \
          hserver.hstream-io.{kind}s, or with --io-connector",
-        known_ones(*kind, known)
+        known_programs_hint(*kind, known)
     )]
     Unknown {
         /// The requested kind.
@@ -207,7 +207,7 @@ fn check_system() -> Result<(), NoProgram> {
     Ok(())
 }
 
-fn known_ones(kind: ConnectorKind, known: &[String]) -> String {
+fn known_programs_hint(kind: ConnectorKind, known: &[String]) -> String {
     match known {
         [] => format!("it has no {kind}s at all"),
         _ => format!("it has {}", known.join(", ")),

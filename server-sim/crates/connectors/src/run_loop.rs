@@ -139,16 +139,16 @@ impl RunLoop {
             self.write().await;
             std::future::pending::<std::convert::Infallible>().await
         };
-        let turn = tokio::select! {
+        let slot = tokio::select! {
             biased;
             () = self.stop_signal.stop.cancelled() => return (Ok(End::Stopped), false),
-            turn = self.context().run_slots.run(&program) => turn,
+            slot = self.context().run_slots.run(&program) => slot,
             never = report_later => match never {},
         };
         self.progress.begin_run();
         self.progress.begin(Activity::Running, |status| status.restarts += u32::from(last_failed));
         let outcome = self.run(definition, program).await;
-        drop(turn);
+        drop(slot);
         // An aborted run may have left a wait reason behind.
         self.progress.waits(None);
         (outcome, self.progress.has_advanced())

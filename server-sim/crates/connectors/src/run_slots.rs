@@ -23,7 +23,7 @@ pub(super) struct RunSlot(#[expect(dead_code, reason = "held, not used")] Vec<Ow
 
 impl RunSlots {
     pub fn new(registry: &Registry) -> RunSlots {
-        let room = |places: usize| Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS)));
+        let room = |permits: usize| Arc::new(Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS)));
         let of_one =
             |program: &Arc<Program>| ((program.kind, program.target.clone()), room(program.max_running));
         RunSlots {
@@ -65,13 +65,13 @@ mod tests {
         let (one, many) = (program("one", 1), program("many", 9));
         let mut registry = Registry::default().with(one.clone()).with(many.clone());
         registry.max_running = 3;
-        let turns = RunSlots::new(&registry);
-        let take = |program| turns.run(program).now_or_never();
+        let slots = RunSlots::new(&registry);
+        let take = |program| slots.run(program).now_or_never();
         let first = take(&one).unwrap();
         assert!(take(&one).is_none(), "one at a time");
         let others = [take(&many).unwrap(), take(&many).unwrap()];
         assert!(take(&many).is_none(), "three at a time in all");
-        assert!(turns.command().now_or_never().is_some(), "commands do not wait for runs");
+        assert!(slots.command().now_or_never().is_some(), "commands do not wait for runs");
         drop(first);
         assert!(take(&one).is_some());
         drop(others);

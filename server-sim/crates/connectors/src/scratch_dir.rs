@@ -15,7 +15,7 @@ pub(super) struct ScratchDir {
     pub folder: TaskFolder,
     pub log: TaskLog,
     /// The command's slot.
-    pub _turn: RunSlot,
+    pub _guard: RunSlot,
 }
 
 impl ScratchDir {

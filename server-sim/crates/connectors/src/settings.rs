@@ -318,8 +318,8 @@ impl Settings {
             primary_key: read
                 .get("primary_key", "the name of a field, or a list of them", names)?
                 .unwrap_or_default(),
-            state_every: read.get("state_every", WORK_LIMIT_SYNTAX, portion)?.unwrap_or_default(),
-            rotate_after: read.get("rotate_after", WORK_LIMIT_SYNTAX, portion)?.unwrap_or_default(),
+            state_every: read.get("state_every", WORK_LIMIT_SYNTAX, work_limit)?.unwrap_or_default(),
+            rotate_after: read.get("rotate_after", WORK_LIMIT_SYNTAX, work_limit)?.unwrap_or_default(),
         };
         settings.check(kind)?;
         Ok(settings)
@@ -394,7 +394,7 @@ fn schema(value: &Value) -> Option<Schema> {
     }
 }
 
-fn portion(value: &Value) -> Option<WorkLimit> {
+fn work_limit(value: &Value) -> Option<WorkLimit> {
     let portion = match value {
         Value::String(_) => WorkLimit { time: Some(units::duration(value)?), ..WorkLimit::default() },
         Value::Object(limits) => {

@@ -65,7 +65,7 @@ impl ConnectorStatus for Status {
             }
             (None, _) => {}
         }
-        if begins_anew(self) {
+        if restarts_from_beginning(self) {
             line += "; no state yet: the next start begins anew";
         }
         if self.restarts > 0 && !matches!(self.activity, Activity::Failed | Activity::Stranded) {
@@ -83,15 +83,15 @@ impl ConnectorStatus for Status {
     }
 
     fn offsets(&self) -> Vec<serde_json::Value> {
-        let places = self.positions.iter().flat_map(|(stream, shards)| {
+        let shard_offsets = self.positions.iter().flat_map(|(stream, shards)| {
             shards.iter().map(move |(shard, position)| offset(stream, *shard, position))
         });
-        places.collect()
+        shard_offsets.collect()
     }
 }
 
 /// Returns whether a restart would deliver the same records again.
-fn begins_anew(status: &Status) -> bool {
+fn restarts_from_beginning(status: &Status) -> bool {
     !status.resumes
         && status.delivered().0 > 0
         && matches!(

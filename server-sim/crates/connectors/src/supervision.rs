@@ -34,21 +34,21 @@ impl Connectors {
     }
 
     /// Returns whether this node can act on the connector. Running it requires its program.
-    fn can_do(&self, definition: &Definition) -> bool {
+    fn can_act_on(&self, definition: &Definition) -> bool {
         let registry = &self.context.registry;
         definition.intent.wanted != DesiredState::Running
             || registry.program(definition.kind, &definition.target).is_ok()
     }
 
     /// Removes the local files of a connector that another node has deleted.
-    async fn tidy_one(&self, name: &str, task: &str) {
+    async fn remove_local_files(&self, name: &str, task: &str) {
         if !tokio::fs::try_exists(self.context.tasks.join(task)).await.unwrap_or(false) {
             return;
         }
         let connector = self.manager.entry(name);
         {
             // The request that holds the lock removes the files, too.
-            let Ok(_turn) = connector.turn.try_lock() else { return };
+            let Ok(_guard) = connector.turn.try_lock() else { return };
             if connector.definition().is_none() {
                 connector.end(Duration::ZERO).await;
                 connector.forget_runs();
@@ -75,12 +75,13 @@ impl Tasks for Connectors {
     async fn take(&self, name: &str) -> Result<()> {
         let connector = self.manager.entry(name);
         // Another request holds the lock.
-        let Ok(_turn) = connector.turn.try_lock() else { return Ok(()) };
-        if !connector.definition().is_some_and(|definition| self.can_do(&definition)) {
+        let Ok(_guard) = connector.turn.try_lock() else { return Ok(()) };
+        if !connector.definition().is_some_and(|definition| self.can_act_on(&definition)) {
             return Ok(());
         }
         let claim = self.manager.take_over(name).await?;
-        let Some(definition) = connector.definition().filter(|one| self.is_to_do(one) && self.can_do(one))
+        let Some(definition) =
+            connector.definition().filter(|one| self.is_to_do(one) && self.can_act_on(one))
         else {
             return Ok(());
         };
@@ -106,7 +107,7 @@ impl Tasks for Connectors {
             before.into_iter().filter(|(task, _)| !known.contains_key(task)).collect()
         };
         for (task, name) in gone {
-            self.tidy_one(&name, &task).await;
+            self.remove_local_files(&name, &task).await;
         }
     }
 }

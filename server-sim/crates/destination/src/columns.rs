@@ -89,11 +89,11 @@ impl Columns {
 
     fn take(&mut self, record: &str, field: &str, value: &str, unknown: &mut Vec<(String, ColumnKind)>) {
         match self.by_field.get(field).and_then(|column| self.values.get_mut(*column)) {
-            Some(place) => {
+            Some(position) => {
                 let plain = json::plain(value);
                 // `plain` is a slice of `record`.
                 let start = plain.as_ptr() as usize - record.as_ptr() as usize;
-                *place = (value != "null").then_some((start, start + plain.len()));
+                *position = (value != "null").then_some((start, start + plain.len()));
             }
             None if value == "null" || unknown.iter().any(|(known, _)| known == field) => {}
             None => {

@@ -269,9 +269,9 @@ mod tests {
         for (found, way) in char::decode_utf16(units.iter().copied()).zip(ways.iter().cycle()) {
             let short = found.as_ref().ok().and_then(|found| "\"\\/\u{8}\u{c}\n\r\t".find(*found));
             match (found, short) {
-                (Ok(_), Some(place)) if *way < 64 => {
+                (Ok(_), Some(position)) if *way < 64 => {
                     json.push('\\');
-                    json.push(char::from(b"\"\\/bfnrt"[place]));
+                    json.push(char::from(b"\"\\/bfnrt"[position]));
                 }
                 (Ok(found), _) if *way < 128 && found >= ' ' && !matches!(found, '"' | '\\') => {
                     json.push(found)

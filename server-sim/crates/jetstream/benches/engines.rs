@@ -139,10 +139,10 @@ where
     let callers = (0..shape.in_flight).map(|caller| {
         let (call, bytes) = (call.clone(), payload(shape.batch, caller + 1));
         tokio::spawn(async move {
-            let (mut turn, mut before, mut counted) = (caller, 0, 0);
+            let (mut round, mut before, mut counted) = (caller, 0, 0);
             loop {
-                call(1 + turn % shape.shards, bytes.clone()).await;
-                turn += shape.in_flight + 1;
+                call(1 + round % shape.shards, bytes.clone()).await;
+                round += shape.in_flight + 1;
                 let now = Instant::now();
                 if now < begin {
                     before += 1;

@@ -79,8 +79,8 @@ async fn compare(nats: &Nats) {
     let mut rates = vec![[const { Vec::new() }; LOADS.len()]; METHODS.len()];
     for round in 0..setting("HSTREAM_BENCH_ROUNDS", 5) as usize {
         for (load, (batch, waiting)) in LOADS.into_iter().enumerate() {
-            for turn in 0..METHODS.len() {
-                let way = (turn + round) % METHODS.len();
+            for iteration in 0..METHODS.len() {
+                let way = (iteration + round) % METHODS.len();
                 rates[way][load].push(measure(nats, METHODS[way], batch, waiting).await);
             }
         }
@@ -223,21 +223,21 @@ impl Lane {
 
     /// Only the last message is answered.
     async fn send_atomic(&self, mut headers: HeaderMap, batches: &[Bytes]) -> PublishAckFuture {
-        let place = |mut headers: HeaderMap, number: usize| {
+        let add_batch_headers = |mut headers: HeaderMap, number: usize| {
             headers.insert("Nats-Batch-Id", self.last.to_string());
             headers.insert("Nats-Batch-Sequence", number.to_string());
             headers
         };
         let (last, others) = batches.split_last().expect("there are batches");
         for (before, batch) in others.iter().enumerate() {
-            let headers = place(std::mem::take(&mut headers), before + 1);
+            let headers = add_batch_headers(std::mem::take(&mut headers), before + 1);
             self.client
                 .publish_with_headers(self.name.clone(), headers, batch.clone())
                 .await
                 .expect("is sent");
         }
         headers.insert("Nats-Batch-Commit", "1");
-        self.send(place(headers, batches.len()), last.clone()).await
+        self.send(add_batch_headers(headers, batches.len()), last.clone()).await
     }
 
     /// Deletes the stream and returns its message count.

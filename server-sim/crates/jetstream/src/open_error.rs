@@ -80,7 +80,7 @@ pub enum OpenError {
     #[error(
         "max_payload of the NATS server {server} is {found} bytes, and batches of --max-record-size need {needed}: set \
          `max_payload: {}` or more in the configuration of every NATS server, or give --max-record-size {}",
-        generous(*needed),
+        rounded_up_size(*needed),
         found.saturating_sub(super::options::FRAME_OVERHEAD)
     )]
     SmallPayload {
@@ -172,6 +172,6 @@ pub enum OpenError {
 }
 
 /// Rounds a size up to the next whole megabyte, in the syntax of the NATS configuration.
-fn generous(needed: usize) -> String {
+fn rounded_up_size(needed: usize) -> String {
     format!("{}MB", (needed >> 20) + 1)
 }

@@ -149,13 +149,17 @@ mod tests {
     use super::*;
     use hstreamdb_proto::api::{BatchHStreamRecords, HStreamRecord};
 
-    fn stored(kind: CompressionType, payloads: &[Bytes], said: u32) -> StoredBatch {
+    fn stored(kind: CompressionType, payloads: &[Bytes], declared_count: u32) -> StoredBatch {
         let records = payloads.iter().map(|payload| HStreamRecord { header: None, payload: payload.clone() });
         let content = Bytes::from(BatchHStreamRecords { records: records.collect() }.encode_to_vec());
         let payload = compress(kind, None, content).unwrap();
-        let record =
-            BatchedRecord { compression_type: kind as i32, publish_time: None, batch_size: said, payload };
-        StoredBatch { lsn: 5, time_ms: 12_345, records: said, bytes: record.encode_to_vec().into() }
+        let record = BatchedRecord {
+            compression_type: kind as i32,
+            publish_time: None,
+            batch_size: declared_count,
+            payload,
+        };
+        StoredBatch { lsn: 5, time_ms: 12_345, records: declared_count, bytes: record.encode_to_vec().into() }
     }
 
     #[tokio::test]

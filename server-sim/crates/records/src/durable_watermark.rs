@@ -68,7 +68,7 @@ mod tests {
         prop_oneof![
             4 => (0..3usize).prop_map(Step::Record),
             2 => (0..3usize).prop_map(Step::Leave),
-            2 => (0..3usize, 0..4usize).prop_map(|(shard, place)| Step::Durable(shard, place)),
+            2 => (0..3usize, 0..4usize).prop_map(|(shard, position)| Step::Durable(shard, position)),
         ]
     }
 
@@ -92,8 +92,8 @@ mod tests {
                     Step::Leave(shard) if !open[shard].is_empty() => {
                         left[shard].push_back(std::mem::take(&mut open[shard]));
                     }
-                    Step::Durable(shard, place) => {
-                        if let Some(batch) = left[shard].remove(place) {
+                    Step::Durable(shard, position) => {
+                        if let Some(batch) = left[shard].remove(position) {
                             watermark.close(batch[0]);
                         }
                     }

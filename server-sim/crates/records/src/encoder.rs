@@ -162,9 +162,9 @@ impl Batch {
     }
 
     /// Returns whether `more` bytes fit within the size limit `most`. An empty batch accepts any record.
-    pub fn has_room(&self, more: usize, most: usize) -> bool {
+    pub fn has_room(&self, more: usize, max: usize) -> bool {
         self.records == 0
-            || (self.len_with(more) <= most.min(MAX_BATCH_BYTES) && self.records < MAX_BATCH_RECORDS)
+            || (self.len_with(more) <= max.min(MAX_BATCH_BYTES) && self.records < MAX_BATCH_RECORDS)
     }
 
     /// Returns the size of the records in bytes.
@@ -287,9 +287,9 @@ mod tests {
                 let payload = Bytes::from(data.clone());
                 expected.push(HStreamRecord { header: Some(header), payload });
             }
-            let most = batch.len_with(0);
+            let max = batch.len_with(0);
             let NewBatch { bytes, records: count, .. } = batch.finish();
-            prop_assert!(bytes.len() <= most);
+            prop_assert!(bytes.len() <= max);
             prop_assert_eq!(count as usize, records.len());
             let stored = BatchedRecord::decode(bytes.clone()).unwrap();
             prop_assert_eq!(stored.batch_size, count);

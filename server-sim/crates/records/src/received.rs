@@ -54,9 +54,9 @@ pub async fn without_head(mut received: ReceivedRecord, first: u32) -> Option<Re
     let count = record.batch_size;
     let rest = move || Unpacked::of(record, count)?.pick(std::slice::from_ref(&(first.min(count)..count)));
     // The semaphore is never closed.
-    let turn = UNPACK_PERMITS.acquire().await.ok();
+    let permit = UNPACK_PERMITS.acquire().await.ok();
     let rest = tokio::task::spawn_blocking(rest).await;
-    drop(turn);
+    drop(permit);
     if let Ok(Ok(rest)) = rest {
         received.record_ids.retain(|id| id.batch_index >= first);
         received.record = Some(rest);

@@ -41,7 +41,7 @@ pub struct Tailer {
     log: Arc<dyn LogStore>,
     limits: ReadLimits,
     shards: Vec<ShardTailer>,
-    turn: usize,
+    next_shard: usize,
     found: VecDeque<TailEvent>,
 }
 
@@ -73,16 +73,16 @@ impl Tailer {
         shards: impl Iterator<Item = (ShardId, Option<(Lsn, u32)>)>,
         limits: ReadLimits,
     ) -> Result<Tailer> {
-        let shards = shards.map(|(shard, place)| {
-            let begun = place.unwrap_or((FIRST_LSN, 0));
+        let shards = shards.map(|(shard, start)| {
+            let begun = start.unwrap_or((FIRST_LSN, 0));
             Ok(ShardTailer {
                 cursor: Cursor::open(&*log, shard, begun.0, None)?,
                 begun,
-                fresh: place.is_none(),
+                fresh: start.is_none(),
             })
         });
         let shards = shards.collect::<Result<_>>()?;
-        Ok(Tailer { log, limits, shards, turn: 0, found: VecDeque::new() })
+        Ok(Tailer { log, limits, shards, next_shard: 0, found: VecDeque::new() })
     }
 
     /// Returns the next event, or `None` if all shards are at their tail.
@@ -122,9 +122,9 @@ impl Tailer {
             if !self.found.is_empty() {
                 break;
             }
-            let Some(shard) = self.shards.get_mut(self.turn) else { break };
+            let Some(shard) = self.shards.get_mut(self.next_shard) else { break };
             shard.read(&*self.log, self.limits, &mut self.found).await?;
-            self.turn = (self.turn + 1) % self.shards.len();
+            self.next_shard = (self.next_shard + 1) % self.shards.len();
         }
         Ok(())
     }

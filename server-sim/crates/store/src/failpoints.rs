@@ -52,7 +52,7 @@ struct ArmedFailpoint {
     call: Call,
     prefix: String,
     reached: oneshot::Sender<()>,
-    turn: oneshot::Receiver<Resume>,
+    resume_signal: oneshot::Receiver<Resume>,
 }
 
 /// The way a paused call resumes.
@@ -74,7 +74,7 @@ enum Resume {
 #[derive(Debug)]
 pub struct Failpoint {
     reached: Option<oneshot::Receiver<()>>,
-    turn: oneshot::Sender<Resume>,
+    resume_signal: oneshot::Sender<Resume>,
 }
 
 /// A write that is still in flight after its call has returned.
@@ -103,12 +103,12 @@ impl Failpoint {
 
     /// Resumes the call.
     pub fn go(self) {
-        let _ = self.turn.send(Resume::On);
+        let _ = self.resume_signal.send(Resume::On);
     }
 
     /// Fails the call as unanswered. Any effect that it already had remains.
     pub fn lose(self) {
-        let _ = self.turn.send(Resume::Unanswered);
+        let _ = self.resume_signal.send(Resume::Unanswered);
     }
 
     /// Fails a [`Call::PutMany`] that paused before writing, and keeps its write to apply later.
@@ -123,7 +123,7 @@ impl Failpoint {
 
     fn late(self, now: bool) -> DelayedWrite {
         let ((land, may_land), (landed, has_landed)) = (oneshot::channel(), oneshot::channel());
-        let _ = self.turn.send(Resume::DelayedWrite { now, land: may_land, landed });
+        let _ = self.resume_signal.send(Resume::DelayedWrite { now, land: may_land, landed });
         DelayedWrite { land, landed: has_landed }
     }
 }
@@ -151,21 +151,23 @@ impl FailpointStore {
 
     /// Pauses the next call of this kind on a key that starts with `prefix`.
     pub fn stop(&self, when: When, call: Call, prefix: &str) -> Failpoint {
-        let ((reached, was_reached), (turn, its_turn)) = (oneshot::channel(), oneshot::channel());
-        let stop = ArmedFailpoint { when, call, prefix: prefix.to_owned(), reached, turn: its_turn };
+        let ((reached, was_reached), (resume_signal, resume_receiver)) =
+            (oneshot::channel(), oneshot::channel());
+        let stop =
+            ArmedFailpoint { when, call, prefix: prefix.to_owned(), reached, resume_signal: resume_receiver };
         self.stops.lock().push(stop);
-        Failpoint { reached: Some(was_reached), turn }
+        Failpoint { reached: Some(was_reached), resume_signal }
     }
 
     async fn at(&self, when: When, call: Call, key: &str) -> Result<()> {
-        match self.turn(when, call, key).await {
+        match self.resume_signal(when, call, key).await {
             Resume::On => Ok(()),
             Resume::Unanswered => Err(unanswered()),
             Resume::DelayedWrite { .. } => panic!("only `put_many` can be delayed, before it writes"),
         }
     }
 
-    async fn turn(&self, when: When, call: Call, key: &str) -> Resume {
+    async fn resume_signal(&self, when: When, call: Call, key: &str) -> Resume {
         let stop = {
             let mut stops = self.stops.lock();
             let at = stops
@@ -175,7 +177,7 @@ impl FailpointStore {
         };
         let Some(stop) = stop else { return Resume::On };
         let _ = stop.reached.send(());
-        stop.turn.await.unwrap_or(Resume::On)
+        stop.resume_signal.await.unwrap_or(Resume::On)
     }
 }
 
@@ -208,7 +210,7 @@ impl MetaStore for FailpointStore {
 
     async fn put_many(&self, values: Vec<(String, Bytes)>, guard: Option<Guard>) -> Result<Written> {
         let first = values.first().map(|(key, _)| key.clone()).unwrap_or_default();
-        match self.turn(When::Before, Call::PutMany, &first).await {
+        match self.resume_signal(When::Before, Call::PutMany, &first).await {
             Resume::On => {}
             Resume::Unanswered => return Err(unanswered()),
             Resume::DelayedWrite { now, land, landed } => {

@@ -15,32 +15,32 @@ pub(super) struct Gate {
     name: &'static str,
     timeout: Duration,
     /// Number of state changes. Even means open.
-    turns: AtomicU64,
-    turned: watch::Sender<u64>,
+    transitions: AtomicU64,
+    changed: watch::Sender<u64>,
 }
 
-fn open(turns: u64) -> bool {
-    turns.is_multiple_of(2)
+fn open(transitions: u64) -> bool {
+    transitions.is_multiple_of(2)
 }
 
 impl Gate {
     pub(super) fn new(name: &'static str, timeout: Duration) -> Arc<Self> {
-        Arc::new(Gate { name, timeout, turns: AtomicU64::new(0), turned: watch::Sender::new(0) })
+        Arc::new(Gate { name, timeout, transitions: AtomicU64::new(0), changed: watch::Sender::new(0) })
     }
 
     pub(super) fn is_open(&self) -> bool {
-        open(self.turns.load(Ordering::Acquire))
+        open(self.transitions.load(Ordering::Acquire))
     }
 
     /// Opens or closes the gate. Idempotent.
-    pub(super) fn turn(&self, to_open: bool) {
-        self.turned.send_if_modified(|turns| {
-            let turn = open(*turns) != to_open;
-            if turn {
-                *turns += 1;
-                self.turns.store(*turns, Ordering::Release);
+    pub(super) fn set_open(&self, to_open: bool) {
+        self.changed.send_if_modified(|transitions| {
+            let must_change = open(*transitions) != to_open;
+            if must_change {
+                *transitions += 1;
+                self.transitions.store(*transitions, Ordering::Release);
             }
-            turn
+            must_change
         });
     }
 
@@ -50,17 +50,17 @@ impl Gate {
     /// Returns [`StoreError::Unreachable`] after the timeout, or the call's own error.
     pub(super) async fn through<T>(&self, what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
         let deadline = Instant::now() + self.timeout;
-        let mut turned = self.turned.subscribe();
-        let mut now = *turned.borrow_and_update();
+        let mut changed = self.changed.subscribe();
+        let mut now = *changed.borrow_and_update();
         if !open(now) {
-            now = match timeout_at(deadline, turned.wait_for(|turns| open(*turns))).await {
-                Ok(Ok(turns)) => *turns,
+            now = match timeout_at(deadline, changed.wait_for(|transitions| open(*transitions))).await {
+                Ok(Ok(transitions)) => *transitions,
                 _ => return Err(self.unreachable(what, "nothing of it was sent")),
             };
         }
         tokio::select! {
             biased;
-            _ = turned.wait_for(|turns| *turns != now) => {}
+            _ = changed.wait_for(|transitions| *transitions != now) => {}
             answer = call => return answer,
         }
         sleep_until(deadline).await;
@@ -82,16 +82,16 @@ impl Gate {
 #[derive(Debug)]
 pub(super) struct GateWatch {
     gate: Arc<Gate>,
-    turned: watch::Receiver<u64>,
+    changed: watch::Receiver<u64>,
     /// Number of state changes at the last [`GateWatch::was_cut`].
-    turns: u64,
+    transitions: u64,
 }
 
 impl GateWatch {
     pub(super) fn new(gate: &Arc<Gate>) -> Self {
-        let mut turned = gate.turned.subscribe();
-        let turns = *turned.borrow_and_update();
-        GateWatch { gate: Arc::clone(gate), turned, turns }
+        let mut changed = gate.changed.subscribe();
+        let transitions = *changed.borrow_and_update();
+        GateWatch { gate: Arc::clone(gate), changed, transitions }
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -99,25 +99,25 @@ impl GateWatch {
     }
 
     /// Returns whether the gate has changed since the last [`GateWatch::was_cut`].
-    pub(super) fn has_turned(&self) -> bool {
-        self.gate.turns.load(Ordering::Acquire) != self.turns
+    pub(super) fn has_changed(&self) -> bool {
+        self.gate.transitions.load(Ordering::Acquire) != self.transitions
     }
 
     /// Returns whether the gate has changed since the last call.
     pub(super) fn was_cut(&mut self) -> bool {
-        let now = self.gate.turns.load(Ordering::Acquire);
-        std::mem::replace(&mut self.turns, now) != now
+        let now = self.gate.transitions.load(Ordering::Acquire);
+        std::mem::replace(&mut self.transitions, now) != now
     }
 
     /// Waits until the gate is open. This method is cancel safe.
     pub(super) async fn opened(&mut self) {
         // The sender is in `gate`.
-        let _ = self.turned.wait_for(|turns| open(*turns)).await;
+        let _ = self.changed.wait_for(|transitions| open(*transitions)).await;
     }
 
     /// Waits until the gate has changed since the last [`GateWatch::was_cut`]. This method is cancel safe.
-    pub(super) async fn turned(&mut self) {
-        let last = self.turns;
-        let _ = self.turned.wait_for(|turns| *turns != last).await;
+    pub(super) async fn changed(&mut self) {
+        let last = self.transitions;
+        let _ = self.changed.wait_for(|transitions| *transitions != last).await;
     }
 }

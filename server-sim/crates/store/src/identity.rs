@@ -124,14 +124,14 @@ mod tests {
     async fn a_copy_has_an_identity_of_its_own_once_it_was_given_a_name() {
         let store = open(&FaultDisk::new()).await;
         let meta = store.meta();
-        let told = async |copy| StoreId::for_clients(&*meta, copy).await.unwrap();
-        let original = told(None).await;
+        let reported = async |copy| StoreId::for_clients(&*meta, copy).await.unwrap();
+        let original = reported(None).await;
         assert_eq!(original, StoreId::of(&*meta).await.unwrap());
-        let nodes = (0..8).map(|_| told(Some("staging")));
+        let nodes = (0..8).map(|_| reported(Some("staging")));
         let copies = futures::future::join_all(nodes).await;
         assert!(copies.iter().all(|copy| *copy == copies[0] && *copy != original), "{copies:?}");
-        assert_eq!(told(None).await, copies[0], "the store remembers it");
-        let copy_of_the_copy = told(Some("tests")).await;
+        assert_eq!(reported(None).await, copies[0], "the store remembers it");
+        let copy_of_the_copy = reported(Some("tests")).await;
         assert!(copy_of_the_copy != copies[0] && copy_of_the_copy != original);
         assert_eq!(StoreId::of(&*meta).await.unwrap(), original, "nodes still know their store");
     }

@@ -138,7 +138,7 @@ impl MetaWatch {
             }
             tokio::select! {
                 biased;
-                () = gate.turned() => {}
+                () = gate.changed() => {}
                 next = next_of(&mut self.changes) => return next,
             }
         }
@@ -170,7 +170,7 @@ impl MetaWatch {
     pub fn has_pending(&self) -> bool {
         match &self.gate {
             Some(gate) if !gate.is_open() => false,
-            Some(gate) if gate.has_turned() => true,
+            Some(gate) if gate.has_changed() => true,
             _ => self.sent.load(Ordering::Acquire) != self.taken,
         }
     }
@@ -183,7 +183,7 @@ impl MetaWatch {
 
     /// Returns whether the watch is connected and has not been cut since it was last polled.
     pub(super) fn is_open(&self) -> bool {
-        self.gate.as_ref().is_none_or(|gate| gate.is_open() && !gate.has_turned())
+        self.gate.as_ref().is_none_or(|gate| gate.is_open() && !gate.has_changed())
     }
 }
 

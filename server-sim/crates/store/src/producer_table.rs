@@ -80,8 +80,8 @@ impl Forgotten {
         self.order.retain(|other| *other != id);
     }
 
-    fn keep(&mut self, most: usize) {
-        while self.order.len() > most {
+    fn keep(&mut self, max: usize) {
+        while self.order.len() > max {
             if let Some(oldest) = self.order.pop_front() {
                 self.epochs.remove(&oldest);
             }
@@ -211,8 +211,8 @@ impl ProducerTable {
         }
         if window.len() == window.capacity() {
             // Doubling the capacity would exceed the maximum window size.
-            let most = PRODUCER_WINDOW as usize + 1;
-            window.reserve_exact(window.len().clamp(2, most.saturating_sub(window.len()).max(2)));
+            let max = PRODUCER_WINDOW as usize + 1;
+            window.reserve_exact(window.len().clamp(2, max.saturating_sub(window.len()).max(2)));
         }
         window.push_back(KnownBatch { sequence: stamp.sequence, lsn, records, time_ms });
     }
@@ -343,12 +343,12 @@ mod tests {
 
     /// Checks a stamp and, if it is accepted, records it with LSN 1000 + sequence.
     fn offer(table: &mut ProducerTable, stamp: ProducerStamp, now: u64) -> Result<StampOutcome, StampError> {
-        let verdict = table.check(&stamp, &LIMITS, now)?;
-        if verdict == StampOutcome::Store {
+        let stamp_outcome = table.check(&stamp, &LIMITS, now)?;
+        if stamp_outcome == StampOutcome::Store {
             table.record(&stamp, 1000 + stamp.sequence, 3, now);
             table.shrink(&LIMITS, now);
         }
-        Ok(verdict)
+        Ok(stamp_outcome)
     }
 
     #[test]
@@ -485,8 +485,8 @@ mod tests {
                     _ => stamp(id, epoch, next.saturating_sub(back / 2)),
                 };
                 let key = (id, stamp.epoch, stamp.sequence);
-                let verdict = table.check(&stamp, &LIMITS, now);
-                match verdict {
+                let stamp_outcome = table.check(&stamp, &LIMITS, now);
+                match stamp_outcome {
                     Ok(StampOutcome::Store) => {
                         let known = KnownBatch { sequence: stamp.sequence, lsn: 1000 + step, records: 1, time_ms: now };
                         prop_assert_eq!(stored.insert(key, known), None, "{:?} is stored twice", stamp);
@@ -522,8 +522,8 @@ mod tests {
             }
             let mut bytes = Vec::new();
             table.encode(&mut bytes);
-            for (place, byte) in damage {
-                *place.get_mut(&mut bytes) = byte;
+            for (position, byte) in damage {
+                *position.get_mut(&mut bytes) = byte;
             }
             for bytes in [&bytes[..], &bytes[..cut.index(bytes.len())]] {
                 if let Some(read) = ProducerTable::decode(&mut &*bytes) {

@@ -52,7 +52,7 @@ impl TailWatch {
             }
             tokio::select! {
                 biased;
-                () = gate.turned() => {}
+                () = gate.changed() => {}
                 moved = self.tail.changed() => return moved.map_err(|_| TailClosed),
             }
         }

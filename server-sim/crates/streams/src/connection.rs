@@ -94,9 +94,9 @@ impl ListenSocket {
             let Some(room) = threshold.room.take() else {
                 // Close the socket so that the client fails fast instead of waiting in the backlog.
                 if let Some(times) = threshold.full.due() {
-                    let most = threshold.room.capacity();
+                    let max = threshold.room.capacity();
                     tracing::warn!(
-                        "all {most} connections are taken, and a new one was closed at once: raise --max-connections \
+                        "all {max} connections are taken, and a new one was closed at once: raise --max-connections \
                          or check which clients hold them{times}"
                     );
                 }

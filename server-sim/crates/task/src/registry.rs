@@ -82,7 +82,7 @@ impl<T: TaskHandle> TaskRegistry<T> {
         let all = self.all();
         let ended = all.iter().map(async |task| {
             // A request may hold the lock for longer. A run that it starts later ends at once.
-            let _turn = timeout_at(deadline, task.turn().lock()).await;
+            let _guard = timeout_at(deadline, task.turn().lock()).await;
             task.end(deadline.saturating_duration_since(Instant::now())).await;
         });
         join_all(ended).await;

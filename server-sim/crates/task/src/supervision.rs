@@ -72,7 +72,7 @@ pub async fn supervise<T: Tasks>(
 
 async fn take<T: Tasks>(tasks: Arc<T>, name: String, room: Arc<Semaphore>) {
     // The semaphore is never closed.
-    let _place = room.acquire().await;
+    let _permit = room.acquire().await;
     let taken = async {
         let ownership = tasks.ownership();
         if ownership.owner_of(T::KIND, &name).await? == ownership.me() {

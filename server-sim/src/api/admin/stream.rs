@@ -63,7 +63,7 @@ impl Stream {
                     .map(|_| CommandOutput::ok())
             }
             Stream::Check => {
-                let rows = node.copy_notices().into_iter().map(|notice| {
+                let rows = node.replica_warnings().into_iter().map(|notice| {
                     let streams = notice.streams.len().to_string();
                     [if notice.is_reachable { "Yes" } else { "No" }.to_owned(), streams, notice.text]
                 });

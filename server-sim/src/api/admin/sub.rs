@@ -49,7 +49,7 @@ pub(super) enum Sub {
         force: bool,
     },
     #[command(flatten)]
-    Beyond(SubExtension),
+    Extension(SubExtension),
     /// Delete all subscriptions
     #[command(name = "deleteall")]
     DeleteAll {
@@ -97,7 +97,7 @@ impl Sub {
                     .await
                     .map(|_| CommandOutput::ok())
             }
-            Sub::Beyond(command) => command.run(node).await,
+            Sub::Extension(command) => command.run(node).await,
             Sub::Describe { id } => {
                 let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
                 Ok(describe(node, [subscriptions.get(&id)?]))

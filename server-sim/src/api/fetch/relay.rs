@@ -30,7 +30,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 type Relayed = Result<(StreamingFetchResponse, Charge), Status>;
 
 pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Response<Responses>, Status> {
-    let place = node.peers.place().ok_or_else(|| {
+    let permit = node.peers.place().ok_or_else(|| {
         unavailable(
             "this node is at its limit of relayed consumers; look the subscription up and call its node",
         )
@@ -61,7 +61,7 @@ pub(super) async fn relay(node: &Access, owner: NodeId, call: Call) -> Result<Re
         keys.insert(metadata::SUBSCRIPTION_OWNER, direct);
     }
     let (sender, receiver) = mpsc::channel(1);
-    background::spawn(pass_back(owner, messages, broken, sender, place));
+    background::spawn(pass_back(owner, messages, broken, sender, permit));
     let mut response = Response::new(responses(receiver));
     *response.metadata_mut() = keys;
     Ok(response)
@@ -93,7 +93,7 @@ async fn pass_back(
     mut messages: Streaming<StreamingFetchResponse>,
     broken: CancellationToken,
     sender: mpsc::Sender<Relayed>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 ) {
     let pass = async {
         loop {

@@ -47,8 +47,8 @@ pub(super) struct ClusterStats {
 /// One node's statistics, or the reason why they are missing.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum NodeReport {
-    Figures(NodeSummary),
-    Nothing(String),
+    Statistics(NodeSummary),
+    Unavailable(String),
 }
 
 /// Summary statistics of one node.
@@ -65,7 +65,7 @@ pub(super) struct NodeSummary {
 
 impl StatsCache {
     /// Returns the current statistics, skipping nodes that are down.
-    pub(super) async fn figures(&self, node: &Access, caller: &Caller) -> Arc<ClusterStats> {
+    pub(super) async fn cluster_stats(&self, node: &Access, caller: &Caller) -> Arc<ClusterStats> {
         // Concurrent requests wait here and reuse the first one's result.
         let mut last = self.last.lock().await;
         if let Some((when, seen)) = &*last
@@ -108,12 +108,12 @@ pub(super) async fn fetch_report(
     let server = Principal::new("console", Rights::ALL);
     attach_identity(node, member.id, member.internal, &server, request.metadata_mut())?;
     match timeout(NODE_TIMEOUT, client.get_figures(request)).await {
-        Ok(Ok(figures)) => Ok(figures.into_inner()),
+        Ok(Ok(statistics)) => Ok(statistics.into_inner()),
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            Err(format!("its release {} is too old for that", member.version))
+            Err(format!("its version {} does not report statistics", member.version))
         }
         Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err("it does not answer".to_owned()),
+        Err(_) => Err("it does not respond".to_owned()),
     }
 }
 
@@ -121,9 +121,9 @@ impl ClusterStats {
     fn add(&mut self, id: NodeId, report: Result<Figures, String>) {
         let Figures { streams, subscriptions, connectors, up_ms, is_read_only, log_bytes, free_bytes } =
             match report {
-                Ok(figures) => figures,
+                Ok(statistics) => statistics,
                 Err(why) => {
-                    self.nodes.insert(id, NodeReport::Nothing(why));
+                    self.nodes.insert(id, NodeReport::Unavailable(why));
                     return;
                 }
             };
@@ -134,7 +134,7 @@ impl ClusterStats {
             all.id = stream.id;
             add(all, stream);
         }
-        let figures = NodeSummary {
+        let statistics = NodeSummary {
             traffic,
             subscriptions: subscriptions.len(),
             connectors: connectors.len(),
@@ -143,17 +143,19 @@ impl ClusterStats {
             log_bytes,
             free_bytes,
         };
-        self.nodes.insert(id, NodeReport::Figures(figures));
-        let subscriptions = subscriptions.into_iter().map(|figures| (figures.id.clone(), (id, figures)));
+        self.nodes.insert(id, NodeReport::Statistics(statistics));
+        let subscriptions =
+            subscriptions.into_iter().map(|statistics| (statistics.id.clone(), (id, statistics)));
         self.subscriptions.extend(subscriptions);
-        self.connectors.extend(connectors.into_iter().map(|figures| (figures.name.clone(), figures)));
+        self.connectors
+            .extend(connectors.into_iter().map(|statistics| (statistics.name.clone(), statistics)));
     }
 
     /// Sums the traffic of the streams whose id passes `is_seen`.
     pub(super) fn traffic(&self, is_seen: impl Fn(u64) -> bool) -> StreamFigures {
         let mut sum = StreamFigures::default();
-        let figures = self.streams.values().filter(|stream| is_seen(stream.id));
-        figures.for_each(|stream| add(&mut sum, stream));
+        let statistics = self.streams.values().filter(|stream| is_seen(stream.id));
+        statistics.for_each(|stream| add(&mut sum, stream));
         sum
     }
 }
@@ -180,12 +182,14 @@ mod tests {
         let report = |streams| Ok(Figures { streams, ..Figures::default() });
         seen.add(NodeId(1), report(vec![stream(7, 2.0), stream(8, 1.0)]));
         seen.add(NodeId(2), report(vec![stream(7, 3.0)]));
-        seen.add(NodeId(3), Err("it does not answer".into()));
+        seen.add(NodeId(3), Err("it does not respond".into()));
         assert_eq!((seen.streams[&7].id, seen.streams[&7].records_in), (7, 5.0));
         assert_eq!((seen.traffic(|_| true).records_in, seen.traffic(|_| true).bytes_out), (6.0, 3.0));
         assert_eq!(seen.traffic(|id| id == 8).records_in, 1.0);
-        assert_eq!(seen.nodes[&NodeId(3)], NodeReport::Nothing("it does not answer".into()));
-        let NodeReport::Figures(second) = &seen.nodes[&NodeId(2)] else { panic!("it has told them") };
+        assert_eq!(seen.nodes[&NodeId(3)], NodeReport::Unavailable("it does not respond".into()));
+        let NodeReport::Statistics(second) = &seen.nodes[&NodeId(2)] else {
+            panic!("the node has reported statistics")
+        };
         assert_eq!(second.traffic.records_in, 3.0);
     }
 }

@@ -100,8 +100,8 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         let report = seen.nodes.get(&member.id);
         let (mut shown, id) = (Node::of(member), member.id);
         match report {
-            Some(NodeReport::Figures(figures)) => shown.fill(figures),
-            Some(NodeReport::Nothing(why)) => shown.missing = Some(why.clone()),
+            Some(NodeReport::Statistics(statistics)) => shown.fill(statistics),
+            Some(NodeReport::Unavailable(why)) => shown.missing = Some(why.clone()),
             None if members.is_gone(id) => {}
             None => shown.missing = Some("it has just joined".to_owned()),
         }
@@ -120,7 +120,7 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         connectors: connectors.as_ref().map(Vec::len),
         queries: queries.as_ref().map(Vec::len),
         traffic: Traffic::of(&seen.traffic(|id| streams.contains(&id))),
-        missing_copies: node.copy_notices().into_iter().map(MissingReplicas::from).collect(),
+        missing_copies: node.replica_warnings().into_iter().map(MissingReplicas::from).collect(),
         failed_connectors: failed(&connectors.unwrap_or_default(), &seen),
         failed_queries: aborted(&rows),
         slow_queries: slow(&rows, now_ms()),
@@ -164,14 +164,14 @@ impl Node {
         }
     }
 
-    fn fill(&mut self, figures: &NodeSummary) {
-        self.up_ms = Some(figures.up_ms);
-        self.traffic = Some(Traffic::of(&figures.traffic));
-        self.subscriptions = Some(figures.subscriptions);
-        self.connectors = Some(figures.connectors);
-        self.is_read_only = figures.is_read_only;
-        self.log_bytes = Some(figures.log_bytes);
-        self.free_bytes = figures.free_bytes;
+    fn fill(&mut self, statistics: &NodeSummary) {
+        self.up_ms = Some(statistics.up_ms);
+        self.traffic = Some(Traffic::of(&statistics.traffic));
+        self.subscriptions = Some(statistics.subscriptions);
+        self.connectors = Some(statistics.connectors);
+        self.is_read_only = statistics.is_read_only;
+        self.log_bytes = Some(statistics.log_bytes);
+        self.free_bytes = statistics.free_bytes;
     }
 }
 
@@ -237,7 +237,7 @@ fn waiting(is_seen: impl Fn(&str) -> bool, seen: &ClusterStats, now_ms: u64) -> 
     waiting.sort_unstable_by_key(|subscription| (subscription.oldest_ms, &subscription.id));
     let first = waiting.iter().take(MAX_NAMED_ALERTS).map(|subscription| Alert {
         name: subscription.id.clone(),
-        why: "no consumer reads it".to_owned(),
+        why: "no consumer is attached".to_owned(),
         records: subscription.records_behind,
         since_ms: Some(subscription.oldest_ms),
     });
@@ -256,14 +256,14 @@ mod tests {
         for (id, oldest_ms, consumer_count) in
             [("new", 950_000, 0), ("old", 10, 0), ("older", 5, 0), ("read", 1, 2), ("done", 0, 0)]
         {
-            let figures = SubscriptionFigures {
+            let statistics = SubscriptionFigures {
                 id: id.into(),
                 oldest_ms,
                 consumer_count,
                 records_behind: 3,
                 ..Default::default()
             };
-            seen.subscriptions.insert(id.into(), (NodeId(1), figures));
+            seen.subscriptions.insert(id.into(), (NodeId(1), statistics));
         }
         let found = waiting(|_| true, &seen, 1_000_000);
         let names: Vec<_> = found.first.iter().map(|trouble| trouble.name.as_str()).collect();

@@ -116,7 +116,7 @@ pub(super) async fn newest(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     // The semaphore is never closed.
-    let _turn = console.reads.acquire().await.ok();
+    let _guard = console.reads.acquire().await.ok();
     let bytes = MAX_LIST_BYTES / ends.len().max(1);
     let read = stream::iter(ends).map(|(shard, _)| async move {
         let batches = newest_batches(&**log, shard, MAX_RECORDS as u64, bytes).await?;
@@ -167,7 +167,7 @@ pub(super) async fn show(
     let resources = node.shard(Right::Read, id.shard_id).map_err(|error| problem(&error))?;
     let Resources { streams, uncounted_log: log, .. } = resources;
     let gone = || Problem::not_found("this record is gone: trimmed, past its stream's retention, or deleted");
-    let _turn = console.reads.acquire().await.ok();
+    let _guard = console.reads.acquire().await.ok();
     let limits = ReadLimits { max_batches: 1, max_bytes: 1 };
     let read = async {
         match log.read(id.shard_id, id.batch_id, limits).await {
@@ -279,15 +279,18 @@ mod tests {
     use bytes::Bytes;
     use hstreamdb_proto::api::{BatchHStreamRecords, HStreamRecordHeader};
 
-    fn stored(payloads: &[&[u8]], said: u32) -> StoredBatch {
+    fn stored(payloads: &[&[u8]], declared_count: u32) -> StoredBatch {
         let record = |payload: &&[u8]| HStreamRecord {
             header: Some(HStreamRecordHeader { flag: 1, key: "k".into(), ..Default::default() }),
             payload: Bytes::copy_from_slice(payload),
         };
         let records = BatchHStreamRecords { records: payloads.iter().map(record).collect() };
-        let batch =
-            BatchedRecord { batch_size: said, payload: records.encode_to_vec().into(), ..Default::default() };
-        StoredBatch { lsn: 5, time_ms: 9, records: said, bytes: batch.encode_to_vec().into() }
+        let batch = BatchedRecord {
+            batch_size: declared_count,
+            payload: records.encode_to_vec().into(),
+            ..Default::default()
+        };
+        StoredBatch { lsn: 5, time_ms: 9, records: declared_count, bytes: batch.encode_to_vec().into() }
     }
 
     fn texts(batch: &StoredBatch, limit: usize) -> Vec<(String, Kind, String)> {

@@ -26,8 +26,8 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn of(figures: &StreamFigures) -> Traffic {
-        let StreamFigures { records_in, bytes_in, records_out, bytes_out, failures, .. } = *figures;
+    pub(super) fn of(statistics: &StreamFigures) -> Traffic {
+        let StreamFigures { records_in, bytes_in, records_out, bytes_out, failures, .. } = *statistics;
         Traffic { records_in, bytes_in, records_out, bytes_out, failures }
     }
 }

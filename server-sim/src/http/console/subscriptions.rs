@@ -47,16 +47,16 @@ pub(super) struct Row {
 
 impl Row {
     fn new(id: String, stream: Option<String>, report: Option<&(NodeId, SubscriptionFigures)>) -> Row {
-        let figures = report.map(|(_, figures)| figures);
+        let statistics = report.map(|(_, statistics)| statistics);
         Row {
             id,
             stream,
             node: report.map(|(node, _)| node.0),
-            records_behind: figures.map(|figures| figures.records_behind),
-            oldest_ms: figures.map(|figures| figures.oldest_ms).filter(|oldest_ms| *oldest_ms > 0),
-            records_out: figures.map_or(0.0, |figures| figures.records_out),
-            acks: figures.map_or(0.0, |figures| figures.acks),
-            consumers: figures.map_or(0, |figures| figures.consumer_count),
+            records_behind: statistics.map(|statistics| statistics.records_behind),
+            oldest_ms: statistics.map(|statistics| statistics.oldest_ms).filter(|oldest_ms| *oldest_ms > 0),
+            records_out: statistics.map_or(0.0, |statistics| statistics.records_out),
+            acks: statistics.map_or(0.0, |statistics| statistics.acks),
+            consumers: statistics.map_or(0, |statistics| statistics.consumer_count),
         }
     }
 }
@@ -142,12 +142,14 @@ pub(super) async fn show(
         let owner = async { Ok(node.ownership.owner_of(Kind::Subscription, &id).await?) };
         let owner = with_store_timeout(owner).await.map_err(|problem| problem.message)?;
         let members = node.members();
-        let member = members.get(owner).ok_or_else(|| format!("node {owner} is gone"))?;
+        let member = members.get(owner).ok_or_else(|| format!("node {owner} has left the cluster"))?;
         let question = FiguresRequest { subscription: id.clone() };
         let report = fetch_report(&node, member, &caller, question).await;
-        let figures = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
-        let figures = figures.subscriptions.into_iter().next();
-        figures.map(|figures| (owner, figures)).ok_or_else(|| format!("node {owner} does not know it"))
+        let statistics = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
+        let statistics = statistics.subscriptions.into_iter().next();
+        statistics
+            .map(|statistics| (owner, statistics))
+            .ok_or_else(|| format!("node {owner} does not report this subscription"))
     };
     let (report, missing) = match report.await {
         Ok(report) => (Some(report), None),
@@ -155,7 +157,7 @@ pub(super) async fn show(
     };
     let row = Row::new(id, stream_name(&node, &definition), report.as_ref());
     let (consumers, shards) =
-        report.map(|(_, figures)| (figures.consumers, figures.shards)).unwrap_or_default();
+        report.map(|(_, statistics)| (statistics.consumers, statistics.shards)).unwrap_or_default();
     let consumers = consumers.into_iter().map(|consumer| Consumer {
         name: consumer.name,
         uri: consumer.uri,
@@ -186,8 +188,8 @@ mod tests {
     #[test]
     fn the_subscription_that_waits_longest_is_the_largest() {
         let row = |(id, oldest_ms, records_behind): (&str, u64, u64)| {
-            let figures = SubscriptionFigures { oldest_ms, records_behind, ..Default::default() };
-            Row::new(id.into(), None, Some(&(NodeId(1), figures)))
+            let statistics = SubscriptionFigures { oldest_ms, records_behind, ..Default::default() };
+            Row::new(id.into(), None, Some(&(NodeId(1), statistics)))
         };
         let order = |by| {
             let mut rows: Vec<Row> =

@@ -32,7 +32,7 @@ impl FromRequestParts<HttpContext> for View {
         let caller = Extension::<Caller>::from_request_parts(parts, context).await;
         let Extension(caller) = caller.map_err(|error| absent(&error))?;
         let node = node.for_caller(caller.principal.clone());
-        let seen = console.cluster.figures(&node, &caller).await;
+        let seen = console.cluster.cluster_stats(&node, &caller).await;
         Ok(View { node, console, seen })
     }
 }

@@ -7,37 +7,41 @@ use std::fmt;
 
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let node = &snapshot.node;
-    let figures = node.as_server().log.figures();
+    let statistics = node.as_server().log.figures();
     page.gauge(
         "hstream_log_writable",
         "1 while the log accepts appends. After a failed write it is read-only until the node restarts.",
-        i64::from(figures.is_writable),
+        i64::from(statistics.is_writable),
     )?;
     page.gauge(
         "hstream_log_bytes",
         "Size of the log in bytes; with NATS, of the whole account including all replicas.",
-        figures.bytes,
+        statistics.bytes,
     )?;
     page.gauge(
         "hstream_log_live_bytes",
         "Bytes of batches that can still be read; 0 over NATS.",
-        figures.live_bytes,
+        statistics.live_bytes,
     )?;
-    page.gauge("hstream_log_segments", "Segment files of the log; 0 over NATS.", figures.segments)?;
+    page.gauge("hstream_log_segments", "Segment files of the log; 0 over NATS.", statistics.segments)?;
     page.gauge(
         "hstream_log_damaged_segments",
         "Segment files that are partly unreadable.",
-        figures.damaged_segments,
+        statistics.damaged_segments,
     )?;
     page.gauge(
         "hstream_log_free_bytes",
         "Bytes that can still be appended: free space on the disk or in the NATS account, minus the reserve; +Inf \
          without a limit.",
-        figures.free_bytes.map_or(f64::INFINITY, |free| free as f64),
+        statistics.free_bytes.map_or(f64::INFINITY, |free| free as f64),
     )?;
-    page.gauge("hstream_log_queued_bytes", "Bytes in the write queue.", figures.queued_bytes)?;
-    page.gauge("hstream_log_queue_max_bytes", "Capacity of the write queue in bytes.", figures.queue_bytes)?;
-    let syncs = figures.syncs.unwrap_or_else(crate::store::sync_times);
+    page.gauge("hstream_log_queued_bytes", "Bytes in the write queue.", statistics.queued_bytes)?;
+    page.gauge(
+        "hstream_log_queue_max_bytes",
+        "Capacity of the write queue in bytes.",
+        statistics.queue_bytes,
+    )?;
+    let syncs = statistics.syncs.unwrap_or_else(crate::store::sync_times);
     page.histogram(
         "hstream_log_sync_seconds",
         "Duration of log syncs to disk; not recorded with NATS.",

@@ -66,7 +66,7 @@ async fn scrape(
         return Err(Problem::new(StatusCode::FORBIDDEN, &refused.to_string()));
     }
     // Serialise scrapes: concurrent ones would only slow each other down.
-    let _turn = scrapes.turn.lock().await;
+    let _guard = scrapes.lock.lock().await;
     let (began, format) = (Instant::now(), Format::asked_for(&headers));
     let snapshot = Snapshot::take(node, context.memory, scrapes.clone()).await;
     let text = tokio::task::spawn_blocking(move || {

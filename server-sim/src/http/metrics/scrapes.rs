@@ -8,7 +8,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(super) struct Scrapes {
     /// Held by the running scrape.
-    pub(super) turn: tokio::sync::Mutex<()>,
+    pub(super) lock: tokio::sync::Mutex<()>,
     pub(super) count: AtomicU64,
     /// In milliseconds.
     pub(super) took: Buckets,
@@ -17,7 +17,7 @@ pub(super) struct Scrapes {
 impl Default for Scrapes {
     fn default() -> Self {
         let took = Buckets::new((0..10).map(|ten| f64::from(ten * 10)));
-        Scrapes { turn: tokio::sync::Mutex::default(), count: AtomicU64::new(0), took }
+        Scrapes { lock: tokio::sync::Mutex::default(), count: AtomicU64::new(0), took }
     }
 }
 

@@ -139,8 +139,8 @@ impl Calls {
         }
         let unreached = |why: &str| {
             let member = node.members().get(id).map(|member| member.advertised.main.to_string());
-            let place = member.map(|address| format!(" at {address}")).unwrap_or_default();
-            let text = format!("node {id}{place} serves this, and {why}");
+            let location = member.map(|address| format!(" at {address}")).unwrap_or_default();
+            let text = format!("node {id}{location} serves this, and {why}");
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, &text)
         };
         let Some(internal) = node.members().get(id).map(|member| member.internal) else {

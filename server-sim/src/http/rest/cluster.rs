@@ -165,7 +165,7 @@ async fn get_stats(
     let asked = futures::stream::iter(nodes).map(ask).buffered(MAX_CONCURRENT_NODE_CALLS);
     let tables = asked.collect::<Vec<_>>().await.into_iter().collect::<Result<Vec<_>, Problem>>()?;
     Ok(Json(match category {
-        Category::ServerHistogram => Rows::side_by_side(tables),
+        Category::ServerHistogram => Rows::concat_nodes(tables),
         _ => Rows::sum(tables.into_iter().map(|(_, table)| table)),
     }))
 }
@@ -290,14 +290,14 @@ mod tests {
             asked(&[("category", "stream"), ("metrics", "a b; server reset-stats")]).unwrap(),
             "server stats stream 'a b; server reset-stats'"
         );
-        for (pairs, said) in [
+        for (pairs, expected_text) in [
             (&[("category", "streams"), ("metrics", "a")][..], "not one of stream_counter, stream,"),
             (&[("metrics", "a")], "category is missing"),
             (&[("category", "stream")], "metrics is missing"),
             (&[("category", "stream"), ("metrics", "-p")], "\"-p\""),
             (&[("catgory", "stream")], "\"catgory\""),
         ] {
-            assert!(asked(pairs).unwrap_err().contains(said), "{pairs:?}");
+            assert!(asked(pairs).unwrap_err().contains(expected_text), "{pairs:?}");
         }
     }
 }

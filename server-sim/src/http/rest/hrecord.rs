@@ -57,10 +57,10 @@ mod tests {
     fn what_a_struct_does_not_hold_is_refused() {
         let nested = |levels: usize| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
         assert!(of(&nested(MAX_DEPTH)).is_ok());
-        for (text, said) in
+        for (text, expected_text) in
             [(nested(MAX_DEPTH + 1), "30 levels"), (nested(500), "30 levels"), ("[1]".to_owned(), "object")]
         {
-            assert!(of(&text).unwrap_err().contains(said));
+            assert!(of(&text).unwrap_err().contains(expected_text));
         }
     }
 }

@@ -261,7 +261,7 @@ mod tests {
         let read: Wanted = parse(br#"{"name":"a"}"#).unwrap();
         assert_eq!((read.name.as_str(), read.counts.len(), read.most), ("a", 0, 0));
         assert_eq!(parse::<Wanted>(br#"{"name":"a","most":5.0}"#).unwrap().most, 5);
-        for (body, said) in [
+        for (body, expected_text) in [
             (r#"{"name":"a","counts":[1,"x"]}"#, "at counts[1]: invalid type: string \"x\", expected u32"),
             (r#"{"counts":[]}"#, "missing field `name`"),
             ("", "missing field `name`"),
@@ -283,7 +283,7 @@ mod tests {
         ] {
             let problem = parse::<Wanted>(body.as_bytes()).unwrap_err();
             assert_eq!(problem.status, StatusCode::BAD_REQUEST);
-            assert!(problem.message.contains(said), "{body}: {}", problem.message);
+            assert!(problem.message.contains(expected_text), "{body}: {}", problem.message);
         }
         let digits = "9".repeat(900_000);
         let problem = parse::<Wanted>(format!(r#"{{"name":"a","most":{digits}}}"#).as_bytes()).unwrap_err();

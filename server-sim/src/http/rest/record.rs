@@ -156,7 +156,7 @@ pub(super) async fn shown(
         return Ok(write(id, time, &stored));
     }
     // The semaphore is never closed.
-    let _turn = ENCODING_PERMITS
+    let _guard = ENCODING_PERMITS
         .acquire_many(u32::try_from(stored.len()).unwrap_or(MAX_ENCODING_BYTES).min(MAX_ENCODING_BYTES))
         .await
         .ok();
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn data_that_does_not_fit_is_refused_with_what_is_wrong() {
-        for (json, said) in [
+        for (json, expected_text) in [
             (r#"{"key":"k"}"#, "missing field `data`"),
             (r#"{"keys":"k","data":1}"#, "unknown field `keys`"),
             (r#"{"type":"HRECORD","data":"x"}"#, "data: an HRECORD is an object"),
@@ -285,7 +285,7 @@ mod tests {
             (r#"{"type":"CSV","data":1}"#, "at type: unknown variant `CSV`"),
         ] {
             let reason = appended(json).unwrap_err();
-            assert!(reason.contains(said), "{json}: {reason}");
+            assert!(reason.contains(expected_text), "{json}: {reason}");
         }
     }
 }

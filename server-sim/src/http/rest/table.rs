@@ -54,7 +54,7 @@ impl Rows {
     }
 
     /// Concatenates the tables of several nodes, with a column that names the node.
-    pub(super) fn side_by_side(tables: impl IntoIterator<Item = (String, Rows)>) -> Table {
+    pub(super) fn concat_nodes(tables: impl IntoIterator<Item = (String, Rows)>) -> Table {
         let mut all = Rows::default();
         for (node, table) in tables {
             all.headers = std::iter::once(NODE.to_owned()).chain(table.headers).collect();
@@ -116,7 +116,7 @@ mod tests {
             "headers": ["server_host", "p50"],
             "value": [{"server_host": "n1:1", "p50": "3"}, {"server_host": "n2:2", "p50": "4"}],
         });
-        let table = Rows::side_by_side([("n1:1".to_owned(), of("3")), ("n2:2".to_owned(), of("4"))]);
+        let table = Rows::concat_nodes([("n1:1".to_owned(), of("3")), ("n2:2".to_owned(), of("4"))]);
         assert_eq!(serde_json::to_value(table).unwrap(), expected);
     }
 }

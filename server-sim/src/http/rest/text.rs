@@ -231,13 +231,13 @@ mod tests {
     use proptest::prelude::*;
 
     fn in_pieces(mut text: Text, max_bytes: usize) -> String {
-        let (mut whole, said) = (Vec::new(), text.len());
+        let (mut whole, expected_text) = (Vec::new(), text.len());
         loop {
             let mut piece = Vec::new();
             let is_last = text.take(&mut piece, max_bytes);
             assert!(piece.len() <= max_bytes.saturating_add(5), "{} of {max_bytes}", piece.len());
             whole.extend(piece);
-            assert_eq!(text.len(), said - whole.len());
+            assert_eq!(text.len(), expected_text - whole.len());
             if is_last {
                 return String::from_utf8(whole).unwrap();
             }

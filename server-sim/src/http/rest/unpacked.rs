@@ -127,8 +127,8 @@ mod tests {
         // A gzip file ends with its uncompressed length, and this one understates it.
         let mut liar = packed(CompressionType::Gzip, 2 << 20);
         let record = liar.record.as_mut().unwrap();
-        let said = record.payload.len() - 4;
-        record.payload = [&record.payload[..said], &(1_u32 << 20).to_le_bytes()].concat().into();
+        let expected_text = record.payload.len() - 4;
+        record.payload = [&record.payload[..expected_text], &(1_u32 << 20).to_le_bytes()].concat().into();
         assert!(matches!(Unpacked::open(liar, &memory).await, Err(UnpackError::Damaged(_))));
         let mut two = packed(CompressionType::Gzip, 2 << 20);
         let record = two.record.as_mut().unwrap();

@@ -22,11 +22,11 @@ pub(super) struct View {
     /// Whether every seed is up.
     pub(super) seeds_up: bool,
     /// Whether another node is up.
-    pub(super) company: bool,
+    pub(super) has_live_peer: bool,
     /// Whether a lease holder is missing from this node's member list.
-    pub(super) strangers: bool,
+    pub(super) has_unknown_holders: bool,
     /// Whether the node has waited long enough for every unrenewed lease to expire.
-    pub(super) patient: bool,
+    pub(super) leases_expired: bool,
 }
 
 /// The next bootstrap step.
@@ -48,14 +48,14 @@ pub(super) enum WaitReason {
     /// The other seeds must be up before the cluster can be initialised.
     Seeds,
     /// There is no live node to join.
-    Company,
+    LivePeer,
     /// Some lease holders are still unknown, so this node would treat their resources as unowned.
     Peers,
 }
 
 pub(super) fn decide(view: &View) -> Next {
-    if view.role == Role::Joiner && !view.company {
-        return Next::Await(WaitReason::Company);
+    if view.role == Role::Joiner && !view.has_live_peer {
+        return Next::Await(WaitReason::LivePeer);
     }
     if !view.founded {
         return match view.role {
@@ -65,7 +65,11 @@ pub(super) fn decide(view: &View) -> Next {
             Role::Seed | Role::Joiner => Next::Await(WaitReason::Init),
         };
     }
-    if view.strangers && !view.patient { Next::Await(WaitReason::Peers) } else { Next::Serve }
+    if view.has_unknown_holders && !view.leases_expired {
+        Next::Await(WaitReason::Peers)
+    } else {
+        Next::Serve
+    }
 }
 
 #[cfg(test)]
@@ -77,9 +81,9 @@ mod tests {
         auto_init: false,
         founded: false,
         seeds_up: false,
-        company: false,
-        strangers: false,
-        patient: false,
+        has_live_peer: false,
+        has_unknown_holders: false,
+        leases_expired: false,
     };
 
     #[test]
@@ -92,14 +96,17 @@ mod tests {
     #[test]
     fn several_seeds_wait_for_init_however_many_are_up() {
         for seeds_up in [false, true] {
-            assert_eq!(decide(&View { seeds_up, company: seeds_up, ..VIEW }), Next::Await(WaitReason::Init));
+            assert_eq!(
+                decide(&View { seeds_up, has_live_peer: seeds_up, ..VIEW }),
+                Next::Await(WaitReason::Init)
+            );
         }
         assert_eq!(decide(&View { founded: true, ..VIEW }), Next::Serve);
     }
 
     #[test]
     fn auto_init_founds_as_soon_as_all_seeds_are_up_and_not_before() {
-        let auto = View { auto_init: true, company: true, ..VIEW };
+        let auto = View { auto_init: true, has_live_peer: true, ..VIEW };
         assert_eq!(decide(&auto), Next::Await(WaitReason::Seeds));
         assert_eq!(decide(&View { seeds_up: true, ..auto }), Next::Found);
     }
@@ -107,22 +114,22 @@ mod tests {
     #[test]
     fn a_joiner_never_founds_and_needs_a_live_node_every_time() {
         let joiner = View { role: Role::Joiner, auto_init: true, seeds_up: true, ..VIEW };
-        assert_eq!(decide(&joiner), Next::Await(WaitReason::Company));
-        assert_eq!(decide(&View { company: true, ..joiner }), Next::Await(WaitReason::Init));
+        assert_eq!(decide(&joiner), Next::Await(WaitReason::LivePeer));
+        assert_eq!(decide(&View { has_live_peer: true, ..joiner }), Next::Await(WaitReason::Init));
         assert_eq!(
-            decide(&View { founded: true, patient: true, ..joiner }),
-            Next::Await(WaitReason::Company)
+            decide(&View { founded: true, leases_expired: true, ..joiner }),
+            Next::Await(WaitReason::LivePeer)
         );
-        assert_eq!(decide(&View { founded: true, company: true, ..joiner }), Next::Serve);
+        assert_eq!(decide(&View { founded: true, has_live_peer: true, ..joiner }), Next::Serve);
     }
 
     #[test]
     fn a_seed_that_comes_back_waits_for_those_who_hold_leases_but_not_for_ever() {
         for role in [Role::Alone, Role::Seed] {
-            let back = View { role, founded: true, strangers: true, ..VIEW };
+            let back = View { role, founded: true, has_unknown_holders: true, ..VIEW };
             assert_eq!(decide(&back), Next::Await(WaitReason::Peers));
-            assert_eq!(decide(&View { strangers: false, ..back }), Next::Serve);
-            assert_eq!(decide(&View { patient: true, ..back }), Next::Serve);
+            assert_eq!(decide(&View { has_unknown_holders: false, ..back }), Next::Serve);
+            assert_eq!(decide(&View { leases_expired: true, ..back }), Next::Serve);
         }
     }
 }

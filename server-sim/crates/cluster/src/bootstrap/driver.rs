@@ -92,18 +92,20 @@ impl Driver {
         let role = self.role().await;
         let members = self.start.members.borrow_and_update().clone();
         let mut others = members.nodes.values().filter(|member| member.id != members.me);
-        let company = others.any(|member| member.state == MemberState::Alive);
+        let has_live_peer = others.any(|member| member.state == MemberState::Alive);
         let founded = self.progress.is_founded();
-        let patient = self.progress.began.elapsed() >= self.start.lapse;
+        let leases_expired = self.progress.began.elapsed() >= self.start.lapse;
         View {
             role,
             auto_init: self.start.auto_init,
             founded,
             // These two need I/O, so compute them only when they affect the decision.
             seeds_up: !founded && self.start.auto_init && all_up(&self.start, &members).await,
-            strangers: founded && !patient && strangers(&*self.start.meta, &members).await,
-            company,
-            patient,
+            has_unknown_holders: founded
+                && !leases_expired
+                && has_unknown_holders(&*self.start.meta, &members).await,
+            has_live_peer,
+            leases_expired,
         }
     }
 
@@ -159,7 +161,7 @@ impl Driver {
             LogState::WaitReason(WaitReason::Seeds) => {
                 tracing::info!(%node, "waiting until all seeds are up: {seeds}");
             }
-            LogState::WaitReason(WaitReason::Company) => {
+            LogState::WaitReason(WaitReason::LivePeer) => {
                 tracing::warn!(%node, "this node cannot join, because no other node answers yet: seeds {seeds}");
             }
             LogState::WaitReason(WaitReason::Peers) => {
@@ -189,7 +191,7 @@ async fn all_up(start: &BootstrapStart, members: &Members) -> bool {
 }
 
 /// Whether a lease holder is missing from `members`. Also true if the store fails, because waiting is safer.
-async fn strangers(meta: &dyn MetaStore, members: &Members) -> bool {
+async fn has_unknown_holders(meta: &dyn MetaStore, members: &Members) -> bool {
     let Ok(holders) = lease_holders(meta).await else { return true };
     holders.into_iter().any(|holder| members.get(holder).is_none())
 }

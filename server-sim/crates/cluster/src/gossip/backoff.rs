@@ -36,9 +36,9 @@ mod tests {
             [(1, 200), (2, 400), (4, 1_000), (30, 1_000), (31, 2_000), (1_000, 10_000), (0, 10_000)]
         {
             let pauses: Vec<u128> = (0..500).map(|_| seed_delay(failures, &mut rng).as_millis()).collect();
-            let (least, most) = (*pauses.iter().min().unwrap(), *pauses.iter().max().unwrap());
-            assert!(least >= due * 3 / 4 && most <= due * 5 / 4, "{failures}: {least} to {most} ms");
-            assert!(most - least > due / 4, "{failures}: all alike");
+            let (least, max) = (*pauses.iter().min().unwrap(), *pauses.iter().max().unwrap());
+            assert!(least >= due * 3 / 4 && max <= due * 5 / 4, "{failures}: {least} to {max} ms");
+            assert!(max - least > due / 4, "{failures}: all alike");
         }
     }
 }

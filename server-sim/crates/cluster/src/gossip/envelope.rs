@@ -118,13 +118,19 @@ pub struct EnvelopeCodec {
     /// accepted.
     first: u64,
     sent: u64,
-    heard: ReplayFilter,
+    replay_filter: ReplayFilter,
 }
 
 impl EnvelopeCodec {
     /// Creates the codec for a run that has sent nothing yet.
     pub fn new(cluster_identity: ClusterIdentity, me: Run) -> Self {
-        EnvelopeCodec { cluster_identity, me, first: me.generation, sent: 0, heard: ReplayFilter::default() }
+        EnvelopeCodec {
+            cluster_identity,
+            me,
+            first: me.generation,
+            sent: 0,
+            replay_filter: ReplayFilter::default(),
+        }
     }
 
     /// Moves to a later generation. Packets in flight to earlier generations of this process stay valid.
@@ -210,7 +216,7 @@ impl EnvelopeCodec {
         if from.id == self.me.id {
             return Err(Refusal::SameId);
         }
-        self.heard.note(from.id, from.generation, counter, now)?;
+        self.replay_filter.note(from.id, from.generation, counter, now)?;
         Ok(OpenedEnvelope { from, content: packet.slice(HEADER_BYTES..end) })
     }
 }

@@ -48,10 +48,10 @@ pub(super) struct EventLoop {
     pub(super) stats: Arc<Mutex<SwimStats>>,
     pub(super) refusals: Arc<Refusals>,
     pub(super) sync_client: Arc<SyncClient>,
-    pub(super) visits: Arc<Semaphore>,
+    pub(super) sync_permits: Arc<Semaphore>,
     pub(super) stop: CancellationToken,
     pub(super) lost: LogThrottle,
-    pub(super) doubles: LogThrottle,
+    pub(super) duplicate_log: LogThrottle,
 }
 
 impl EventLoop {
@@ -219,12 +219,12 @@ impl EventLoop {
     }
 
     async fn send(&mut self, packets: &[Packet]) {
-        let patience = Instant::now() + SEND_TIMEOUT;
+        let send_deadline = Instant::now() + SEND_TIMEOUT;
         for packet in packets {
             let to = Run { id: packet.to.id, generation: packet.to.generation };
             let sealed = self.codec.close(Kind::Datagram, to, &packet.bytes);
             let sending = self.socket.send_to(&sealed, packet.to.internal);
-            let lost = match tokio::time::timeout_at(patience, sending).await {
+            let lost = match tokio::time::timeout_at(send_deadline, sending).await {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "the send timed out".to_owned(),
@@ -237,10 +237,10 @@ impl EventLoop {
     }
 
     fn sync(&self, address: SocketAddr) {
-        let Ok(place) = self.visits.clone().try_acquire_owned() else { return };
+        let Ok(permit) = self.sync_permits.clone().try_acquire_owned() else { return };
         let (sync_client, stop) = (self.sync_client.clone(), self.stop.clone());
         background::spawn(async move {
-            let _place = place;
+            let _permit = permit;
             tokio::select! {
                 () = stop.cancelled() => {}
                 outcome = sync_client.sync(address) => if let Err(failure) = outcome {
@@ -260,7 +260,7 @@ impl EventLoop {
             Event::WronglyDown(peer) => tracing::warn!("{peer} was declared dead by mistake and is back"),
             Event::Returned => tracing::warn!("others declared this node dead by mistake; it is back"),
             Event::Duplicate { older, newer } => {
-                if let Some(times) = self.doubles.due() {
+                if let Some(times) = self.duplicate_log.due() {
                     tracing::error!(
                         "{older} and {newer} have the same id: give every node a --server-id of its own. If \
                          the first one has crashed, it will be declared dead soon and no action is needed{times}"

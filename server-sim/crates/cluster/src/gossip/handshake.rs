@@ -252,8 +252,8 @@ mod tests {
             assert_eq!((stranger.why, stranger.id), (here, NodeId(2)));
             assert!(stranger.difference.contains(words), "{}", stranger.difference);
         }
-        let nobody = HelloRequest::default();
-        assert_eq!(alice.hear(&nobody).unwrap_err().why, Refusal::Malformed);
+        let empty = HelloRequest::default();
+        assert_eq!(alice.hear(&empty).unwrap_err().why, Refusal::Malformed);
     }
 
     #[test]

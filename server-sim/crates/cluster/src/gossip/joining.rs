@@ -35,7 +35,7 @@ pub struct SeedStatus {
     /// The error of the last attempt.
     pub trouble: Option<String>,
     tries: u32,
-    verdict: Option<GossipError>,
+    fatal_error: Option<GossipError>,
     /// The address at which the cluster still lists another run of this node as alive.
     predecessor: Option<SocketAddr>,
 }
@@ -53,7 +53,7 @@ pub(super) fn search_seeds(
         nodes: Vec::new(),
         trouble: None,
         tries: 0,
-        verdict: None,
+        fatal_error: None,
         predecessor: None,
     };
     let (statuses, view) = watch::channel(seeds.iter().map(unknown).collect());
@@ -105,8 +105,10 @@ pub(super) async fn join(
 
 /// Returns the result of joining after `waited`, or `None` while it is undecided.
 fn join_outcome(seeds: &[SeedStatus], me: NodeId, waited: Duration) -> Option<Result<(), GossipError>> {
-    let verdicts = || seeds.iter().filter_map(|seed| seed.verdict.as_ref());
-    if let Some(duplicate) = verdicts().find(|verdict| matches!(verdict, GossipError::DuplicateId { .. })) {
+    let fatal_errors = || seeds.iter().filter_map(|seed| seed.fatal_error.as_ref());
+    if let Some(duplicate) =
+        fatal_errors().find(|fatal_error| matches!(fatal_error, GossipError::DuplicateId { .. }))
+    {
         return Some(Err(duplicate.clone()));
     }
     if seeds.iter().any(|seed| seed.nodes.iter().any(|node| *node != me)) {
@@ -115,7 +117,7 @@ fn join_outcome(seeds: &[SeedStatus], me: NodeId, waited: Duration) -> Option<Re
     if waited < FIRST_ROUND_TIMEOUT && seeds.iter().any(|seed| seed.tries == 0) {
         return None;
     }
-    if let Some(stranger) = verdicts().next() {
+    if let Some(stranger) = fatal_errors().next() {
         return Some(Err(stranger.clone()));
     }
     match seeds.iter().find_map(|seed| seed.predecessor) {
@@ -149,7 +151,7 @@ impl SeedSearch {
     /// Contacts the seed. Returns true if a node is there.
     async fn poll_seed(&mut self) -> bool {
         let mut nodes = Vec::new();
-        let (mut trouble, mut verdict, mut predecessor) = (None, None, None);
+        let (mut trouble, mut fatal_error, mut predecessor) = (None, None, None);
         match self.resolve().await {
             Err(reason) => trouble = Some(reason),
             Ok(addresses) => {
@@ -158,7 +160,7 @@ impl SeedSearch {
                     match outcome {
                         Ok(node) => nodes.push(node),
                         Err(failure) => {
-                            verdict = verdict.or(failure.verdict(address, &self.sync_client.me));
+                            fatal_error = fatal_error.or(failure.fatal_error(address, &self.sync_client.me));
                             if let SyncError::IdLives(address) = &failure {
                                 predecessor = Some(*address);
                             }
@@ -180,7 +182,8 @@ impl SeedSearch {
         self.statuses.send_if_modified(|statuses| {
             let Some(status) = statuses.get_mut(self.position) else { return false };
             let tries = status.tries.saturating_add(1);
-            let news = SeedStatus { seed: status.seed.clone(), nodes, trouble, tries, verdict, predecessor };
+            let news =
+                SeedStatus { seed: status.seed.clone(), nodes, trouble, tries, fatal_error, predecessor };
             let first = status.tries == 0;
             let changed = SeedStatus { tries, ..status.clone() } != news;
             *status = news;
@@ -213,7 +216,7 @@ impl SeedSearch {
         }
         let outcome = self.sync_client.sync(address).await.map(|visit| match visit {
             SyncOutcome::Done(peer) => peer.run.id,
-            SyncOutcome::Myself => self.sync_client.me.run().id,
+            SyncOutcome::OwnAddress => self.sync_client.me.run().id,
         });
         (address, outcome)
     }
@@ -231,7 +234,7 @@ mod tests {
             nodes: nodes.iter().map(|id| NodeId(*id)).collect(),
             trouble: None,
             tries,
-            verdict: None,
+            fatal_error: None,
             predecessor: None,
         }
     }
@@ -248,7 +251,7 @@ mod tests {
     fn a_node_has_joined_when_one_other_knows_it() {
         let early = Duration::from_millis(1);
         assert_eq!(join_outcome(&[seed(0, &[]), seed(1, &[2])], ME, early), Some(Ok(())));
-        let refused = SeedStatus { verdict: Some(stranger()), ..seed(1, &[]) };
+        let refused = SeedStatus { fatal_error: Some(stranger()), ..seed(1, &[]) };
         assert_eq!(join_outcome(&[refused, seed(1, &[2])], ME, early), Some(Ok(())));
     }
 
@@ -262,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_node_whom_all_refuse_does_not_take_part() {
-        let refused = SeedStatus { verdict: Some(stranger()), ..seed(1, &[]) };
+        let refused = SeedStatus { fatal_error: Some(stranger()), ..seed(1, &[]) };
         let seeds = [seed(1, &[1]), refused];
         assert_eq!(join_outcome(&seeds, ME, Duration::ZERO), Some(Err(stranger())));
     }
@@ -271,7 +274,7 @@ mod tests {
     fn a_taken_number_is_refused_whoever_else_lets_the_node_in() {
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let duplicate = GossipError::DuplicateId { id: ME, address };
-        let refused = SeedStatus { verdict: Some(duplicate.clone()), ..seed(1, &[]) };
+        let refused = SeedStatus { fatal_error: Some(duplicate.clone()), ..seed(1, &[]) };
         assert_eq!(join_outcome(&[seed(1, &[2]), refused], ME, Duration::ZERO), Some(Err(duplicate)));
     }
 

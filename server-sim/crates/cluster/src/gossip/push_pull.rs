@@ -34,7 +34,7 @@ pub(super) enum SyncOutcome {
     /// Both nodes have merged each other's state.
     Done(Peer),
     /// The address is this node's own.
-    Myself,
+    OwnAddress,
 }
 
 /// The reason why a push/pull failed.
@@ -52,7 +52,7 @@ pub(super) enum SyncError {
 
 impl SyncError {
     /// Returns the start-up error for this failure, or `None` if it is transient.
-    pub(super) fn verdict(&self, at: SocketAddr, me: &LocalIdentity) -> Option<GossipError> {
+    pub(super) fn fatal_error(&self, at: SocketAddr, me: &LocalIdentity) -> Option<GossipError> {
         match self {
             SyncError::Absent(_) | SyncError::IdLives(_) => None,
             SyncError::Stranger(stranger) => Some(GossipError::Stranger {
@@ -120,7 +120,7 @@ impl SyncClient {
             let mut client = self.connect(address).await?;
             let (peer, taken_by) = self.hello(&mut client).await?;
             if self.me.is_me(peer.run) {
-                return Ok(SyncOutcome::Myself);
+                return Ok(SyncOutcome::OwnAddress);
             }
             if peer.run.id == self.me.run().id {
                 return Err(SyncError::SameId(address));

@@ -69,7 +69,7 @@ impl ReplayFilter {
 #[derive(Debug, Default)]
 struct ReplayWindow {
     highest: u64,
-    heard: [u64; BLOCKS],
+    received: [u64; BLOCKS],
 }
 
 impl ReplayWindow {
@@ -96,7 +96,7 @@ impl ReplayWindow {
 
     #[allow(clippy::indexing_slicing, reason = "a remainder is below its divisor")]
     fn of(&mut self, block: u64) -> &mut u64 {
-        &mut self.heard[(block % BLOCKS as u64) as usize]
+        &mut self.received[(block % BLOCKS as u64) as usize]
     }
 }
 
@@ -111,15 +111,15 @@ mod tests {
     fn every_counter_is_heard_once_in_any_order() {
         let mut rng = StdRng::seed_from_u64(7);
         for jump in [1_u64, 40, 64, 500, 5_000] {
-            let (mut window, mut heard, mut highest) = (ReplayWindow::default(), HashSet::new(), 0_u64);
+            let (mut window, mut received, mut highest) = (ReplayWindow::default(), HashSet::new(), 0_u64);
             for _ in 0..20_000 {
                 let counter =
                     (highest + rng.random_range(0..=jump)).saturating_sub(rng.random_range(0..2_200));
                 let in_time = counter > 0 && counter + WINDOW_WIDTH > highest;
-                let expected = in_time && !heard.contains(&counter);
+                let expected = in_time && !received.contains(&counter);
                 assert_eq!(window.note(counter), expected, "{counter} after {highest}, jumps of {jump}");
                 if in_time {
-                    heard.insert(counter);
+                    received.insert(counter);
                 }
                 highest = highest.max(counter * u64::from(in_time));
             }
@@ -142,28 +142,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_later_run_begins_anew_and_ends_the_earlier_ones() {
-        let (mut heard, now) = (ReplayFilter::default(), Instant::now());
-        assert_eq!(heard.note(NodeId(1), 5, 1, now), Ok(()));
-        assert_eq!(heard.note(NodeId(1), 5, 1, now), Err(Refusal::Replayed));
-        assert_eq!(heard.note(NodeId(2), 4, 1, now), Ok(()));
-        assert_eq!(heard.note(NodeId(1), 6, 1, now), Ok(()));
-        assert_eq!(heard.note(NodeId(1), 5, 2, now), Err(Refusal::OldRun));
-        assert_eq!(heard.note(NodeId(1), 6, 2, now), Ok(()));
+        let (mut received, now) = (ReplayFilter::default(), Instant::now());
+        assert_eq!(received.note(NodeId(1), 5, 1, now), Ok(()));
+        assert_eq!(received.note(NodeId(1), 5, 1, now), Err(Refusal::Replayed));
+        assert_eq!(received.note(NodeId(2), 4, 1, now), Ok(()));
+        assert_eq!(received.note(NodeId(1), 6, 1, now), Ok(()));
+        assert_eq!(received.note(NodeId(1), 5, 2, now), Err(Refusal::OldRun));
+        assert_eq!(received.note(NodeId(1), 6, 2, now), Ok(()));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_full_table_keeps_whom_it_knows_and_forgets_only_the_long_silent() {
-        let (mut heard, now) = (ReplayFilter::default(), Instant::now());
+        let (mut received, now) = (ReplayFilter::default(), Instant::now());
         for id in 0..1024 {
-            assert_eq!(heard.note(NodeId(id), 1, 1, now), Ok(()));
+            assert_eq!(received.note(NodeId(id), 1, 1, now), Ok(()));
         }
-        assert_eq!(heard.note(NodeId(2000), 1, 1, now), Err(Refusal::Crowded));
-        assert_eq!(heard.note(NodeId(5), 1, 2, now + SENDER_IDLE_TIMEOUT), Ok(()));
+        assert_eq!(received.note(NodeId(2000), 1, 1, now), Err(Refusal::Crowded));
+        assert_eq!(received.note(NodeId(5), 1, 2, now + SENDER_IDLE_TIMEOUT), Ok(()));
         for id in 0..1023 {
-            assert_eq!(heard.note(NodeId(2000 + id), 1, 1, now + SENDER_IDLE_TIMEOUT), Ok(()));
+            assert_eq!(received.note(NodeId(2000 + id), 1, 1, now + SENDER_IDLE_TIMEOUT), Ok(()));
         }
-        assert_eq!(heard.note(NodeId(5), 1, 2, now + SENDER_IDLE_TIMEOUT), Err(Refusal::Replayed));
-        assert_eq!(heard.note(NodeId(4000), 1, 1, now + SENDER_IDLE_TIMEOUT), Err(Refusal::Crowded));
-        assert_eq!(heard.senders.len(), 1024);
+        assert_eq!(received.note(NodeId(5), 1, 2, now + SENDER_IDLE_TIMEOUT), Err(Refusal::Replayed));
+        assert_eq!(received.note(NodeId(4000), 1, 1, now + SENDER_IDLE_TIMEOUT), Err(Refusal::Crowded));
+        assert_eq!(received.senders.len(), 1024);
     }
 }

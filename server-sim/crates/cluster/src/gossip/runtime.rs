@@ -148,10 +148,10 @@ impl Gossip {
             stats: stats.clone(),
             refusals: refusals.clone(),
             sync_client: sync_client.clone(),
-            visits: EventLoop::sync_permits(),
+            sync_permits: EventLoop::sync_permits(),
             stop: stop.clone(),
             lost: LogThrottle::default(),
-            doubles: LogThrottle::default(),
+            duplicate_log: LogThrottle::default(),
         };
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
@@ -232,11 +232,11 @@ impl Gossip {
 
     /// Announces the leave and closes the socket, within two seconds. A second call waits for the first.
     pub async fn leave(&self) {
-        let told = async {
+        let notified = async {
             let _ = self.inner.inbox.ask(|reply| Message::Leave { reply }).await;
             self.inner.ended.cancelled().await;
         };
-        if tokio::time::timeout(LEAVE_TIMEOUT, told).await.is_err() {
+        if tokio::time::timeout(LEAVE_TIMEOUT, notified).await.is_err() {
             tracing::warn!(
                 "announcing the leave timed out; the other nodes will detect that this node is down"
             );

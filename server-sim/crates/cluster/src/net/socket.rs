@@ -22,10 +22,10 @@ impl Socket {
     /// Connects, and waits while the switch blocks the peer.
     pub(super) async fn connect(to: SocketAddr, switch: &Arc<Switch>) -> io::Result<Socket> {
         let slot = WaitSlot::new(switch.clone());
-        slot.passable(to).await;
+        slot.until_reachable(to).await;
         let connected = TcpStream::connect(to).await;
         // Withhold the result if the peer was blocked meanwhile.
-        slot.passable(to).await;
+        slot.until_reachable(to).await;
         let stream = connected?;
         stream.set_nodelay(true)?;
         Ok(Socket::new(stream, to, slot))

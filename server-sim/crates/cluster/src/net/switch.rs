@@ -28,7 +28,7 @@ struct SwitchState {
     blocked: HashSet<SocketAddr>,
     /// The read and write wakers of blocked sockets, by slot number.
     waiting: HashMap<u64, [Option<Waker>; 2]>,
-    buried: Vec<RetainedSocket>,
+    retained: Vec<RetainedSocket>,
 }
 
 /// The direction in which a socket is waiting.
@@ -104,11 +104,11 @@ impl Switch {
             self.state.store(OPEN, Ordering::Relaxed);
         }
         // These connections were dropped while the peer was blocked. Close them now.
-        let told: Vec<RetainedSocket> =
-            inside.buried.extract_if(.., |buried| buried.leads_to(peers)).collect();
+        let reachable: Vec<RetainedSocket> =
+            inside.retained.extract_if(.., |retained| retained.leads_to(peers)).collect();
         let waiting = std::mem::take(&mut inside.waiting);
         drop(inside);
-        drop(told);
+        drop(reachable);
         waiting.into_values().flatten().flatten().for_each(Waker::wake);
     }
 
@@ -119,13 +119,13 @@ impl Switch {
     }
 
     #[cfg(test)]
-    pub(super) fn nobody_waits(&self) -> bool {
+    pub(super) fn has_no_waiters(&self) -> bool {
         self.inside.lock().waiting.is_empty()
     }
 
     pub(super) fn close_buried(&self) {
-        let buried = std::mem::take(&mut self.inside.lock().buried);
-        drop(buried);
+        let retained = std::mem::take(&mut self.inside.lock().retained);
+        drop(retained);
     }
 
     /// Closes a connection, or keeps it open if the peer is blocked and must not see the close.
@@ -133,7 +133,7 @@ impl Switch {
         if self.loses(peer)
             && let Ok(stream) = stream.into_std()
         {
-            self.inside.lock().buried.push(RetainedSocket::Connection(stream, peer));
+            self.inside.lock().retained.push(RetainedSocket::Connection(stream, peer));
         }
     }
 
@@ -141,7 +141,7 @@ impl Switch {
         if !self.is_dead() {
             stop_listening(SockRef::from(&listener));
         } else if let Ok(listener) = listener.into_std() {
-            self.inside.lock().buried.push(RetainedSocket::Listener(listener));
+            self.inside.lock().retained.push(RetainedSocket::Listener(listener));
         }
     }
 
@@ -149,7 +149,7 @@ impl Switch {
         if self.is_dead()
             && let Ok(socket) = socket.into_std()
         {
-            self.inside.lock().buried.push(RetainedSocket::Datagrams(socket));
+            self.inside.lock().retained.push(RetainedSocket::Datagrams(socket));
         }
     }
 }
@@ -199,7 +199,7 @@ impl WaitSlot {
     }
 
     /// Waits until traffic to `peer` can pass.
-    pub(super) async fn passable(&self, peer: SocketAddr) {
+    pub(super) async fn until_reachable(&self, peer: SocketAddr) {
         poll_fn(|context| self.poll_passable(peer, Direction::Out, context)).await;
     }
 }

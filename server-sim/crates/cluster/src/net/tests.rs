@@ -115,7 +115,7 @@ async fn a_blocked_peer_is_connected_to_once_it_is_not_blocked_any_more() {
     net.block([peer]);
     drop(net.connect(peer));
     assert!(waits(net.connect(peer)).await);
-    assert!(net.switch.nobody_waits(), "who gave up leaves nothing behind");
+    assert!(net.switch.has_no_waiters(), "a cancelled wait is removed");
 }
 
 #[tokio::test]
@@ -177,7 +177,7 @@ async fn a_dead_node_neither_reads_nor_writes_nor_accepts() {
 }
 
 #[tokio::test]
-async fn nobody_is_told_when_the_tasks_of_a_dead_node_are_dropped() {
+async fn no_peer_is_notified_when_the_tasks_of_a_dead_node_are_dropped() {
     let net = Net::new();
     let node = net.clone();
     let (opened, ready) = std::sync::mpsc::channel();

@@ -67,8 +67,8 @@ impl OwnershipState {
             let holder = match decide(found.as_ref().map(|(record, _)| record), &self.view(resource), insist)
             {
                 Decision::Elsewhere(node) => return Err(ClaimError::Elsewhere(node)),
-                Decision::NoTaker => return Err(ClaimError::NoTaker),
-                Decision::PassOn(node) => {
+                Decision::NoCandidate => return Err(ClaimError::NoTaker),
+                Decision::Reassign(node) => {
                     let holder = found.and_then(|(record, _)| record.holder());
                     let previous = holder.filter(|holder| !self.is_ours(holder, &term));
                     match self.write(&key, &OwnerRecord::assigned(epoch + 1, node, previous), expect).await {

@@ -21,11 +21,11 @@ pub(super) enum Decision {
     /// The resource is served by, or assigned to, another node.
     Elsewhere(NodeId),
     /// No node can accept the resource.
-    NoTaker,
+    NoCandidate,
     /// Serve the resource once the holder's session has ended.
     Take(Option<Holder>),
     /// This node owns the resource but declines it: assign it to the given node.
-    PassOn(NodeId),
+    Reassign(NodeId),
 }
 
 /// Returns the recorded owner, if that node is present and keeps the resource.
@@ -54,7 +54,7 @@ pub(super) fn decide(record: Option<&OwnerRecord>, view: &impl View, insist: boo
     if let Some(record) = record {
         if record.node == me {
             return match view.preferred_node().filter(|&other| view.declines() && other != me) {
-                Some(other) => Decision::PassOn(other),
+                Some(other) => Decision::Reassign(other),
                 None => Decision::Take(holder),
             };
         }
@@ -66,7 +66,7 @@ pub(super) fn decide(record: Option<&OwnerRecord>, view: &impl View, insist: boo
         _ if insist && !view.declines() => Decision::Take(holder),
         Some(preferred_node) if preferred_node == me => Decision::Take(holder),
         Some(preferred_node) => Decision::Elsewhere(preferred_node),
-        None => Decision::NoTaker,
+        None => Decision::NoCandidate,
     }
 }
 
@@ -106,17 +106,17 @@ mod tests {
         let known = ResourceView { gone: &[], preferred_node: Some(1), declines: false };
         let gone = ResourceView { gone: &[2], ..known };
         let other = ResourceView { preferred_node: Some(3), ..gone };
-        let nobody = ResourceView { preferred_node: None, ..gone };
+        let no_candidate = ResourceView { preferred_node: None, ..gone };
         let two = claimed(2);
         assert_eq!(decide(Some(&two), &known, false), Decision::Elsewhere(NodeId(2)));
         assert_eq!(decide(Some(&two), &known, true), Decision::Elsewhere(NodeId(2)));
         assert_eq!(decide(Some(&two), &gone, false), Decision::Take(holder));
         assert_eq!(decide(Some(&two), &other, false), Decision::Elsewhere(NodeId(3)));
         assert_eq!(decide(Some(&two), &other, true), Decision::Take(holder));
-        assert_eq!(decide(Some(&two), &nobody, false), Decision::NoTaker);
+        assert_eq!(decide(Some(&two), &no_candidate, false), Decision::NoCandidate);
         assert_eq!(locate(Some(&two), &known), Some(NodeId(2)));
         assert_eq!(locate(Some(&two), &gone), Some(NodeId(1)));
-        assert_eq!(locate(Some(&two), &nobody), None);
+        assert_eq!(locate(Some(&two), &no_candidate), None);
     }
 
     #[test]
@@ -128,7 +128,10 @@ mod tests {
             decide(None, &ResourceView { preferred_node: Some(1), ..known }, false),
             Decision::Take(None)
         );
-        assert_eq!(decide(None, &ResourceView { preferred_node: None, ..known }, false), Decision::NoTaker);
+        assert_eq!(
+            decide(None, &ResourceView { preferred_node: None, ..known }, false),
+            Decision::NoCandidate
+        );
         assert_eq!(locate(None, &known), Some(NodeId(3)));
     }
 
@@ -143,12 +146,12 @@ mod tests {
         );
         assert_eq!(locate(Some(&one), &known), Some(NodeId(1)));
         let draining = ResourceView { declines: true, ..known };
-        assert_eq!(decide(Some(&one), &draining, true), Decision::PassOn(NodeId(3)));
+        assert_eq!(decide(Some(&one), &draining, true), Decision::Reassign(NodeId(3)));
         assert_eq!(locate(Some(&one), &draining), Some(NodeId(3)));
         assert_eq!(decide(None, &draining, true), Decision::Elsewhere(NodeId(3)));
         let last = ResourceView { preferred_node: None, ..draining };
-        assert_eq!(decide(Some(&one), &last, false), Decision::Take(one.holder()), "nobody else is there");
+        assert_eq!(decide(Some(&one), &last, false), Decision::Take(one.holder()), "there is no other node");
         assert_eq!(locate(Some(&one), &last), Some(NodeId(1)));
-        assert_eq!(decide(None, &last, true), Decision::NoTaker);
+        assert_eq!(decide(None, &last, true), Decision::NoCandidate);
     }
 }

@@ -91,7 +91,7 @@ impl LeaseRecord {
     }
 
     /// Records that this lease replaces `before`, a lease of the same node.
-    pub(super) fn in_place_of(self, node: NodeId, before: &LeaseRecord) -> Self {
+    pub(super) fn replacing(self, node: NodeId, before: &LeaseRecord) -> Self {
         let isolated = before.isolated_ms.filter(|_| before.address == self.address);
         let replaced = isolated.map(|lease_ms| Holder { node, session: before.generation, lease_ms });
         LeaseRecord { replaced, ..self }
@@ -209,7 +209,7 @@ pub(super) struct Leases {
     seen: Mutex<BTreeMap<NodeId, ObservedLease>>,
     evidence: Mutex<IsolationEvidence>,
     /// Incremented on every observation, to wake waiters.
-    news: watch::Sender<u64>,
+    observations: watch::Sender<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -225,13 +225,19 @@ struct ObservedLease {
 
 impl Leases {
     pub(super) fn new(me: NodeId, lease: Duration) -> Self {
-        Leases { me, lease, seen: Mutex::default(), evidence: Mutex::default(), news: watch::Sender::new(0) }
+        Leases {
+            me,
+            lease,
+            seen: Mutex::default(),
+            evidence: Mutex::default(),
+            observations: watch::Sender::new(0),
+        }
     }
 
     /// Records which nodes currently respond.
     pub(super) fn note_members(&self, members: &Members) {
         if self.evidence.lock().note_members(members, Instant::now()) {
-            self.news.send_modify(|count| *count += 1);
+            self.observations.send_modify(|count| *count += 1);
         }
     }
 
@@ -249,7 +255,7 @@ impl Leases {
         let Some(value) = value else {
             seen.remove(&node);
             drop(seen);
-            return self.news.send_modify(|count| *count += 1);
+            return self.observations.send_modify(|count| *count += 1);
         };
         let record = LeaseRecord::decode(value);
         if record.is_none() {
@@ -265,7 +271,7 @@ impl Leases {
         if node == self.me {
             self.evidence.lock().note_renewal(now);
         }
-        self.news.send_modify(|count| *count += 1);
+        self.observations.send_modify(|count| *count += 1);
     }
 
     /// Reads all leases.
@@ -357,9 +363,9 @@ impl Leases {
     /// # Errors
     /// Returns any error from the store.
     pub(super) async fn over(&self, meta: &dyn MetaStore, holder: &Holder) -> Result<(), StoreError> {
-        let mut news = self.news.subscribe();
+        let mut observations = self.observations.subscribe();
         loop {
-            news.mark_unchanged();
+            observations.mark_unchanged();
             let end = match self.look(meta, holder).await? {
                 LeaseStatus::Over => return Ok(()),
                 LeaseStatus::Until(end) => end,
@@ -369,7 +375,7 @@ impl Leases {
             loop {
                 tokio::select! {
                     () = tokio::time::sleep_until(end) => break,
-                    _ = news.changed() => match self.status(holder, Instant::now()) {
+                    _ = observations.changed() => match self.status(holder, Instant::now()) {
                         Some(LeaseStatus::Until(later)) => end = later,
                         Some(LeaseStatus::Over) | None => break,
                     },
@@ -453,7 +459,7 @@ mod tests {
         assert!(silent(began, false));
         assert!(
             !silent(Instant::now(), true),
-            "who has just got a lease again has seen nobody's for a while"
+            "a node that has just regained its lease has not observed other leases recently"
         );
     }
 

@@ -289,11 +289,11 @@ impl Ownership {
         }
     }
 
-    /// Stops accepting resources and hands all of them over, taking at most `patience`. Call this before a planned
+    /// Stops accepting resources and hands all of them over, taking at most `time_limit`. Call this before a planned
     /// stop. If no other node accepts a resource, this node continues to serve it.
-    pub async fn drain(&self, patience: Duration) {
+    pub async fn drain(&self, time_limit: Duration) {
         if let Some(SharedOwnership { state, .. }) = &self.shared {
-            state.drain(patience).await;
+            state.drain(time_limit).await;
         }
     }
 
@@ -363,7 +363,7 @@ impl View for ResourceView<'_> {
     }
 
     fn preferred_node(&self) -> Option<NodeId> {
-        let takers = self.state.takers_among(&self.members, self.now);
+        let takers = self.state.candidates_among(&self.members, self.now);
         place_resource(self.resource, self.state.fittest(self.resource, takers))
     }
 
@@ -379,7 +379,7 @@ impl ResourceView<'_> {
         fitness != Fitness::Serves
             && self
                 .state
-                .takers_among(&self.members, self.now)
+                .candidates_among(&self.members, self.now)
                 .into_iter()
                 .any(|taker| self.state.fitness(self.resource, taker) > fitness)
     }
@@ -396,7 +396,7 @@ impl OwnershipState {
 
     /// Nodes that resources may be placed on.
     pub(super) fn takers(&self) -> Vec<NodeId> {
-        self.takers_among(&self.members.borrow(), Instant::now())
+        self.candidates_among(&self.members.borrow(), Instant::now())
     }
 
     pub(super) fn candidate(&self, node: NodeId) -> Candidate {
@@ -436,7 +436,7 @@ impl OwnershipState {
     }
 
     /// Excludes nodes that have no lease or are draining.
-    fn takers_among(&self, members: &Members, now: Instant) -> Vec<NodeId> {
+    fn candidates_among(&self, members: &Members, now: Instant) -> Vec<NodeId> {
         let takes = |&node: &NodeId| match node == self.me() {
             true => self.session.term().is_valid() && !self.draining.load(Ordering::Acquire),
             false => !self.is_silent(members, node, now),
@@ -487,14 +487,14 @@ impl OwnershipState {
         resource: &Resource,
         work: impl AsyncFnOnce(&Notify) -> T,
     ) -> T {
-        let turn = self.write_locks().entry(resource.clone()).or_default().clone();
+        let write_lock = self.write_locks().entry(resource.clone()).or_default().clone();
         let done = {
-            let _held = turn.lock.lock().await;
-            work(&turn.news).await
+            let _held = write_lock.lock.lock().await;
+            work(&write_lock.news).await
         };
         let mut write_locks = self.write_locks();
         // Only the map and this call hold the lock, so there is no waiter.
-        if Arc::strong_count(&turn) == 2 {
+        if Arc::strong_count(&write_lock) == 2 {
             write_locks.remove(resource);
         }
         done

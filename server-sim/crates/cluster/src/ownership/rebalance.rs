@@ -54,7 +54,7 @@ impl Surplus {
     }
 
     /// Whether to rebalance, which starts once `busy` is positive. Updates `pace`, the number of moves per round.
-    fn goes_on(&self, pace: &mut usize) -> bool {
+    fn should_continue(&self, pace: &mut usize) -> bool {
         if *pace > 0 || self.busy > 0 {
             *pace = self.idle.div_ceil(REBALANCE_ROUNDS).max(*pace);
         }
@@ -117,7 +117,7 @@ impl OwnershipState {
             self.give(self.misplaced(), "nodes that can serve them").await;
             let takers = self.takers();
             let surplus = Surplus::of(self.me(), &takers, &self.table().counts());
-            let chosen = match surplus.filter(|surplus| surplus.goes_on(&mut pace)) {
+            let chosen = match surplus.filter(|surplus| surplus.should_continue(&mut pace)) {
                 Some(surplus) => surplus.choose(self.movable(&takers), pace),
                 None => Vec::new(),
             };
@@ -156,7 +156,7 @@ impl OwnershipState {
         let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
         mine.into_iter().filter(|resource| self.may_move(resource)).map(|resource| Movable {
             idle: self.handler(resource.kind).is_none_or(|handler| handler.is_idle(&resource.id)),
-            takers: self.able(&resource, takers),
+            takers: self.capable(&resource, takers),
             resource,
         })
     }
@@ -166,7 +166,7 @@ impl OwnershipState {
     }
 
     /// Keeps the nodes that can serve a resource.
-    fn able(&self, resource: &Resource, nodes: &[NodeId]) -> Vec<NodeId> {
+    fn capable(&self, resource: &Resource, nodes: &[NodeId]) -> Vec<NodeId> {
         let serves = |node: &NodeId| self.fitness(resource, *node) == Fitness::Serves;
         nodes.iter().copied().filter(serves).collect()
     }
@@ -174,11 +174,11 @@ impl OwnershipState {
     /// Returns the node that should take over a resource from this one.
     fn next_of(&self, resource: &Resource) -> Option<NodeId> {
         let others: Vec<NodeId> = self.takers().into_iter().filter(|node| *node != self.me()).collect();
-        place_resource(resource, self.able(resource, &others))
+        place_resource(resource, self.capable(resource, &others))
     }
 
     /// Stops accepting resources and hands all of them over.
-    pub(super) async fn drain(&self, patience: Duration) {
+    pub(super) async fn drain(&self, time_limit: Duration) {
         self.draining.store(true, Ordering::Release);
         let all = async {
             if let Err(error) = self.table.resync_if_stale().await {
@@ -193,7 +193,7 @@ impl OwnershipState {
             });
             given.buffer_unordered(MAX_CONCURRENT_HANDOVERS).collect::<Vec<()>>().await;
         };
-        if tokio::time::timeout(patience, all).await.is_err() {
+        if tokio::time::timeout(time_limit, all).await.is_err() {
             tracing::warn!(
                 "the handover timed out; other nodes take the remaining resources after this one has left"
             );
@@ -286,7 +286,10 @@ mod tests {
         let all = nodes(&[1, 2, 3]);
         let to = |me, of: &[(u32, usize)]| {
             let surplus = Surplus::of(NodeId(me), &all, &counts(of));
-            surplus.filter(|surplus| surplus.goes_on(&mut 0)).map(|surplus| surplus.room).unwrap_or_default()
+            surplus
+                .filter(|surplus| surplus.should_continue(&mut 0))
+                .map(|surplus| surplus.room)
+                .unwrap_or_default()
         };
         assert_eq!(to(1, &[(1, 10), (2, 10)]), counts(&[(3, 3)]), "half of what it lacks");
         assert_eq!(to(3, &[(1, 10), (2, 10)]), counts(&[]));
@@ -297,7 +300,7 @@ mod tests {
         assert_eq!(
             to(1, &[(1, 30), (9, 60)]),
             counts(&[(2, 10), (3, 10)]),
-            "what a node has that is gone counts for nobody"
+            "the resources of a departed node do not count"
         );
         let drains = Surplus::of(NodeId(1), &nodes(&[2, 3]), &counts(&[(1, 30)]));
         assert_eq!(drains, None, "who drains does that otherwise");
@@ -350,7 +353,7 @@ mod tests {
                 let mut moves = Vec::new();
                 for (me, pace) in takers.iter().zip(&mut paces) {
                     let surplus = Surplus::of(*me, &takers, &counts);
-                    let Some(surplus) = surplus.filter(|surplus| surplus.goes_on(pace)) else {
+                    let Some(surplus) = surplus.filter(|surplus| surplus.should_continue(pace)) else {
                         *pace = 0;
                         continue;
                     };

@@ -70,7 +70,7 @@ pub struct Session {
 struct Renewal {
     release: CancellationToken,
     task: tokio::sync::Mutex<Option<JoinHandle<()>>>,
-    patience: Duration,
+    time_limit: Duration,
     _abandon: DropGuard,
 }
 
@@ -84,7 +84,7 @@ impl Session {
         let (term, held) = take(&start).await?;
         let (sender, terms) = watch::channel(term);
         let (release, abandon) = (CancellationToken::new(), CancellationToken::new());
-        let (node, patience) = (start.node, start.lease);
+        let (node, time_limit) = (start.node, start.lease);
         // Assume that there are other nodes until the leases have been read.
         let others = Arc::new(AtomicBool::new(true));
         let renewer =
@@ -99,7 +99,7 @@ impl Session {
             terms.borrow().end();
         });
         let task = tokio::sync::Mutex::new(Some(task));
-        let renewal = Renewal { release, task, patience, _abandon: abandon.drop_guard() };
+        let renewal = Renewal { release, task, time_limit, _abandon: abandon.drop_guard() };
         Ok(Session { node, terms, others, renewal: Some(renewal) })
     }
 
@@ -159,7 +159,7 @@ impl Session {
         let Some(renewal) = &self.renewal else { return };
         renewal.release.cancel();
         let Some(mut task) = renewal.task.lock().await.take() else { return };
-        if tokio::time::timeout(renewal.patience, &mut task).await.is_err() {
+        if tokio::time::timeout(renewal.time_limit, &mut task).await.is_err() {
             task.abort();
             self.terms.borrow().end();
             tracing::warn!(node = %self.node, "the lease was not released; other nodes must wait until it expires");
@@ -218,8 +218,8 @@ impl LeaseRenewer {
 
     /// Renews the lease until that fails.
     async fn keep(&mut self, term: &Term) -> TermEnd {
-        let patience = self.start.lease / ATTEMPTS_PER_LEASE;
-        let every = patience.min(MAX_RENEWAL_INTERVAL);
+        let time_limit = self.start.lease / ATTEMPTS_PER_LEASE;
+        let every = time_limit.min(MAX_RENEWAL_INTERVAL);
         let mut next = Instant::now() + every;
         loop {
             tokio::select! {
@@ -232,10 +232,10 @@ impl LeaseRenewer {
             let attempt = tokio::select! {
                 biased;
                 () = term.lapsed() => return TermEnd::Lapsed,
-                attempt = tokio::time::timeout(patience, self.renew()) => attempt,
+                attempt = tokio::time::timeout(time_limit, self.renew()) => attempt,
             };
             match attempt {
-                Ok(Ok(RenewalOutcome::Yes)) => {
+                Ok(Ok(RenewalOutcome::Renewed)) => {
                     if !term.extend(sent, self.others.load(Ordering::Relaxed)) {
                         return TermEnd::Lapsed;
                     }
@@ -268,7 +268,7 @@ impl LeaseRenewer {
             match self.write(version).await {
                 Ok(version) => {
                     self.held.version = Some(version);
-                    return Ok(RenewalOutcome::Yes);
+                    return Ok(RenewalOutcome::Renewed);
                 }
                 // Caused by a late write of this node, or by another process.
                 Err(StoreError::Conflict { .. }) => {}
@@ -388,7 +388,7 @@ impl LeaseRenewer {
 
 /// The outcome of a renewal.
 enum RenewalOutcome {
-    Yes,
+    Renewed,
     /// The lease was deleted, so other nodes consider it ended.
     Gone,
     /// Another process holds the lease.
@@ -413,7 +413,7 @@ fn offer(start: &SessionStart, ended: Option<u64>, before: Option<&LeaseRecord>)
     let over = before.filter(|before| ended == Some(before.generation) || before.is_over());
     let offer = LeaseRecord::new(generation, start.address.clone(), start.lease, over);
     match before {
-        Some(before) => offer.in_place_of(start.node, before),
+        Some(before) => offer.replacing(start.node, before),
         None => offer,
     }
 }

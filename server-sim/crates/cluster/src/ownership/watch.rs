@@ -18,7 +18,7 @@ impl OwnershipState {
     pub(super) async fn follow(self: Arc<Self>, mut leases: MetaWatch, mut owners: MetaWatch) {
         let mut terms = self.session.terms();
         let mut members = self.members.clone();
-        let mut told = true;
+        let mut notified = true;
         self.leases.note_members(&members.borrow_and_update());
         loop {
             tokio::select! {
@@ -40,12 +40,12 @@ impl OwnershipState {
                     Some(WatchEvent::Missed) => self.compare_all().await,
                     None => return,
                 },
-                changed = members.changed(), if told => match changed {
+                changed = members.changed(), if notified => match changed {
                     Ok(()) => {
                         self.leases.note_members(&members.borrow_and_update());
                         self.look();
                     }
-                    Err(_) => told = false,
+                    Err(_) => notified = false,
                 },
                 changed = terms.changed() => match changed {
                     // Drop the claims of the term that ended.
@@ -68,8 +68,8 @@ impl OwnershipState {
         {
             handler.look();
         }
-        if let Some(turn) = self.write_locks().get(&resource) {
-            turn.news.notify_one();
+        if let Some(write_lock) = self.write_locks().get(&resource) {
+            write_lock.news.notify_one();
         }
     }
 
@@ -133,8 +133,8 @@ impl OwnershipState {
                 self.end(&claim);
             }
         }
-        for turn in self.write_locks().values() {
-            turn.news.notify_one();
+        for write_lock in self.write_locks().values() {
+            write_lock.news.notify_one();
         }
     }
 }

@@ -5,12 +5,12 @@
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LocalHealth {
     score: u32,
-    most: u32,
+    max: u32,
 }
 
 impl LocalHealth {
-    pub fn new(most: u32) -> Self {
-        LocalHealth { score: 0, most }
+    pub fn new(max: u32) -> Self {
+        LocalHealth { score: 0, max }
     }
 
     pub fn score(self) -> u32 {
@@ -23,7 +23,7 @@ impl LocalHealth {
     }
 
     pub fn worse(&mut self) {
-        self.score = self.score.saturating_add(1).min(self.most);
+        self.score = self.score.saturating_add(1).min(self.max);
     }
 
     pub fn better(&mut self) {

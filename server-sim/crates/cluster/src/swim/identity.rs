@@ -42,7 +42,7 @@ impl Identity {
         (self.generation, self.returns)
     }
 
-    pub fn place(&self) -> MemberKey {
+    pub fn member_key(&self) -> MemberKey {
         (self.id, self.internal)
     }
 
@@ -73,7 +73,7 @@ impl foca::Identity for Identity {
     type Addr = MemberKey;
 
     fn addr(&self) -> MemberKey {
-        self.place()
+        self.member_key()
     }
 
     /// `Membership` handles rejoining. Foca would rejoin with the stale updates queued during the partition, such as

@@ -145,7 +145,7 @@ impl Membership {
             Input::WriteOff(node) => self.write_off(node, now, &mut output),
             Input::Leave => self.leave(now, &mut output),
         }
-        self.let_go(now, &mut output);
+        self.mark_leavers_down(now, &mut output);
         self.follow(now, &mut output);
         output.members_changed |= self.metadata.lock().take_changed();
         output
@@ -196,9 +196,9 @@ impl Membership {
 
     /// Encodes the full state for a push/pull, in at most [`super::MAX_RECORDS`] bytes.
     pub fn records(&self) -> Vec<u8> {
-        let my_place = self.place();
+        let own_key = self.member_key();
         let members =
-            self.foca.iter_membership_state().filter(|member| member.id().place() != my_place).cloned();
+            self.foca.iter_membership_state().filter(|member| member.id().member_key() != own_key).cloned();
         let metadata = self.metadata.lock().iter().cloned().collect();
         let records = Records {
             from: self.identity.clone(),
@@ -221,15 +221,15 @@ impl Membership {
         }
     }
 
-    fn place(&self) -> MemberKey {
-        self.identity.place()
+    fn member_key(&self) -> MemberKey {
+        self.identity.member_key()
     }
 
     fn packet(&mut self, bytes: &[u8], now: Instant, output: &mut Output) {
         self.stats.packets_received += 1;
         self.stats.bytes_received += bytes.len() as u64;
         let seen = match inspect(bytes, &self.identity, &self.table) {
-            Ok(seen) if self.make_room(seen.strangers.len()) => seen,
+            Ok(seen) if self.make_room(seen.unknown_members.len()) => seen,
             Ok(_) | Err(Refusal::Implausible) => return self.stats.refused += 1,
             Err(Refusal::Malformed) => return self.stats.malformed += 1,
             Err(Refusal::Misdirected) => return self.stats.misdirected += 1,
@@ -255,7 +255,7 @@ impl Membership {
             ref own => return self.own_timer(own.clone(), now, output),
         };
         let late = now.saturating_duration_since(token.due) > self.settings.roundtrip_timeout;
-        if late && !token.put_off {
+        if late && !token.postponed {
             // Responses may be waiting in the socket. Postpone the timeout until they have been read.
             let pause = match timer {
                 Timer::ProbeRandomMember(_) if self.probing => {
@@ -267,7 +267,7 @@ impl Membership {
             };
             if let Some(pause) = pause {
                 self.stats.late_timers += 1;
-                (token.due, token.put_off) = (now + pause, true);
+                (token.due, token.postponed) = (now + pause, true);
                 output.timers.push((pause, token));
                 return;
             }
@@ -280,7 +280,7 @@ impl Membership {
         }
         // Scale the suspicion timeout by the health before this probe. Otherwise a first failure would double its own
         // timeout.
-        let verdict = self.health;
+        let local_health = self.health;
         let mut run = Collector::default();
         let ends_probe = matches!(timer, Timer::ProbeRandomMember(_)) && self.probing;
         // The only error is an incomplete probe, from which foca recovers by itself.
@@ -292,7 +292,7 @@ impl Membership {
             self.probing |= run.pinged.is_some();
         }
         let pinged = run.pinged.clone();
-        self.settle_after(run, verdict, now, output);
+        self.settle_after(run, local_health, now, output);
         if let Some(pinged) = pinged {
             self.accuse(&pinged, now, output);
         }
@@ -304,7 +304,7 @@ impl Membership {
     fn accuse(&mut self, node: &Identity, now: Instant, output: &mut Output) {
         let pause = self.settings.roundtrip_timeout;
         let Some(row) = self.table.row_of(node).filter(|row| row.state == State::Suspect) else { return };
-        if row.accused.is_some_and(|told| now.saturating_duration_since(told) < pause) {
+        if row.accused.is_some_and(|notified_at| now.saturating_duration_since(notified_at) < pause) {
             return;
         }
         let suspect =
@@ -327,7 +327,7 @@ impl Membership {
     fn judge_probe(&mut self, failed: Option<&Identity>) {
         let Some(failed) = failed else { return self.health.better() };
         self.stats.probes_failed += 1;
-        let alone = self.table.get(&failed.place()).is_some_and(|row| row.state == State::Alive);
+        let alone = self.table.get(&failed.member_key()).is_some_and(|row| row.state == State::Alive);
         if alone {
             self.health.worse();
         }
@@ -394,7 +394,7 @@ impl Membership {
     }
 
     fn forget(&mut self, identity: Identity) {
-        self.table.remove(&identity.place());
+        self.table.remove(&identity.member_key());
         // This timer only removes the member.
         let _ = self.foca.handle_timer(Timer::RemoveDown(identity), Collector::default());
     }
@@ -402,20 +402,20 @@ impl Membership {
     /// Merges another node's state.
     fn merge(&mut self, bytes: &[u8], now: Instant, output: &mut Output) {
         let Some(records) = Records::decode(bytes) else { return self.stats.malformed += 1 };
-        let place = records.from.place();
+        let member_key = records.from.member_key();
         let identities = || records.members.iter().map(foca::Member::id).chain([&records.from]);
         let known = |identity: &Identity| {
-            identity.place() == self.place() || self.table.get(&identity.place()).is_some()
+            identity.member_key() == self.member_key() || self.table.get(&identity.member_key()).is_some()
         };
-        let strangers = identities().filter(|identity| !known(identity)).count();
+        let unknown_members = identities().filter(|identity| !known(identity)).count();
         let fits = records.members.len() < MAX_MEMBERS && identities().all(Identity::is_plausible);
-        if place == self.place() || !fits || !self.make_room(strangers) {
+        if member_key == self.member_key() || !fits || !self.make_room(unknown_members) {
             return self.stats.refused += 1;
         }
         self.merge_metadata(&records);
         let stale = self
             .table
-            .get(&place)
+            .get(&member_key)
             .is_some_and(|row| row.is_down() && !row.doubtful && row.identity.age() >= records.from.age());
         let says_dead =
             |member: &&foca::Member<Identity>| *member.id() == self.identity && member.state() == State::Down;
@@ -427,7 +427,7 @@ impl Membership {
             if !says_dead || theirs < (self.foca.num_members() + 1, self.identity.id) {
                 return;
             }
-            self.come_back(now, output);
+            self.rejoin(now, output);
         }
         let from = foca::Member::new(records.from, records.incarnation, State::Alive);
         let members = records.members.into_iter().filter(|member| !stale || member.state() != State::Down);
@@ -447,7 +447,7 @@ impl Membership {
     }
 
     /// Marks the nodes that announced a leave as down, overriding other updates.
-    fn let_go(&mut self, now: Instant, output: &mut Output) {
+    fn mark_leavers_down(&mut self, now: Instant, output: &mut Output) {
         let leaving = self.metadata.lock().take_leaving();
         if leaving.is_empty() {
             return;
@@ -531,7 +531,7 @@ impl Membership {
         self.settle_after(run, self.health, now, output);
     }
 
-    fn settle_after(&mut self, run: Collector, verdict: LocalHealth, now: Instant, output: &mut Output) {
+    fn settle_after(&mut self, run: Collector, local_health: LocalHealth, now: Instant, output: &mut Output) {
         if let Some(incarnation) = run.incarnation.filter(|incarnation| *incarnation > self.incarnation) {
             self.incarnation = incarnation;
             self.stats.own_refutations += 1;
@@ -547,7 +547,7 @@ impl Membership {
             let after = match timer {
                 // The sweep does this. A node that dies often would otherwise accumulate a day of timers.
                 Timer::RemoveDown(_) => continue,
-                Timer::ChangeSuspectToDown { .. } => after.saturating_mul(verdict.factor()),
+                Timer::ChangeSuspectToDown { .. } => after.saturating_mul(local_health.factor()),
                 Timer::ProbeRandomMember(_) | Timer::SendIndirectProbe { .. } => {
                     after.saturating_mul(self.health.factor())
                 }
@@ -556,12 +556,12 @@ impl Membership {
             self.wake_in(after, Wake::Foca(timer), now, output);
         }
         if run.defunct && !self.left {
-            self.come_back(now, output);
+            self.rejoin(now, output);
         }
     }
 
     fn wake_in(&self, after: Duration, what: Wake, now: Instant, output: &mut Output) {
-        let token = TimerToken { what, due: now + after, life: self.life, put_off: false };
+        let token = TimerToken { what, due: now + after, life: self.life, postponed: false };
         output.timers.push((after, token));
     }
 
@@ -593,7 +593,7 @@ impl Membership {
     }
 
     /// Rejoins under a new identity after being wrongly declared dead.
-    fn come_back(&mut self, now: Instant, output: &mut Output) {
+    fn rejoin(&mut self, now: Instant, output: &mut Output) {
         // The 32-bit counter does not overflow in practice.
         let Some(next) = self.identity.again() else { return };
         self.follow(now, output);
@@ -607,13 +607,13 @@ impl Membership {
 
     /// Restarts foca under a new identity, keeping all members that are not doubtful.
     fn begin_again(&mut self, next: Identity, now: Instant, output: &mut Output) {
-        let my_place = self.place();
+        let own_key = self.member_key();
         let known: Vec<_> = self
             .foca
             .iter_membership_state()
             .filter(|member| {
-                let place = member.id().place();
-                place != my_place && self.table.get(&place).is_some_and(|row| !row.doubtful)
+                let member_key = member.id().member_key();
+                member_key != own_key && self.table.get(&member_key).is_some_and(|row| !row.doubtful)
             })
             .cloned()
             .collect();

@@ -12,7 +12,7 @@ pub(super) struct PacketContent<'a> {
     /// The sender.
     pub from: Identity,
     /// Members that are not in the table yet.
-    pub strangers: Vec<MemberKey>,
+    pub unknown_members: Vec<MemberKey>,
     /// The packet, with deaths of unsuspected nodes downgraded to suspicions.
     pub packet: Cow<'a, [u8]>,
     /// The number of downgraded updates.
@@ -44,22 +44,22 @@ pub(super) fn inspect<'a>(
     if !header.src.is_plausible() {
         return Err(Refusal::Implausible);
     }
-    if header.src.place() == me.place() {
+    if header.src.member_key() == me.member_key() {
         return Err(Refusal::Misdirected);
     }
-    let to_my_place = header.message == Message::Announce && header.dst.place() == me.place();
-    if header.dst != *me && !to_my_place {
+    let to_own_key = header.message == Message::Announce && header.dst.member_key() == me.member_key();
+    if header.dst != *me && !to_own_key {
         return Err(Refusal::Misdirected);
     }
     // These messages make this node send to their target.
     if let Message::PingReq { target, .. } | Message::IndirectAck { target, .. } = &header.message
-        && (target == me || table.get(&target.place()).is_none())
+        && (target == me || table.get(&target.member_key()).is_none())
     {
         return Err(Refusal::Implausible);
     }
     let mut seen = PacketContent {
         from: header.src.clone(),
-        strangers: Vec::new(),
+        unknown_members: Vec::new(),
         packet: Cow::Borrowed(bytes),
         softened: 0,
     };
@@ -113,9 +113,9 @@ const SUSPECT: u8 = State::Suspect as u8;
 
 impl PacketContent<'_> {
     fn meet(&mut self, identity: &Identity, table: &Table) {
-        let place = identity.place();
-        if table.get(&place).is_none() && !self.strangers.contains(&place) {
-            self.strangers.push(place);
+        let member_key = identity.member_key();
+        if table.get(&member_key).is_none() && !self.unknown_members.contains(&member_key) {
+            self.unknown_members.push(member_key);
         }
     }
 }

@@ -30,7 +30,7 @@ impl Records {
         let mut bytes = postcard::to_stdvec(self).unwrap_or_default();
         let more = (0..).zip(&self.metadata).filter(|(_, description)| !description.more.is_empty());
         let more: Vec<MetadataExtension<&[u8]>> =
-            more.map(|(place, description)| (place, &*description.more)).collect();
+            more.map(|(member_key, description)| (member_key, &*description.more)).collect();
         if !more.is_empty() {
             bytes.extend(postcard::to_stdvec(&more).unwrap_or_default());
         }
@@ -45,8 +45,8 @@ impl Records {
         let (mut records, rest): (Records, _) = postcard::take_from_bytes(bytes).ok()?;
         if !rest.is_empty() {
             let (more, _): (Vec<MetadataExtension<Vec<u8>>>, _) = postcard::take_from_bytes(rest).ok()?;
-            for (place, more) in more {
-                records.metadata.get_mut(usize::try_from(place).ok()?)?.more = more;
+            for (member_key, more) in more {
+                records.metadata.get_mut(usize::try_from(member_key).ok()?)?.more = more;
             }
         }
         Some(records)

@@ -77,14 +77,14 @@ impl GossipSettings {
                 ms(self.probe_interval),
             ));
         }
-        for (name, number, most) in [
+        for (name, number, max) in [
             ("indirect-probes", self.indirect_probes, 32),
             ("gossip-fanout", self.gossip_fanout, 32),
             ("retransmit-mult", self.retransmit_mult, 32),
             ("suspicion-mult", self.suspicion_mult, 100),
         ] {
-            if number == 0 || number > most {
-                return Err(format!("{name} is {number}; it has to be 1 to {most}"));
+            if number == 0 || number > max {
+                return Err(format!("{name} is {number}; it has to be 1 to {max}"));
             }
         }
         if self.max_local_health > 32 {

@@ -95,8 +95,8 @@ impl Table {
         self.rows.len()
     }
 
-    pub fn get(&self, place: &MemberKey) -> Option<&Row> {
-        self.rows.get(place)
+    pub fn get(&self, member_key: &MemberKey) -> Option<&Row> {
+        self.rows.get(member_key)
     }
 
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
@@ -105,7 +105,7 @@ impl Table {
 
     /// Returns the row with exactly this identity.
     pub fn row_of(&mut self, identity: &Identity) -> Option<&mut Row> {
-        self.rows.get_mut(&identity.place()).filter(|row| row.identity == *identity)
+        self.rows.get_mut(&identity.member_key()).filter(|row| row.identity == *identity)
     }
 
     /// The runs of one node, by their addresses.
@@ -114,8 +114,8 @@ impl Table {
         self.rows.range((id, first)..).take_while(move |((other, _), _)| *other == id).map(|(_, row)| row)
     }
 
-    pub fn remove(&mut self, place: &MemberKey) -> Option<Row> {
-        self.rows.remove(place)
+    pub fn remove(&mut self, member_key: &MemberKey) -> Option<Row> {
+        self.rows.remove(member_key)
     }
 
     /// Returns the dead nodes, longest dead first.
@@ -132,7 +132,7 @@ impl Table {
     /// mistake does not spread.
     pub fn is_surprised_by(&self, member: &foca::Member<Identity>) -> bool {
         let unsuspected = |row: &Row| row.state == State::Alive && row.identity == *member.id();
-        member.state() == State::Down && self.get(&member.id().place()).is_some_and(unsuspected)
+        member.state() == State::Down && self.get(&member.id().member_key()).is_some_and(unsuspected)
     }
 
     /// Whether the node of a dead run is alive at another address.
@@ -159,14 +159,14 @@ impl Table {
     ) -> Changes {
         let mut any = false;
         let mut events = Vec::new();
-        let my_place = me.place();
+        let own_key = me.member_key();
         for member in members {
             let (identity, state) = (member.id(), member.state());
-            let place = identity.place();
-            if place == my_place {
+            let member_key = identity.member_key();
+            if member_key == own_key {
                 continue;
             }
-            let Some(row) = self.rows.get_mut(&place) else {
+            let Some(row) = self.rows.get_mut(&member_key) else {
                 let row =
                     Row { identity: identity.clone(), state, since: now, doubtful: false, accused: None };
                 metadata.expect(row.run());
@@ -177,7 +177,7 @@ impl Table {
                     stats.suspicions += 1;
                     events.push(Event::Suspect(row.peer()));
                 }
-                self.rows.insert(place, row);
+                self.rows.insert(member_key, row);
                 any = true;
                 continue;
             };
@@ -236,16 +236,16 @@ impl Table {
             })
             .collect();
         for up in ups {
-            events.extend(self.twins(me, up));
+            events.extend(self.duplicates(me, up));
         }
         Changes { any, events }
     }
 
     /// Returns a duplicate event for each other live node with the id of `up`.
-    fn twins(&self, me: &Identity, up: Peer) -> Vec<Event> {
+    fn duplicates(&self, me: &Identity, up: Peer) -> Vec<Event> {
         let others = self.rows().filter(|row| row.state == State::Alive).map(Row::peer);
-        let twins =
+        let duplicates =
             others.chain([me.peer()]).filter(|other| other.id == up.id && other.internal != up.internal);
-        twins.map(|other| Event::Duplicate { older: other.min(up), newer: other.max(up) }).collect()
+        duplicates.map(|other| Event::Duplicate { older: other.min(up), newer: other.max(up) }).collect()
     }
 }

@@ -13,7 +13,7 @@ pub struct TimerToken {
     /// The foca instance that requested it. Timers of replaced instances are ignored.
     pub(super) life: u64,
     /// Whether it fired late once and was postponed.
-    pub(super) put_off: bool,
+    pub(super) postponed: bool,
 }
 
 #[derive(Debug, Clone)]

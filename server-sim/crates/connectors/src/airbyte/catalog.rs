@@ -55,11 +55,11 @@ impl Catalog {
             return Err("the source offers no streams with this configuration".to_owned());
         }
         let index = Index::of(&self.streams);
-        let mut places = BTreeSet::new();
+        let mut positions = BTreeSet::new();
         let mut wrong = Vec::new();
         for name in names {
             match index.find(name) {
-                [place] => drop(places.insert(*place)),
+                [position] => drop(positions.insert(*position)),
                 [] => wrong.push(self.unknown(name)),
                 several => wrong.push(self.ambiguous(name, several)),
             }
@@ -68,7 +68,7 @@ impl Catalog {
             return Err(wrong.join("; "));
         }
         let streams = self.streams.iter().enumerate();
-        let chosen = streams.filter(|(place, _)| names.is_empty() || places.contains(place));
+        let chosen = streams.filter(|(position, _)| names.is_empty() || positions.contains(position));
         let streams = chosen.map(|(_, stream)| ConfiguredStream::discovered(stream.clone(), sync_id));
         Ok(ConfiguredCatalog { streams: streams.collect() })
     }
@@ -89,10 +89,12 @@ impl Catalog {
         }
     }
 
-    fn ambiguous(&self, asked: &str, places: &[usize]) -> String {
-        let names =
-            places.iter().filter_map(|place| self.streams.get(*place)).map(|stream| stream.name.to_string());
-        let count = places.len();
+    fn ambiguous(&self, asked: &str, positions: &[usize]) -> String {
+        let names = positions
+            .iter()
+            .filter_map(|position| self.streams.get(*position))
+            .map(|stream| stream.name.to_string());
+        let count = positions.len();
         format!(
             "{asked:?} matches {count} streams of the source; name one with its namespace: {}",
             list(names)
@@ -109,9 +111,9 @@ struct Index<'a> {
 impl<'a> Index<'a> {
     fn of(streams: &'a [AirbyteStream]) -> Index<'a> {
         let mut index = Index { short: HashMap::new(), full: HashMap::new() };
-        for (place, AirbyteStream { name, .. }) in streams.iter().enumerate() {
-            index.short.entry(name.name.as_str()).or_default().push(place);
-            index.full.entry(name.to_string()).or_default().push(place);
+        for (position, AirbyteStream { name, .. }) in streams.iter().enumerate() {
+            index.short.entry(name.name.as_str()).or_default().push(position);
+            index.full.entry(name.to_string()).or_default().push(position);
         }
         index
     }

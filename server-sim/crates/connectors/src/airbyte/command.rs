@@ -123,7 +123,7 @@ impl Command<'_> {
         is_answer: fn(Message) -> Result<T, Box<Message>>,
     ) -> Answer<T> {
         let mut until = Instant::now() + self.program.answer_within;
-        let mut heard = CommandOutput { answer: None, config: None, error: None, damage: None };
+        let mut command_output = CommandOutput { answer: None, config: None, error: None, damage: None };
         let process = match timeout_at(until, self.start(config)).await {
             Ok(Ok(process)) => process,
             Ok(Err(error)) => {
@@ -138,9 +138,9 @@ impl Command<'_> {
         let exit = loop {
             match timeout_at(until, next(&mut output, &group)).await {
                 Ok(Next::Line(line)) => {
-                    let was_open = heard.answer.is_none();
-                    self.hear(&mut heard, line, is_answer);
-                    if was_open && heard.answer.is_some() {
+                    let was_open = command_output.answer.is_none();
+                    self.hear(&mut command_output, line, is_answer);
+                    if was_open && command_output.answer.is_some() {
                         until = until.min(Instant::now() + LINGER);
                     }
                 }
@@ -149,7 +149,7 @@ impl Command<'_> {
             }
         };
         group.end(SIGTERM_GRACE).await;
-        let CommandOutput { answer, config, error, damage } = heard;
+        let CommandOutput { answer, config, error, damage } = command_output;
         let none = || self.explain(error, damage, exit, group.last_stderr_line());
         (answer.ok_or_else(none), config)
     }
@@ -166,7 +166,7 @@ impl Command<'_> {
 
     fn hear<T>(
         &self,
-        heard: &mut CommandOutput<T>,
+        command_output: &mut CommandOutput<T>,
         line: Line,
         is_answer: fn(Message) -> Result<T, Box<Message>>,
     ) {
@@ -176,7 +176,7 @@ impl Command<'_> {
                 let text = format!("skipped a line of {bytes} bytes, more than this server reads");
                 self.log.line(Level::WARN, &text);
                 if Cut::of(&start).is_some_and(|cut| cut.kind == self.answer) {
-                    heard.damage =
+                    command_output.damage =
                         Some(format!("its {} has {bytes} bytes, more than this server reads", self.answer));
                 }
                 return;
@@ -185,18 +185,18 @@ impl Command<'_> {
         let Some(message) = Message::hear(&line, self.log) else { return };
         let message = match is_answer(message) {
             Ok(answer) => {
-                heard.answer.get_or_insert(answer);
+                command_output.answer.get_or_insert(answer);
                 return;
             }
             Err(other) => other,
         };
         match *message {
-            Message::Control(control) => heard.config = Some(control.config),
-            Message::Trace(Trace::Error(error)) => drop(heard.error.get_or_insert(error)),
+            Message::Control(control) => command_output.config = Some(control.config),
+            Message::Trace(Trace::Error(error)) => drop(command_output.error.get_or_insert(error)),
             Message::Damaged(damaged) => {
                 self.log.line(Level::WARN, &damaged.to_string());
                 if damaged.kind == self.answer {
-                    heard.damage = Some(damaged.to_string());
+                    command_output.damage = Some(damaged.to_string());
                 }
             }
             _ => {}
@@ -229,7 +229,7 @@ impl Command<'_> {
                 )
             }
             Some(exit) => {
-                let said = words
+                let detail = words
                     .map(|words| format!(", and its last line on stderr was: {words}"))
                     .unwrap_or_default();
                 let advice = match exit.code {
@@ -239,7 +239,7 @@ impl Command<'_> {
                     Some(0) => "; the operator should see whether it is an Airbyte connector",
                     _ => "",
                 };
-                format!("it printed no {answer} and ended with {exit}{advice}{said}")
+                format!("it printed no {answer} and ended with {exit}{advice}{detail}")
             }
         };
         Failure::passing(self.sentence(&what, &why))

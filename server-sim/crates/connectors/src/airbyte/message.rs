@@ -106,7 +106,7 @@ impl Message {
                 log.line(Level::ERROR, &format!("{}\n{detail}", error.message));
                 return Some(Message::Trace(Trace::Error(error)));
             }
-            Some(Message::Log(said)) => log.line(said.level, &said.message),
+            Some(Message::Log(entry)) => log.line(entry.level, &entry.message),
             None => log.line(Level::INFO, &String::from_utf8_lossy(line)),
             message => return message,
         }
@@ -124,7 +124,7 @@ impl Message {
                 let kind = body(line, "", "type").ok()?;
                 envelope.kind = serde_json::from_slice(kind).ok()?;
             }
-            let kind = envelope.matters()?;
+            let kind = envelope.essential_type()?;
             // A killed program leaves a truncated line. A truncated CONTROL message holds secrets,
             // so it must stay out of the log.
             let is_cut = is_cut(&error, line) && kind != "CONTROL";
@@ -168,7 +168,7 @@ impl Cut {
         let mut envelope = Envelope::default();
         // Parsing fails at the truncation, but the fields before it are kept.
         let _ = object::read(start, &mut envelope);
-        let kind = envelope.matters()?;
+        let kind = envelope.essential_type()?;
         Some(Cut { kind, stream: envelope.record.and_then(Body::into_stream) })
     }
 }
@@ -182,7 +182,7 @@ struct Envelope<'a> {
 
 impl Envelope<'_> {
     /// Returns the message type if it is known so far and is essential.
-    fn matters(&self) -> Option<&'static str> {
+    fn essential_type(&self) -> Option<&'static str> {
         match &self.kind {
             Some(Text(kind)) => ESSENTIAL_TYPES.into_iter().find(|name| name == kind),
             None => self.record.is_some().then_some("RECORD"),

@@ -42,9 +42,9 @@ impl PrimaryKey {
         }
         let mut found = vec![None; self.columns.len()];
         find(data, &self.columns, &mut found);
-        for (place, value) in found.into_iter().enumerate() {
+        for (position, value) in found.into_iter().enumerate() {
             let value = value.unwrap_or("null");
-            key.push(if place == 0 { '[' } else { ',' });
+            key.push(if position == 0 { '[' } else { ',' });
             // Normalise escapes, because the same string can be written with or without them.
             match text(value).filter(|_| value.contains('\\')) {
                 Some(text) => key.push_str(&Value::from(text).to_string()),

@@ -139,8 +139,8 @@ fn global(shared: Option<&Bytes>, streams: &[super::state::StreamState]) -> Vec<
     let mut text = br#"{"type":"GLOBAL","global":{"shared_state":"#.to_vec();
     text.extend_from_slice(shared.unwrap_or(&null));
     text.extend_from_slice(br#","stream_states":["#);
-    for (place, part) in streams.iter().enumerate() {
-        let comma = if place > 0 { "," } else { "" };
+    for (position, part) in streams.iter().enumerate() {
+        let comma = if position > 0 { "," } else { "" };
         let name = serde_json::to_string(&part.stream).unwrap_or_default();
         text.extend_from_slice(format!(r#"{comma}{{"stream_descriptor":{name},"stream_state":"#).as_bytes());
         text.extend_from_slice(part.state.as_ref().unwrap_or(&null));

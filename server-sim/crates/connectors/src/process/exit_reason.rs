@@ -15,7 +15,7 @@ pub(super) struct ExitReason(Option<(Instant, Bytes)>);
 impl ExitReason {
     /// Processes the next line.
     pub fn hear(&mut self, line: &Bytes) {
-        if tells(line) {
+        if is_informative(line) {
             self.0 = Some((Instant::now(), line.clone()));
         }
     }
@@ -29,7 +29,7 @@ impl ExitReason {
 
 /// Returns whether a line is informative. Skips indented lines, which are stack frames, and Python
 /// warnings such as `…/api.py:273: FutureWarning: …`.
-fn tells(line: &[u8]) -> bool {
+fn is_informative(line: &[u8]) -> bool {
     line.first().is_some_and(|first| !first.is_ascii_whitespace())
         && line.iter().any(u8::is_ascii_alphabetic)
         && ["Warning:", "WARNING:"].iter().all(|word| memmem::find(line, word.as_bytes()).is_none())
@@ -42,7 +42,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_last_words_are_an_error_of_the_last_seconds() {
-        let heard = async |lines: &[(u64, &'static str)]| {
+        let reason_of = async |lines: &[(u64, &'static str)]| {
             let mut words = ExitReason::default();
             for (pause, line) in lines {
                 words.hear(&Bytes::from_static(line.as_bytes()));
@@ -51,13 +51,13 @@ mod tests {
             String::from_utf8(words.at_end().to_vec()).unwrap()
         };
         let warning = "/lib/api.py:273: FutureWarning: You are using a Python version which Google will stop supporting";
-        assert_eq!(heard(&[(0, "KeyError: 'a'"), (0, "  at b"), (5, "---")]).await, "KeyError: 'a'");
+        assert_eq!(reason_of(&[(0, "KeyError: 'a'"), (0, "  at b"), (5, "---")]).await, "KeyError: 'a'");
         assert_eq!(
-            heard(&[(0, "KeyError: 'a'"), (0, warning), (0, "  warnings.warn(")]).await,
+            reason_of(&[(0, "KeyError: 'a'"), (0, warning), (0, "  warnings.warn(")]).await,
             "KeyError: 'a'"
         );
-        assert_eq!(heard(&[(0, warning)]).await, "");
-        assert_eq!(heard(&[(3600, "loading the model")]).await, "");
-        assert_eq!(heard(&[]).await, "");
+        assert_eq!(reason_of(&[(0, warning)]).await, "");
+        assert_eq!(reason_of(&[(3600, "loading the model")]).await, "");
+        assert_eq!(reason_of(&[]).await, "");
     }
 }

@@ -37,7 +37,7 @@ const MAX_EXIT_REASON_BYTES: usize = 8 << 10;
 /// have exited.
 #[derive(Debug)]
 pub struct Launcher {
-    orders: mpsc::Sender<LaunchRequest>,
+    requests: mpsc::Sender<LaunchRequest>,
 }
 
 impl Launcher {
@@ -46,15 +46,15 @@ impl Launcher {
     /// # Errors
     /// The thread cannot be spawned.
     pub fn start() -> io::Result<Arc<Launcher>> {
-        let (orders, received) = mpsc::channel();
+        let (requests, received) = mpsc::channel();
         thread::Builder::new().name("io-launcher".to_owned()).spawn(move || serve(&received))?;
-        Ok(Arc::new(Launcher { orders }))
+        Ok(Arc::new(Launcher { requests }))
     }
 
     /// For tests that stand in for [`Launcher::launch`].
     #[cfg(test)]
-    pub(super) fn orders(&self) -> mpsc::Sender<LaunchRequest> {
-        self.orders.clone()
+    pub(super) fn requests(&self) -> mpsc::Sender<LaunchRequest> {
+        self.requests.clone()
     }
 
     /// Starts a program in a new, empty working directory, with its fixed arguments and
@@ -77,7 +77,7 @@ impl Launcher {
         let (program, task, log) = (program.clone(), folder.clone(), log.clone());
         let path = program.path.clone();
         let reaper =
-            Reaper { program, arguments, task, log: log.clone(), launcher: self.orders.clone(), stderr };
+            Reaper { program, arguments, task, log: log.clone(), launcher: self.requests.clone(), stderr };
         let (reply, started) = oneshot::channel();
         thread::Builder::new().name("io-program".to_owned()).spawn(move || reaper.run(reply))?;
         let started = timeout(START_TIMEOUT, started).await.map_err(|_| {
@@ -99,12 +99,12 @@ impl Launcher {
     }
 }
 
-fn serve(orders: &mpsc::Receiver<LaunchRequest>) {
+fn serve(requests: &mpsc::Receiver<LaunchRequest>) {
     let mut watched = Vec::new();
     loop {
         let order = match watched.is_empty() {
-            true => orders.recv().map_err(mpsc::RecvTimeoutError::from),
-            false => orders.recv_timeout(memory::CHECK_INTERVAL),
+            true => requests.recv().map_err(mpsc::RecvTimeoutError::from),
+            false => requests.recv_timeout(memory::CHECK_INTERVAL),
         };
         match order {
             Ok(LaunchRequest::Start(mut command, reply)) => drop(reply.send(command.spawn())),

@@ -73,15 +73,15 @@ fn end_once(of: Runs<'_>) -> io::Result<()> {
         }
     }
     // Match on the parent directory, to find processes whose run directory was already removed.
-    let places = if of.part.is_none() { vec![runs] } else { folders.clone() };
+    let roots = if of.part.is_none() { vec![runs] } else { folders.clone() };
     system::kill_all(|process, all| {
-        process.was_started_below(&places)
+        process.was_started_below(&roots)
             || records.iter().any(|record| {
                 let leader = all.iter().find(|leader| leader.pid.as_raw_pid() == record.pid);
                 process.session == record.pid
                     && match leader {
                         Some(leader) => leader.started == record.started,
-                        None => process.works_below(&places),
+                        None => process.works_below(&roots),
                     }
             })
     })?;

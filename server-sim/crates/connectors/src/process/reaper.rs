@@ -136,13 +136,13 @@ fn keep(group: &Group, stage: &watch::Sender<Stage>, released: &mpsc::Receiver<(
     {
         thread::sleep(backoff.next_delay());
     }
-    let mut is_told = false;
+    let mut is_notified = false;
     while let Err(error) = system::kill_all(|process, _| {
         process.session == session || process.was_started_below(&[folder.path()])
     }) {
-        if !is_told {
+        if !is_notified {
             state.log.line(Level::WARN, &error.to_string());
-            is_told = true;
+            is_notified = true;
         }
         thread::sleep(Duration::from_secs(1));
     }

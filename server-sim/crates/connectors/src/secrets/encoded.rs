@@ -63,35 +63,35 @@ pub(super) fn is_base64(byte: u8) -> bool {
 pub(super) struct Decoded {
     pub text: Vec<u8>,
     /// The original range of each decoded byte.
-    places: Vec<Range<usize>>,
+    spans: Vec<Range<usize>>,
 }
 
 impl Decoded {
     /// Maps a range of the decoded text to the original.
-    pub fn place(&self, part: Range<usize>) -> Range<usize> {
-        let places = self.places.get(part).unwrap_or_default();
-        places.first().map_or(0, |place| place.start)..places.last().map_or(0, |place| place.end)
+    pub fn span(&self, part: Range<usize>) -> Range<usize> {
+        let spans = self.spans.get(part).unwrap_or_default();
+        spans.first().map_or(0, |span| span.start)..spans.last().map_or(0, |span| span.end)
     }
 
-    fn add(&mut self, bytes: &[u8], place: Range<usize>) {
+    fn add(&mut self, bytes: &[u8], span: Range<usize>) {
         self.text.extend_from_slice(bytes);
-        self.places.extend(bytes.iter().map(|_| place.clone()));
+        self.spans.extend(bytes.iter().map(|_| span.clone()));
     }
 }
 
 /// Decodes the escapes that start with `sign`, using `one` to read each. Returns `None` if there
 /// are none.
-fn decode(text: &[u8], sign: u8, one: fn(&[u8]) -> Option<(Letter, usize)>) -> Option<Decoded> {
+fn decode(text: &[u8], sign: u8, one: fn(&[u8]) -> Option<(Unescaped, usize)>) -> Option<Decoded> {
     memchr(sign, text)?;
     let (mut decoded, mut at, mut found) = (Decoded::default(), 0, false);
     while let Some((first, _)) = text.get(at..).and_then(<[u8]>::split_first) {
         let letter = if *first == sign { text.get(at..).and_then(one) } else { None };
         found |= letter.is_some();
-        let (letter, length) = letter.unwrap_or((Letter::Byte(*first), 1));
-        let place = at..at + length;
+        let (letter, length) = letter.unwrap_or((Unescaped::Byte(*first), 1));
+        let span = at..at + length;
         match letter {
-            Letter::Byte(byte) => decoded.add(&[byte], place),
-            Letter::Char(letter) => decoded.add(letter.encode_utf8(&mut [0; 4]).as_bytes(), place),
+            Unescaped::Byte(byte) => decoded.add(&[byte], span),
+            Unescaped::Char(letter) => decoded.add(letter.encode_utf8(&mut [0; 4]).as_bytes(), span),
         }
         at += length;
     }
@@ -99,7 +99,7 @@ fn decode(text: &[u8], sign: u8, one: fn(&[u8]) -> Option<(Letter, usize)>) -> O
 }
 
 /// The value of an escape.
-enum Letter {
+enum Unescaped {
     Byte(u8),
     Char(char),
 }
@@ -108,7 +108,7 @@ enum Letter {
 pub(super) fn without_percents(text: &[u8]) -> Option<Decoded> {
     decode(text, b'%', |text| {
         let byte = u8::try_from(number(text.get(1..3)?, 16)?).ok()?;
-        Some((Letter::Byte(byte), 3))
+        Some((Unescaped::Byte(byte), 3))
     })
 }
 
@@ -116,39 +116,39 @@ pub(super) fn without_percents(text: &[u8]) -> Option<Decoded> {
 pub(super) fn without_backslashes(text: &[u8]) -> Option<Decoded> {
     decode(text, b'\\', |text| {
         let kind = *text.get(1)?;
-        escape(kind, text).or(Some((Letter::Byte(kind), 2)))
+        escape(kind, text).or(Some((Unescaped::Byte(kind), 2)))
     })
 }
 
-fn escape(kind: u8, text: &[u8]) -> Option<(Letter, usize)> {
+fn escape(kind: u8, text: &[u8]) -> Option<(Unescaped, usize)> {
     let hex = |digits: Range<usize>| number(text.get(digits)?, 16);
-    let control = |byte| Some((Letter::Byte(byte), 2));
+    let control = |byte| Some((Unescaped::Byte(byte), 2));
     match kind {
         b'n' => control(b'\n'),
         b'r' => control(b'\r'),
         b't' => control(b'\t'),
         b'b' => control(8),
         b'f' => control(12),
-        b'x' => Some((Letter::Byte(u8::try_from(hex(2..4)?).ok()?), 4)),
+        b'x' => Some((Unescaped::Byte(u8::try_from(hex(2..4)?).ok()?), 4)),
         b'u' if text.get(2) == Some(&b'{') => {
             let digits = text.get(3..)?.iter().take(7).position(|byte| *byte == b'}')?;
-            Some((Letter::Char(char::from_u32(hex(3..3 + digits)?)?), 4 + digits))
+            Some((Unescaped::Char(char::from_u32(hex(3..3 + digits)?)?), 4 + digits))
         }
         b'u' => {
             let first = hex(2..6)?;
             if let Some(letter) = char::from_u32(first) {
-                return Some((Letter::Char(letter), 6));
+                return Some((Unescaped::Char(letter), 6));
             }
             // A surrogate pair.
             let second = text.get(6..8).filter(|begin| *begin == b"\\u").and_then(|_| hex(8..12))?;
             let halves = [u16::try_from(first).ok()?, u16::try_from(second).ok()?];
-            Some((Letter::Char(char::decode_utf16(halves).next()?.ok()?), 12))
+            Some((Unescaped::Char(char::decode_utf16(halves).next()?.ok()?), 12))
         }
-        b'U' => Some((Letter::Char(char::from_u32(hex(2..10)?)?), 10)),
+        b'U' => Some((Unescaped::Char(char::from_u32(hex(2..10)?)?), 10)),
         b'0'..=b'7' => {
             let digits = text.get(1..4).filter(|digits| number(digits, 8).is_some_and(|byte| byte < 256));
             let digits = digits.or(text.get(1..2))?;
-            Some((Letter::Byte(u8::try_from(number(digits, 8)?).ok()?), 1 + digits.len()))
+            Some((Unescaped::Byte(u8::try_from(number(digits, 8)?).ok()?), 1 + digits.len()))
         }
         _ => None,
     }

@@ -48,10 +48,10 @@ pub struct SecretPaths {
 impl SecretPaths {
     /// Collects the fields that a specification, a JSON Schema, marks as secret.
     pub fn of(specification: &Value) -> SecretPaths {
-        let mut places = SecretPaths::default();
+        let mut secret_paths = SecretPaths::default();
         let mut budget = MAX_SPEC_NODES;
-        places.collect(specification, specification, &mut Vec::new(), MAX_SPEC_DEPTH, &mut budget);
-        places
+        secret_paths.collect(specification, specification, &mut Vec::new(), MAX_SPEC_DEPTH, &mut budget);
+        secret_paths
     }
 
     fn collect(
@@ -164,19 +164,19 @@ impl SecretPaths {
         self.paths.iter().map(Vec::as_slice).collect()
     }
 
-    fn is_secret(&self, name: &str, below: &Below<'_>, value: &Value) -> bool {
+    fn is_secret(&self, name: &str, below: &PathMatch<'_>, value: &Value) -> bool {
         let nothing = matches!(value, Value::Null) || value.as_str() == Some("");
         let is_described = self.described.contains(name);
         // A user may put the password itself where an object with the password is expected.
         let in_place_of_object = (value.is_string() || value.is_number())
             && (below.has_secrets || (below.may_have_secrets && !is_described));
-        let by_name = value.is_string() && !is_described && tells(name);
+        let by_name = value.is_string() && !is_described && suggests_secret(name);
         !nothing && (below.is_secret || in_place_of_object || by_name)
     }
 
     fn mask(&self, value: &Value, paths: &[&[String]]) -> Value {
         let member = |name: &str, value: &Value| {
-            let below = Below::new(paths, name);
+            let below = PathMatch::new(paths, name);
             match self.is_secret(name, &below, value) {
                 true => Value::from(MASK),
                 false => self.mask(value, &below.paths),
@@ -194,7 +194,7 @@ impl SecretPaths {
 
     fn find(&self, value: &Value, paths: &[&[String]], found: &mut BTreeSet<String>) {
         let mut member = |name: &str, value: &Value| {
-            let below = Below::new(paths, name);
+            let below = PathMatch::new(paths, name);
             match self.is_secret(name, &below, value) {
                 true => texts(value, found),
                 false => self.find(value, &below.paths, found),
@@ -210,7 +210,7 @@ impl SecretPaths {
 }
 
 /// The result of matching one field against the secret paths.
-struct Below<'a> {
+struct PathMatch<'a> {
     is_secret: bool,
     /// A path through this field's name leads to a secret.
     has_secrets: bool,
@@ -219,8 +219,8 @@ struct Below<'a> {
     paths: Vec<&'a [String]>,
 }
 
-impl<'a> Below<'a> {
-    fn new(paths: &[&'a [String]], name: &str) -> Below<'a> {
+impl<'a> PathMatch<'a> {
+    fn new(paths: &[&'a [String]], name: &str) -> PathMatch<'a> {
         let fits = |path: &&'a [String]| {
             let (first, rest) = path.split_first()?;
             (first == name || first == ANY).then_some(rest)
@@ -230,7 +230,12 @@ impl<'a> Below<'a> {
         };
         let (has_secrets, may_have_secrets) = (leads_on(name), leads_on(ANY));
         let paths: Vec<&[String]> = paths.iter().filter_map(fits).collect();
-        Below { is_secret: paths.iter().any(|path| path.is_empty()), has_secrets, may_have_secrets, paths }
+        PathMatch {
+            is_secret: paths.iter().any(|path| path.is_empty()),
+            has_secrets,
+            may_have_secrets,
+            paths,
+        }
     }
 }
 
@@ -250,15 +255,15 @@ pub fn check_new(config: &Members) -> Result<(), String> {
 
 /// Returns the paths of the masked values, such as `hosts[0].password`.
 fn masks(config: &Members) -> Vec<String> {
-    fn find(value: &Value, place: &str, found: &mut Vec<String>) {
+    fn find(value: &Value, field_path: &str, found: &mut Vec<String>) {
         match value {
-            Value::String(text) if text == MASK || urls::has_mask(text) => found.push(place.to_owned()),
+            Value::String(text) if text == MASK || urls::has_mask(text) => found.push(field_path.to_owned()),
             Value::Array(elements) => {
                 let elements = elements.iter().enumerate();
-                elements.for_each(|(index, element)| find(element, &format!("{place}[{index}]"), found));
+                elements.for_each(|(index, element)| find(element, &format!("{field_path}[{index}]"), found));
             }
             Value::Object(members) => {
-                members.iter().for_each(|(name, value)| find(value, &format!("{place}.{name}"), found));
+                members.iter().for_each(|(name, value)| find(value, &format!("{field_path}.{name}"), found));
             }
             _ => {}
         }
@@ -268,9 +273,10 @@ fn masks(config: &Members) -> Vec<String> {
     found
 }
 
-fn named(places: &[String]) -> String {
-    let named: Vec<String> = places.iter().take(MAX_NAMES).map(|place| format!("{place:?}")).collect();
-    let more = match places.len().saturating_sub(MAX_NAMES) {
+fn named(secret_paths: &[String]) -> String {
+    let named: Vec<String> =
+        secret_paths.iter().take(MAX_NAMES).map(|field_path| format!("{field_path:?}")).collect();
+    let more = match secret_paths.len().saturating_sub(MAX_NAMES) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
@@ -278,7 +284,7 @@ fn named(places: &[String]) -> String {
 }
 
 /// Returns whether a field name suggests a secret.
-fn tells(name: &str) -> bool {
+fn suggests_secret(name: &str) -> bool {
     let plain: String =
         name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
     SECRET_FIELD_NAMES.iter().any(|word| plain.ends_with(word))
@@ -292,7 +298,7 @@ fn texts(value: &Value, found: &mut BTreeSet<String>) {
             in_urls(text, found);
             // The string may be JSON, such as the key file of a service account.
             if let Ok(Value::Object(inner)) = serde_json::from_str::<Value>(text) {
-                for (_, value) in inner.iter().filter(|(name, _)| tells(name)) {
+                for (_, value) in inner.iter().filter(|(name, _)| suggests_secret(name)) {
                     texts(value, found);
                 }
             }

@@ -14,7 +14,7 @@ fn members(value: Value) -> Members {
     }
 }
 
-fn places() -> SecretPaths {
+fn secret_paths() -> SecretPaths {
     let token = json!({"type": "string", "airbyte_secret": true});
     SecretPaths::of(&json!({
         "definitions": {"key": {"properties": {"pem": {"writeOnly": true}, "next": {"$ref": "#/definitions/key"}}}},
@@ -43,7 +43,7 @@ fn what_the_specification_marks_is_masked_wherever_it_is() {
         "key": {"next": {"pem": "p3m"}}, "client_secret": "n0t described", "nothing": null,
         "urls": ["db://me:0pen%2F@h/d", "http://h:80/a@b"],
     }));
-    let masked = places().masked(&config);
+    let masked = secret_paths().masked(&config);
     let expected = json!({
         "host": "h", "password": MASK, "token_url": "http://a",
         "credentials": {"title": "login", "login": {"code": MASK}, "token": MASK},
@@ -52,8 +52,8 @@ fn what_the_specification_marks_is_masked_wherever_it_is() {
         "urls": [format!("db://me:{MASK}@h/d"), "http://h:80/a@b"],
     });
     assert_eq!(Value::Object(masked.clone()), expected);
-    assert_eq!(places().masked(&masked), masked);
-    let secrets = places().secrets(&config);
+    assert_eq!(secret_paths().masked(&masked), masked);
+    let secrets = secret_paths().secrets(&config);
     for secret in
         ["hunter2", "12345", "t0ken", "p1n", "k3y", "h3ader", "p3m", "n0t described", "0pen%2F", "0pen/"]
     {
@@ -64,8 +64,8 @@ fn what_the_specification_marks_is_masked_wherever_it_is() {
 
 #[test]
 fn places_outlive_their_specification() {
-    let stored = serde_json::to_string(&places()).unwrap();
-    assert_eq!(serde_json::from_str::<SecretPaths>(&stored).unwrap(), places());
+    let stored = serde_json::to_string(&secret_paths()).unwrap();
+    assert_eq!(serde_json::from_str::<SecretPaths>(&stored).unwrap(), secret_paths());
 }
 
 fn old() -> Members {
@@ -76,12 +76,12 @@ fn old() -> Members {
 }
 
 fn change(change: Value) -> Result<Value, String> {
-    places().change(&old(), &places().masked(&old()), members(change)).map(Value::Object)
+    secret_paths().change(&old(), &secret_paths().masked(&old()), members(change)).map(Value::Object)
 }
 
 #[test]
 fn masks_that_come_back_as_they_were_shown_are_the_values_that_were_there() {
-    let whole = Value::Object(places().masked(&old()));
+    let whole = Value::Object(secret_paths().masked(&old()));
     let dsn = format!("db://me:{MASK}@h/d");
     for same in [
         whole,
@@ -139,14 +139,15 @@ fn a_change_that_brings_all_secrets_is_made() {
     let without = json!({"host": "new", "credentials": null, "hosts": null, "dsn": null, "password": "p"});
     assert_eq!(change(without), Ok(json!({"host": "new", "password": "p"})));
     let open = members(json!({"host": "h", "port": 1}));
-    let changed = places().change(&open, &open, members(json!({"host": "new"})));
+    let changed = secret_paths().change(&open, &open, members(json!({"host": "new"})));
     assert_eq!(changed, Ok(members(json!({"host": "new", "port": 1}))));
 }
 
 /// After an upgrade, the program's specification may mark different fields.
 #[test]
 fn a_new_specification_neither_frees_secrets_nor_asks_for_them_without_need() {
-    let (before, now) = (places(), SecretPaths::of(&json!({"properties": {"password": {}, "host": {}}})));
+    let (before, now) =
+        (secret_paths(), SecretPaths::of(&json!({"properties": {"password": {}, "host": {}}})));
     let seen = before.masked(&old());
     assert_eq!(now.change(&old(), &seen, seen.clone()), Ok(old()));
     let error = now.change(&old(), &seen, members(json!({"host": "evil"}))).unwrap_err();
@@ -157,31 +158,31 @@ fn a_new_specification_neither_frees_secrets_nor_asks_for_them_without_need() {
 fn a_secret_in_place_of_the_object_that_holds_it_is_masked() {
     let wrong = json!({"host": "h", "credentials": "t0ken", "hosts": ["p1n", 12345], "key": "p3m"});
     let masked = json!({"host": "h", "credentials": MASK, "hosts": [MASK, MASK], "key": MASK});
-    assert_eq!(Value::Object(places().masked(&members(wrong.clone()))), masked);
+    assert_eq!(Value::Object(secret_paths().masked(&members(wrong.clone()))), masked);
     let refusal = "'t0ken' is not of type 'object'";
     let expected = format!("'{MASK}' is not of type 'object'");
-    assert_eq!(places().secrets(&members(wrong)).mask(refusal), expected);
+    assert_eq!(secret_paths().secrets(&members(wrong)).mask(refusal), expected);
     // Any undescribed field may be an object with a password.
-    let places = SecretPaths::of(&json!({
+    let secret_paths = SecretPaths::of(&json!({
         "properties": {"host": {"type": "string"}},
         "additionalProperties": {"properties": {"password": {"airbyte_secret": true}}},
     }));
-    let shown = places.masked(&members(json!({"host": "h", "other": "hunter2"})));
+    let shown = secret_paths.masked(&members(json!({"host": "h", "other": "hunter2"})));
     assert_eq!(Value::Object(shown), json!({"host": "h", "other": MASK}));
 }
 
 #[test]
 fn a_new_configuration_has_no_masks() {
     assert_eq!(check_new(&old()), Ok(()));
-    let error = check_new(&places().masked(&old())).unwrap_err();
+    let error = check_new(&secret_paths().masked(&old())).unwrap_err();
     assert!(error.contains("write the secret itself") && error.contains("\"credentials.token\""), "{error}");
     let many: Members = (0..12).map(|number| (format!("{number:02}"), MASK.into())).collect();
     assert!(check_new(&many).unwrap_err().ends_with("\"09\" and 2 more"));
 }
 
 fn secrets(secret: &str) -> Secrets {
-    let places = SecretPaths::of(&json!({"properties": {"p": {"airbyte_secret": true}}}));
-    places.secrets(&members(json!({"p": secret})))
+    let secret_paths = SecretPaths::of(&json!({"properties": {"p": {"airbyte_secret": true}}}));
+    secret_paths.secrets(&members(json!({"p": secret})))
 }
 
 fn mask(secret: &str, text: &str) -> String {
@@ -275,10 +276,10 @@ fn ordinary_words_are_left_though_short_secrets_look_like_them() {
 
 #[test]
 fn overlapping_secrets_leave_nothing_of_each_other() {
-    let places = SecretPaths::of(&json!({"additionalProperties": {"airbyte_secret": true}}));
-    let secrets = places.secrets(&members(json!({"a": "hunter", "b": "hunter2", "c": "er2020"})));
+    let secret_paths = SecretPaths::of(&json!({"additionalProperties": {"airbyte_secret": true}}));
+    let secrets = secret_paths.secrets(&members(json!({"a": "hunter", "b": "hunter2", "c": "er2020"})));
     assert_eq!(secrets.mask("x hunter2020 y"), format!("x {MASK} y"));
-    let more = secrets.and(&places.secrets(&members(json!({"a": "new"}))));
+    let more = secrets.and(&secret_paths.secrets(&members(json!({"a": "new"}))));
     assert_eq!(more.mask("hunter new"), format!("{MASK} {MASK}"));
 }
 
@@ -318,7 +319,7 @@ fn written(secret: &str, way: usize) -> String {
             json!(secret).to_string().trim_matches('"').to_owned()
                 + if secret.ends_with('"') { "\"" } else { "" }
         }
-        2 => secret.bytes().enumerate().map(|(place, byte)| percent(byte, place % 2 == 0)).collect(),
+        2 => secret.bytes().enumerate().map(|(position, byte)| percent(byte, position % 2 == 0)).collect(),
         3 => secret.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect(),
         4 => secret.bytes().map(|byte| format!("\\x{byte:02x}")).collect(),
         5 => secret.escape_debug().to_string(),
@@ -379,17 +380,17 @@ proptest! {
 
     #[test]
     fn a_configuration_that_comes_back_as_shown_stays(config in config()) {
-        let shown = places().masked(&config);
-        prop_assert_eq!(places().masked(&shown), shown.clone());
-        prop_assert_eq!(places().change(&config, &shown, shown.clone()), Ok(config));
+        let shown = secret_paths().masked(&config);
+        prop_assert_eq!(secret_paths().masked(&shown), shown.clone());
+        prop_assert_eq!(secret_paths().change(&config, &shown, shown.clone()), Ok(config));
     }
 
     /// After a change, either the whole configuration is unchanged, or the user has sent or seen
     /// every value.
     #[test]
     fn no_change_has_a_secret_that_its_user_did_not_know(old in config(), sent in config()) {
-        let shown = places().masked(&old);
-        if let Ok(new) = places().change(&old, &shown, sent.clone())
+        let shown = secret_paths().masked(&old);
+        if let Ok(new) = secret_paths().change(&old, &shown, sent.clone())
             && new != old
         {
             let mut known = shown;

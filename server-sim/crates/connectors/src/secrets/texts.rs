@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// Shorter secrets are not masked: masking every "1" would garble the log and reveal the secret.
-const MIN_SECRET_BYTES: usize = 3;
+const MIN_SECRET_CHARS: usize = 3;
 /// Minimum length at which a line of a multi-line secret is masked on its own.
 const MIN_LINE_BYTES: usize = 8;
 /// Minimum length of a secret that is searched in base64 and hex. Shorter encodings look like
@@ -54,7 +54,7 @@ impl Secrets {
         };
         let whole = || plain.iter().map(|secret| secret.trim());
         let lines = whole().flat_map(str::lines).map(str::trim).filter(|line| line.len() >= MIN_LINE_BYTES);
-        let texts = whole().filter(|text| text.chars().count() >= MIN_SECRET_BYTES).chain(lines);
+        let texts = whole().filter(|text| text.chars().count() >= MIN_SECRET_CHARS).chain(lines);
         let mut forms: Vec<Vec<u8>> = texts.flat_map(encoded::plain).filter(&mut is_new).collect();
         let first_changed = forms.len();
         let long = whole().filter(|text| text.len() >= MIN_ENCODED_SECRET_BYTES);
@@ -80,11 +80,11 @@ impl Secrets {
     /// text's size.
     pub fn mask<'a>(&self, text: &'a str) -> Cow<'a, str> {
         let mut found = Vec::new();
-        self.find(text.as_bytes(), MAX_ENCODING_LAYERS, &|place| place, &mut found);
+        self.find(text.as_bytes(), MAX_ENCODING_LAYERS, &|span| span, &mut found);
         if found.is_empty() {
             return Cow::Borrowed(text);
         }
-        found.sort_by_key(|place| place.start);
+        found.sort_by_key(|span| span.start);
         let (mut masked, mut end) = (String::with_capacity(text.len()), None);
         for Range { start, end: stop } in found {
             let start = text.floor_char_boundary(start);
@@ -99,13 +99,13 @@ impl Secrets {
         Cow::Owned(masked)
     }
 
-    /// Finds secrets in `text` and in its decoded forms. `place` maps a range of `text` to the
+    /// Finds secrets in `text` and in its decoded forms. `span` maps a range of `text` to the
     /// original.
     fn find(
         &self,
         text: &[u8],
         layers: usize,
-        place: &dyn Fn(Range<usize>) -> Range<usize>,
+        span: &dyn Fn(Range<usize>) -> Range<usize>,
         found: &mut Vec<Range<usize>>,
     ) {
         for form in self.0.forms.iter().flat_map(|forms| forms.find_overlapping_iter(text)) {
@@ -116,25 +116,25 @@ impl Secrets {
                 start -= usize::from(start > 0 && is_base64(start - 1));
                 end += usize::from(is_base64(end));
             }
-            add(found, place(start..end));
+            add(found, span(start..end));
         }
-        urls::passwords(text, urls::ends_in_text).for_each(|password| add(found, place(password)));
+        urls::passwords(text, urls::ends_in_text).for_each(|password| add(found, span(password)));
         let Some(layers) = layers.checked_sub(1) else { return };
         for decode in [encoded::without_percents, encoded::without_backslashes] {
             if let Some(decoded) = decode(text) {
-                self.find(&decoded.text, layers, &|part| place(decoded.place(part)), found);
+                self.find(&decoded.text, layers, &|part| span(decoded.span(part)), found);
             }
         }
     }
 }
 
 /// Adds a range, and merges it with the last one if they touch.
-fn add(found: &mut Vec<Range<usize>>, place: Range<usize>) {
+fn add(found: &mut Vec<Range<usize>>, span: Range<usize>) {
     match found.last_mut() {
-        Some(last) if place.start <= last.end && last.start <= place.end => {
-            *last = last.start.min(place.start)..last.end.max(place.end);
+        Some(last) if span.start <= last.end && last.start <= span.end => {
+            *last = last.start.min(span.start)..last.end.max(span.end);
         }
-        _ => found.push(place),
+        _ => found.push(span),
     }
 }
 

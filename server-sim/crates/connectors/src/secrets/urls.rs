@@ -57,23 +57,23 @@ fn password(url: &[u8]) -> Option<Range<usize>> {
 
 /// Returns the URL passwords in a configuration value, without decoding them.
 pub(super) fn passwords_of(value: &str) -> impl Iterator<Item = &str> {
-    let places = passwords(value.as_bytes(), ends_in_value);
-    places.filter_map(|place| value.get(place)).filter(|password| *password != MASK)
+    let spans = passwords(value.as_bytes(), ends_in_value);
+    spans.filter_map(|span| value.get(span)).filter(|password| *password != MASK)
 }
 
 /// Returns whether a URL password in a configuration value is masked.
 pub(super) fn has_mask(value: &str) -> bool {
     passwords(value.as_bytes(), ends_in_value)
-        .any(|place| value.get(place).is_some_and(|found| found.contains(MASK)))
+        .any(|span| value.get(span).is_some_and(|found| found.contains(MASK)))
 }
 
 /// Masks every URL password in a configuration value.
 pub(super) fn masked(value: &str) -> Cow<'_, str> {
     let (mut masked, mut end) = (String::new(), 0);
-    for place in passwords(value.as_bytes(), ends_in_value) {
-        masked.push_str(value.get(end..place.start).unwrap_or_default());
+    for span in passwords(value.as_bytes(), ends_in_value) {
+        masked.push_str(value.get(end..span.start).unwrap_or_default());
         masked.push_str(MASK);
-        end = place.end;
+        end = span.end;
     }
     if end == 0 {
         return Cow::Borrowed(value);

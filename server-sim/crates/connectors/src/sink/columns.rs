@@ -42,13 +42,14 @@ enum Type {
 #[serde(from = "Vec<(String, Type)>", into = "Vec<(String, Type)>")]
 pub(super) struct Columns {
     columns: Vec<(String, Type)>,
-    places: HashMap<String, usize>,
+    positions: HashMap<String, usize>,
 }
 
 impl From<Vec<(String, Type)>> for Columns {
     fn from(columns: Vec<(String, Type)>) -> Self {
-        let places = columns.iter().enumerate().map(|(place, (name, _))| (name.clone(), place)).collect();
-        Columns { columns, places }
+        let positions =
+            columns.iter().enumerate().map(|(position, (name, _))| (name.clone(), position)).collect();
+        Columns { columns, positions }
     }
 }
 
@@ -70,16 +71,16 @@ impl Lookup<'_> {
     /// Returns whether the declared type covers this field's value. Null is always covered, as
     /// dropping it loses nothing.
     pub(super) fn covers(&mut self, name: &str, value: &str) -> bool {
-        let Columns { columns, places } = self.columns;
-        let place = match columns.get(self.expected) {
+        let Columns { columns, positions } = self.columns;
+        let position = match columns.get(self.expected) {
             Some((expected, _)) if expected == name => self.expected,
-            _ => match places.get(name) {
-                Some(place) => *place,
+            _ => match positions.get(name) {
+                Some(position) => *position,
                 None => return value == "null",
             },
         };
-        self.expected = place + 1;
-        columns.get(place).is_some_and(|(_, kind)| kind.covers(value))
+        self.expected = position + 1;
+        columns.get(position).is_some_and(|(_, kind)| kind.covers(value))
     }
 }
 
@@ -99,7 +100,7 @@ impl Columns {
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
-        self.places.contains_key(name)
+        self.positions.contains_key(name)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -124,11 +125,11 @@ impl Columns {
             if own == Some(name) {
                 return;
             }
-            match self.places.get(name).and_then(|place| self.columns.get_mut(*place)) {
+            match self.positions.get(name).and_then(|position| self.columns.get_mut(*position)) {
                 Some((_, kind)) => kind.widen(value, levels),
                 None => {
                     if let Some(kind) = Type::of(value, levels) {
-                        self.places.insert(name.to_owned(), self.columns.len());
+                        self.positions.insert(name.to_owned(), self.columns.len());
                         self.columns.push((name.to_owned(), kind));
                     }
                 }
@@ -140,7 +141,7 @@ impl Columns {
     pub(super) fn add(&mut self, more: Columns) {
         for (name, kind) in more.columns {
             if !self.has(&name) {
-                self.places.insert(name.clone(), self.columns.len());
+                self.positions.insert(name.clone(), self.columns.len());
                 self.columns.push((name, kind));
             }
         }

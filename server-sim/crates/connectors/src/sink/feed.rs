@@ -44,7 +44,7 @@ enum Filled {
     /// More records may be available.
     Full,
     /// No more records are available now.
-    Dry,
+    CaughtUp,
     Undeclared,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Feed<'a> {
     since_state: Sent,
     all: Sent,
     /// The time since which no new record has arrived.
-    dry: Option<Instant>,
+    idle_since: Option<Instant>,
 }
 
 /// An amount of sent records, and the time of the first.
@@ -109,7 +109,7 @@ impl<'a> Feed<'a> {
             moved: StreamProgress::new(),
             since_state: Sent::default(),
             all: Sent::default(),
-            dry: None,
+            idle_since: None,
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> Feed<'a> {
             }
             match filled {
                 Filled::Full => {}
-                Filled::Dry => self.wait().await?,
+                Filled::CaughtUp => self.wait().await?,
                 Filled::Undeclared => return Ok(FeedEnd::Undeclared),
             }
         }
@@ -161,7 +161,7 @@ impl<'a> Feed<'a> {
         while self.buffer.len() < self.at_once {
             let Some(batch) = &mut self.batch else {
                 match self.shards.try_next().await.map_err(|error| self.stream_context.unreadable(error))? {
-                    None => return Ok(Filled::Dry),
+                    None => return Ok(Filled::CaughtUp),
                     Some(TailEvent::Missing { shard, gap }) => self.stream_context.missing(shard, gap).await,
                     Some(TailEvent::Batch { shard, batch, skip }) => self.open(shard, batch, skip).await,
                 }
@@ -220,7 +220,7 @@ impl<'a> Feed<'a> {
         self.since_state.add(amount);
         self.all.add(amount);
         self.stream_context.sent_behind_state(self.since_state.amount.records);
-        self.dry = None;
+        self.idle_since = None;
     }
 
     fn state_due(&self) -> Option<Instant> {
@@ -230,7 +230,12 @@ impl<'a> Feed<'a> {
 
     fn end_due(&self) -> Option<Instant> {
         let Sent { amount, began } = self.all;
-        Some(self.limits.end_due(amount, began?, self.dry, &self.stream_context.confirmed.pending_states()))
+        Some(self.limits.end_due(
+            amount,
+            began?,
+            self.idle_since,
+            &self.stream_context.confirmed.pending_states(),
+        ))
     }
 
     /// Adds a state if there are records that it would cover.
@@ -274,7 +279,7 @@ impl<'a> Feed<'a> {
     async fn wait(&mut self) -> Result<(), Failure> {
         self.in_a_row = 0;
         let now = Instant::now();
-        self.dry.get_or_insert(now);
+        self.idle_since.get_or_insert(now);
         let (state, end) = (self.state_due(), self.end_due());
         let due = [state, end].into_iter().flatten().min();
         let next = state.map(|due| (due, Next::State)).or_else(|| Some((end?, Next::End)));

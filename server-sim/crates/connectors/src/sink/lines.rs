@@ -75,14 +75,14 @@ impl Lines {
         let Lines { ordered, head, data, id, order, scratch, .. } = self;
         let form = schema.form(Content::read(record, scratch))?;
         let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
-        if let Form::Object(text, Some(place)) = form {
+        if let Form::Object(text, Some(position)) = form {
             out.extend_from_slice(envelope);
             // Copy the text before the old id, including any leading whitespace.
-            put_line(out, text.get(..place.start).unwrap_or_default());
+            put_line(out, text.get(..position.start).unwrap_or_default());
             out.push(b'"');
             out.extend_from_slice(id);
             put(out, format_args!("{index}\""));
-            put_line(out, text.get(place.end..).unwrap_or_default());
+            put_line(out, text.get(position.end..).unwrap_or_default());
             if *ordered {
                 out.truncate(out.trim_ascii_end().len() - 1);
                 put(out, format_args!(",{order}{index:010}\"}}"));
@@ -128,8 +128,8 @@ impl Lines {
     pub fn state(&self, mark: StateId, offsets: &Offsets, out: &mut Vec<u8>) {
         let StateId { run, state } = mark;
         let mut text = format!(r#"{{"run":{run},"state":{state},"shards":{{"#);
-        for (place, (shard, reached)) in offsets.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+        for (position, (shard, reached)) in offsets.iter().enumerate() {
+            let comma = if position == 0 { "" } else { "," };
             // Writing to a `String` cannot fail.
             let _ = write!(text, r#"{comma}"{shard}":"{}""#, reached.record(*shard));
         }
@@ -152,7 +152,7 @@ fn put(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
 fn number(out: &mut Vec<u8>, mut number: u32) {
     let mut digits = [b'0'; 10];
     let mut from = digits.len();
-    while let Some(digit) = from.checked_sub(1).and_then(|place| digits.get_mut(place)) {
+    while let Some(digit) = from.checked_sub(1).and_then(|position| digits.get_mut(position)) {
         *digit = b'0' + (number % 10) as u8;
         number /= 10;
         from -= 1;

@@ -73,8 +73,8 @@ pub async fn run(run: Run) -> Result<End, Failure> {
     let stop = run.stop.child_token();
     let shared = SinkContext::new(&run, fencing);
     let mut streams = JoinSet::new();
-    for (place, name) in names.iter().enumerate() {
-        let folder = run.folder.part(&format!("stream-{place}")).await;
+    for (position, name) in names.iter().enumerate() {
+        let folder = run.folder.part(&format!("stream-{position}")).await;
         let folder = folder.map_err(|error| {
             Failure::passing(format!("cannot create the directory of the connector: {error}"))
         })?;

@@ -257,8 +257,10 @@ mod tests {
     fn the_place_of_an_earlier_id_is_found_however_it_is_written() {
         let schema = learned(&[Content::Object(r#"{"a":1}"#)]);
         let text = r#"{"a":1,"_hstream\u005frecord_id" : [7] }"#;
-        let Ok(Form::Object(_, Some(place))) = schema.form(Content::Object(text)) else { panic!("no place") };
-        assert_eq!(&text[place], "[7]");
+        let Ok(Form::Object(_, Some(position))) = schema.form(Content::Object(text)) else {
+            panic!("no place")
+        };
+        assert_eq!(&text[position], "[7]");
         assert_eq!(names(&learned(&[Content::Object(text)])), [ID, "a"]);
     }
 

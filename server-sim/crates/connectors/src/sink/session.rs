@@ -43,8 +43,8 @@ pub(super) async fn session(
 ) -> Result<FeedEnd, Failure> {
     let mut process = launch(stream_context, schema).await?;
     let group = process.group.clone();
-    let talked = talk(stream_context, schema, shards, &mut process).await;
-    let exit = match &talked {
+    let exchanged = exchange_messages(stream_context, schema, shards, &mut process).await;
+    let exit = match &exchanged {
         Ok(_) => timeout(EXIT_TIMEOUT, group.exit()).await.ok(),
         Err(_) => None,
     };
@@ -57,8 +57,9 @@ pub(super) async fn session(
     };
     stream_context.sent_behind_state(0);
     stream_context.waits(None);
-    let judged = talked.and_then(|(fed, said)| {
-        Outcome { fed, said, exit, exit_reason: group.last_stderr_line(), unconfirmed }.judge()
+    let judged = exchanged.and_then(|(feed_end, reported_failure)| {
+        Outcome { feed_end, reported_failure, exit, exit_reason: group.last_stderr_line(), unconfirmed }
+            .judge()
     });
     match judged {
         Err(failure) if stream_context.stop.is_cancelled() => {
@@ -100,7 +101,7 @@ async fn launch(stream_context: &StreamContext, schema: &Schema) -> Result<Proce
 
 /// Writes input, reads output and stores offsets concurrently, until the output ends. The first
 /// result is `None` if the feed had not ended by then.
-async fn talk(
+async fn exchange_messages(
     stream_context: &StreamContext,
     schema: &Schema,
     shards: Tailer,
@@ -117,12 +118,12 @@ async fn talk(
         &run.progress,
         output_ended.cancelled()
     ));
-    let (mut fed, mut stopping, mut due) = (None, false, None);
-    let said = loop {
+    let (mut feed_end, mut stopping, mut due) = (None, false, None);
+    let reported_failure = loop {
         tokio::select! {
-            said = &mut listening => break said,
-            ended = &mut feeding, if fed.is_none() => {
-                fed = Some(ended);
+            reported_failure = &mut listening => break reported_failure,
+            ended = &mut feeding, if feed_end.is_none() => {
+                feed_end = Some(ended);
                 stream_context.waits(Some(Wait::InputEnded));
                 due.get_or_insert(Instant::now() + DRAIN_TIMEOUT.max(run.program.end_within));
             }
@@ -145,16 +146,16 @@ async fn talk(
     };
     output_ended.cancel();
     keeping.await?;
-    Ok((fed, said?))
+    Ok((feed_end, reported_failure?))
 }
 
 /// The observations about a destination that has exited.
 #[derive(Debug)]
 struct Outcome {
     /// The reason why the input ended, or `None` if the destination exited first.
-    fed: Option<Result<FeedEnd, Failure>>,
+    feed_end: Option<Result<FeedEnd, Failure>>,
     /// The failure that the destination reported.
-    said: Option<Failure>,
+    reported_failure: Option<Failure>,
     exit: Option<Exit>,
     exit_reason: Option<String>,
     /// Number of unconfirmed records.
@@ -164,8 +165,8 @@ struct Outcome {
 impl Outcome {
     /// Decides whether a new process can continue, or the run has failed.
     fn judge(self) -> Result<FeedEnd, Failure> {
-        let Outcome { fed, said, exit, exit_reason, unconfirmed } = self;
-        if let Some(failure) = said {
+        let Outcome { feed_end, reported_failure, exit, exit_reason, unconfirmed } = self;
+        if let Some(failure) = reported_failure {
             return Err(failure);
         }
         let words =
@@ -175,11 +176,11 @@ impl Outcome {
             Some(exit) => return Err(Failure::passing(format!("the destination ended with {exit}{words}"))),
             None => return Err(Failure::passing("the destination closed its output but did not exit")),
         }
-        let fed = match fed {
+        let feed_end = match feed_end {
             None | Some(Ok(FeedEnd::Refused)) => {
                 return Err(Failure::passing(format!("the destination ended before its input did{words}")));
             }
-            Some(fed) => fed?,
+            Some(feed_end) => feed_end?,
         };
         if unconfirmed > 0 {
             return Err(Failure::passing(format!(
@@ -187,7 +188,7 @@ impl Outcome {
                  again"
             )));
         }
-        Ok(fed)
+        Ok(feed_end)
     }
 }
 
@@ -200,8 +201,8 @@ mod tests {
     const ENDED: Exit = Exit { code: Some(0), signal: None, exceeded: None };
 
     fn good() -> Outcome {
-        let fed = Some(Ok(FeedEnd::Rotated));
-        Outcome { fed, said: None, exit: Some(ENDED), exit_reason: None, unconfirmed: 0 }
+        let feed_end = Some(Ok(FeedEnd::Rotated));
+        Outcome { feed_end, reported_failure: None, exit: Some(ENDED), exit_reason: None, unconfirmed: 0 }
     }
 
     fn error(cause: Cause) -> Option<Failure> {
@@ -215,17 +216,25 @@ mod tests {
         let failed = Exit { code: Some(1), ..ENDED };
         for (outcome, why, final_) in [
             (Outcome { unconfirmed: 7, ..good() }, "its last 7 records", false),
-            (Outcome { fed: None, ..good() }, "ended before its input did", false),
-            (Outcome { fed: Some(Ok(FeedEnd::Refused)), ..good() }, "ended before its input did", false),
-            (Outcome { fed: Some(Err(Failure::lasting("the stream"))), ..good() }, "the stream", true),
+            (Outcome { feed_end: None, ..good() }, "ended before its input did", false),
+            (Outcome { feed_end: Some(Ok(FeedEnd::Refused)), ..good() }, "ended before its input did", false),
+            (Outcome { feed_end: Some(Err(Failure::lasting("the stream"))), ..good() }, "the stream", true),
             (Outcome { exit: None, ..good() }, "did not exit", false),
             (
                 Outcome { exit: Some(failed), exit_reason: Some("KeyError: 'a'".into()), ..good() },
                 "exit code 1; its last line on stderr: KeyError: 'a'",
                 false,
             ),
-            (Outcome { said: error(Cause::System), exit: Some(failed), ..good() }, "no such table", false),
-            (Outcome { said: error(Cause::Config), exit: Some(failed), ..good() }, "no such table", true),
+            (
+                Outcome { reported_failure: error(Cause::System), exit: Some(failed), ..good() },
+                "no such table",
+                false,
+            ),
+            (
+                Outcome { reported_failure: error(Cause::Config), exit: Some(failed), ..good() },
+                "no such table",
+                true,
+            ),
         ] {
             let failure = outcome.judge().unwrap_err();
             assert!(failure.why.contains(why) && failure.final_ == final_, "{failure:?}");

@@ -26,7 +26,7 @@ pub(super) async fn listen(
     output: &mut Lines,
     stall_timer: &StallTimer,
 ) -> Result<Option<Failure>, Failure> {
-    let mut said = None;
+    let mut reported_failure = None;
     let mut rejected = Vec::new();
     let broken = |error: std::io::Error| {
         Failure::passing(format!("the output of the destination cannot be read: {error}"))
@@ -53,7 +53,7 @@ pub(super) async fn listen(
                 }
             }
             // Keep the first error, which usually causes the later ones.
-            Some(Message::Trace(Trace::Error(error))) => drop(said.get_or_insert(failure(error))),
+            Some(Message::Trace(Trace::Error(error))) => drop(reported_failure.get_or_insert(failure(error))),
             Some(Message::Control(control)) => stream_context.configure(control.config).await,
             // Skipping it would lose a record.
             Some(Message::Damaged(damaged)) if damaged.kind == "REJECTED" => {
@@ -64,7 +64,7 @@ pub(super) async fn listen(
             _ => {}
         }
     }
-    Ok(said)
+    Ok(reported_failure)
 }
 
 async fn echo(stream_context: &StreamContext, state: &State) -> Result<(), Failure> {

@@ -110,7 +110,7 @@ impl StreamContext {
 
     fn report_waits(&self) {
         let StreamContext { run, shared, .. } = self;
-        run.progress.waits(shared.waits.told(run.settings.streams.len()));
+        run.progress.waits(shared.waits.report(run.settings.streams.len()));
     }
 
     /// Returns whether an error stream is configured.
@@ -157,7 +157,7 @@ impl StreamContext {
             .iter()
             .map(|(shard, reached)| (shard.to_string(), json!(reached.record(*shard).to_string())))
             .collect();
-        self.tell(
+        self.report_skipped(
             "rejected",
             &format!("the destination has rejected {records} records"),
             json!({"records": records, "up_to": up_to}),
@@ -184,7 +184,7 @@ impl StreamContext {
         };
         let text = format!("the records from {from} to those of the batch {to} {what}");
         self.run.progress.note(text.as_str());
-        self.tell(reason, &text, json!({"from": from, "to": to})).await;
+        self.report_skipped(reason, &text, json!({"from": from, "to": to})).await;
     }
 
     /// Reports a batch that cannot be delivered because it cannot be decoded.
@@ -192,10 +192,10 @@ impl StreamContext {
         let from = id(shard, lsn, 0);
         let text = format!("{records} records starting at {from} cannot be decoded from their batch: {why}");
         self.run.progress.note(text.as_str());
-        self.tell("damaged", &text, json!({"from": from, "records": records})).await;
+        self.report_skipped("damaged", &text, json!({"from": from, "records": records})).await;
     }
 
-    async fn tell(&self, reason: &str, text: &str, note: Value) {
+    async fn report_skipped(&self, reason: &str, text: &str, note: Value) {
         tracing::warn!(connector = self.run.name, stream = self.stream.name, "{text}");
         self.run.log.line(Level::WARN, text);
         let Value::Object(mut note) = note else { return };

@@ -46,7 +46,7 @@ impl Waits {
     }
 
     /// Returns the connector's wait reason, if all of its `streams` are idle.
-    pub fn told(&self, streams: usize) -> Option<Waiting> {
+    pub fn report(&self, streams: usize) -> Option<Waiting> {
         let waits = self.waits();
         if waits.len() < streams {
             return None;
@@ -90,30 +90,30 @@ mod tests {
         let at = |seconds| Some(UNIX_EPOCH + Duration::from_secs(seconds));
         let waits = Waits::default();
         let idle = |until: Option<_>| Some(Wait::NoRecords(until.map(|until| (until, Next::End))));
-        let told = || waits.told(2);
+        let report = || waits.report(2);
         let says =
             |what: &str, until: Option<u64>| Some((what.to_owned(), until.map(|seconds| seconds * 1000)));
         waits.set("a", idle(at(5)), 0);
-        assert_eq!(told(), None, "the other one is busy");
+        assert_eq!(report(), None, "the other one is busy");
         waits.set("b", idle(None), 0);
-        assert_eq!(told(), says("there are no new records", None));
+        assert_eq!(report(), says("there are no new records", None));
         waits.set("b", idle(at(9)), 10_000);
         let handed_over = "10,000 records were handed over and are not confirmed yet";
-        assert_eq!(told(), says(&format!("{handed_over}; the input of the program ends then"), Some(9)));
+        assert_eq!(report(), says(&format!("{handed_over}; the input of the program ends then"), Some(9)));
         waits.set("b", Some(Wait::InputEnded), 10_000);
-        assert_eq!(told(), says(&format!("{handed_over}; the input of the program has ended"), None));
+        assert_eq!(report(), says(&format!("{handed_over}; the input of the program has ended"), None));
         waits.set("b", Some(Wait::NoRecords(at(7).map(|at| (at, Next::State)))), 10_000);
         assert_eq!(
-            told(),
+            report(),
             says(&format!("{handed_over}; the program is asked to confirm them then"), Some(7))
         );
         waits.set("b", Some(Wait::InputEnded), 10_000);
         waits.confirmed("b", 1);
-        assert!(told().unwrap().0.starts_with("1 record was handed over and is"));
+        assert!(report().unwrap().0.starts_with("1 record was handed over and is"));
         waits.confirmed("b", 0);
-        assert_eq!(told(), says("the program is about to end", None));
+        assert_eq!(report(), says("the program is about to end", None));
         waits.set("b", None, 0);
         waits.confirmed("b", 3);
-        assert_eq!(told(), None);
+        assert_eq!(report(), None);
     }
 }

@@ -23,8 +23,8 @@ impl Destination {
     ///
     /// # Errors
     /// The batch was not stored, or the outcome is unknown.
-    pub async fn append(self: Arc<Self>, parcel: ReadyBatch<Arc<Stream>>) -> Result<ShardQueueId, Failure> {
-        let ReadyBatch { lane, owner: stream, shard, batch } = parcel;
+    pub async fn append(self: Arc<Self>, ready: ReadyBatch<Arc<Stream>>) -> Result<ShardQueueId, Failure> {
+        let ReadyBatch { lane, owner: stream, shard, batch } = ready;
         let mut tries = Retry::default();
         loop {
             if !self.claim.is_valid() {

@@ -15,7 +15,7 @@ pub(super) struct IdleTimer {
     limit: Option<Duration>,
     /// The start of the idle period.
     since: Instant,
-    excuse: Exemption,
+    exemption: Exemption,
     progress: Arc<Progress>,
 }
 
@@ -29,24 +29,24 @@ enum Exemption {
 impl IdleTimer {
     /// Creates a timer that expires after `limit`, or never.
     pub fn new(limit: Option<Duration>, progress: Arc<Progress>) -> IdleTimer {
-        IdleTimer { limit, since: Instant::now(), excuse: Exemption::None, progress }
+        IdleTimer { limit, since: Instant::now(), exemption: Exemption::None, progress }
     }
 
     /// Restarts the timer after a message from the source.
     pub fn broken(&mut self) {
         self.since = Instant::now();
         self.progress.heard();
-        self.excuse(Exemption::None, None);
+        self.exemption(Exemption::None, None);
     }
 
     /// Sets whether the source is under backpressure.
     pub fn held_back(&mut self, held: bool) {
         if held {
             let what = "the store takes records more slowly than the source sends them".to_owned();
-            self.excuse(Exemption::HeldBack, Some((what, None)));
-        } else if self.excuse == Exemption::HeldBack {
+            self.exemption(Exemption::HeldBack, Some((what, None)));
+        } else if self.exemption == Exemption::HeldBack {
             self.since = Instant::now();
-            self.excuse(Exemption::None, None);
+            self.exemption(Exemption::None, None);
         }
     }
 
@@ -57,20 +57,20 @@ impl IdleTimer {
         self.since = Instant::now() + left.unwrap_or(INDEFINITE).min(INDEFINITE);
         let until = left.and(u64::try_from(reset_ms).ok());
         let what = "the source is rate-limited by the other system".to_owned();
-        self.excuse(Exemption::Quota, Some((what, until)));
+        self.exemption(Exemption::Quota, Some((what, until)));
     }
 
     /// Resolves when the source has been idle for too long.
     pub async fn too_long(&self) {
         match self.limit {
-            Some(limit) if self.excuse != Exemption::HeldBack => sleep_until(self.since + limit).await,
+            Some(limit) if self.exemption != Exemption::HeldBack => sleep_until(self.since + limit).await,
             _ => std::future::pending().await,
         }
     }
 
-    fn excuse(&mut self, excuse: Exemption, waiting: Option<Waiting>) {
-        if self.excuse != excuse {
-            self.excuse = excuse;
+    fn exemption(&mut self, exemption: Exemption, waiting: Option<Waiting>) {
+        if self.exemption != exemption {
+            self.exemption = exemption;
             self.progress.waits(waiting);
         }
     }

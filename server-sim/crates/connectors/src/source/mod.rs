@@ -59,7 +59,7 @@ pub async fn run(run: Run) -> Result<End, Failure> {
         biased;
         // Dropping the run kills its program.
         () = run.claim.lost().cancelled() => return Err(Failure::lost()),
-        ended = conduct(&run) => ended,
+        ended = run_to_end(&run) => ended,
     };
     match ended {
         Err(failure) if run.stop.is_cancelled() => {
@@ -70,16 +70,16 @@ pub async fn run(run: Run) -> Result<End, Failure> {
     }
 }
 
-async fn conduct(run: &Run) -> Result<End, Failure> {
+async fn run_to_end(run: &Run) -> Result<End, Failure> {
     let fencing = run.take_over().await?;
     let Plan { config, catalog, states, mut runs } = Plan::make(run).await?;
-    let lanes = ShardBatcher::new(run.max_record_size, Some((run.producer, run.number)));
+    let batcher = ShardBatcher::new(run.max_record_size, Some((run.producer, run.number)));
     let targets = Targets::open(run, &catalog, &mut runs.names).await?;
     fencing.enter(targets.shards()).await?;
     let mut process = launch(run, &config, &catalog, &states).await?;
     process.input.close().await;
     let group = process.group.clone();
-    let mut reading = Reading::new(run, fencing, targets, lanes, states);
+    let mut reading = Reading::new(run, fencing, targets, batcher, states);
 
     let stopping = async {
         run.stop.cancelled().await;
@@ -124,7 +124,7 @@ async fn conduct(run: &Run) -> Result<End, Failure> {
     if !ended_by_itself {
         return Ok(End::Stopped);
     }
-    let (targets, errors) = reading.said();
+    let (targets, errors) = reading.targets_and_errors();
     let incomplete = outcome::judge(&targets.statuses(), errors, exit, group.last_stderr_line())?;
     let warning = outcome::warning(&incomplete);
     runs.completed = true;

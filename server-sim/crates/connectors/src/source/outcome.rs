@@ -24,7 +24,7 @@ impl Errors {
     }
 
     /// Returns the text of the first error, and whether the failure is permanent.
-    fn tell(&self) -> Option<(String, bool)> {
+    fn first_error(&self) -> Option<(String, bool)> {
         let first = self.0.first()?;
         let message: String = first.message.chars().take(MAX_CHARS).collect();
         let of = first.stream.as_ref().map(|stream| format!("stream {stream}: ")).unwrap_or_default();
@@ -52,7 +52,7 @@ pub(super) fn judge<'a>(
     words: Option<String>,
 ) -> Result<Vec<&'a StreamName>, Failure> {
     let failure = |what: String| {
-        let (why, final_) = match (errors.tell(), &words) {
+        let (why, final_) = match (errors.first_error(), &words) {
             (Some((error, final_)), _) => (format!("the source failed: {error}"), final_),
             (None, Some(words)) => (format!("{what}: {words}"), false),
             (None, None) => (what, false),
@@ -69,7 +69,7 @@ pub(super) fn judge<'a>(
         .filter(|(_, status)| *status != Some(Status::Complete))
         .map(|(name, _)| *name)
         .collect();
-    if !incomplete.is_empty() && errors.tell().is_some() {
+    if !incomplete.is_empty() && errors.first_error().is_some() {
         return failure(String::new());
     }
     // Older sources report no status at all.

@@ -38,7 +38,7 @@ const MAX_KEY_CHARS: usize = 100;
 pub(super) struct Reading<'r> {
     run: &'r Run,
     targets: Targets,
-    lanes: ShardBatcher<Arc<Stream>>,
+    batcher: ShardBatcher<Arc<Stream>>,
     destination: Arc<Destination>,
     appends: JoinSet<Result<ShardQueueId, Failure>>,
     states: States,
@@ -60,7 +60,7 @@ impl<'r> Reading<'r> {
         run: &'r Run,
         fencing: Arc<Fencing>,
         targets: Targets,
-        lanes: ShardBatcher<Arc<Stream>>,
+        batcher: ShardBatcher<Arc<Stream>>,
         states: States,
     ) -> Reading<'r> {
         let (log, streams, claim) = (run.records.clone(), run.streams.clone(), run.claim.clone());
@@ -68,7 +68,7 @@ impl<'r> Reading<'r> {
         Reading {
             run,
             targets,
-            lanes,
+            batcher,
             notes: ErrorStream::open(fencing, streams, error_stream, run.name.as_str(), claim.clone()),
             destination: Arc::new(Destination { log, claim, progress: run.progress.clone() }),
             appends: JoinSet::new(),
@@ -84,16 +84,16 @@ impl<'r> Reading<'r> {
     }
 
     /// Returns the stream statuses and errors that the source has reported.
-    pub fn said(&self) -> (&Targets, &Errors) {
+    pub fn targets_and_errors(&self) -> (&Targets, &Errors) {
         (&self.targets, &self.errors)
     }
 
     /// Reads the output to its end, and stores batches and states concurrently.
     pub async fn read(&mut self, output: &mut Lines) -> Result<(), Failure> {
         loop {
-            self.depart();
+            self.start_appends();
             let room =
-                self.lanes.pending_bytes() + self.waiting.held() + self.saver.held() < MAX_BUFFERED_BYTES;
+                self.batcher.pending_bytes() + self.waiting.held() + self.saver.held() < MAX_BUFFERED_BYTES;
             self.idle_timer.held_back(!room);
             tokio::select! {
                 biased;
@@ -114,7 +114,7 @@ impl<'r> Reading<'r> {
     /// again for the rest.
     pub async fn finish(&mut self) -> Result<(), Failure> {
         loop {
-            self.depart();
+            self.start_appends();
             self.saver.hurry();
             if self.appends.is_empty() && self.saver.is_idle() {
                 return Ok(());
@@ -214,7 +214,7 @@ impl<'r> Reading<'r> {
             ))
         };
         let shard = target.stream.shard_of_key(&self.key).ok_or_else(no_shard)?.id;
-        let lane = self.lanes.queue(&target.stream, shard);
+        let queue = self.batcher.queue(&target.stream, shard);
         self.emitted_at.clear();
         let emitted_at = record.emitted_at.map(|time| {
             // Writing to a `String` cannot fail.
@@ -228,7 +228,7 @@ impl<'r> Reading<'r> {
             key: &self.key,
             payload: &record.data,
         };
-        Ok(self.lanes.push(lane, &record))
+        Ok(self.batcher.push(queue, &record))
     }
 
     /// Handles a record that is too large for a batch.
@@ -300,7 +300,7 @@ impl<'r> Reading<'r> {
         match self.states.check(&state).map_err(Failure::passing)? {
             StateUsability::Cursor => {
                 let bytes = state.text.len();
-                self.waiting.push(about, self.lanes.watermark().read(), state, bytes);
+                self.waiting.push(about, self.batcher.watermark().read(), state, bytes);
                 self.release();
             }
             StateUsability::Empty => {
@@ -314,7 +314,7 @@ impl<'r> Reading<'r> {
 
     /// Passes the states that cover only durable records to the saver.
     fn release(&mut self) {
-        for (about, state) in self.waiting.take(self.lanes.watermark().durable()) {
+        for (about, state) in self.waiting.take(self.batcher.watermark().durable()) {
             let changes = self.states.put(&state);
             let covered: Vec<String> = match about {
                 None => self.targets.iter().map(|target| target.stream.name.clone()).collect(),
@@ -328,14 +328,14 @@ impl<'r> Reading<'r> {
     }
 
     /// Starts the appends of all batches that are ready.
-    fn depart(&mut self) {
-        while let Some(parcel) = self.lanes.next_ready() {
-            self.appends.spawn(self.destination.clone().append(parcel));
+    fn start_appends(&mut self) {
+        while let Some(ready) = self.batcher.next_ready() {
+            self.appends.spawn(self.destination.clone().append(ready));
         }
     }
 
     fn stored(&mut self, stored: Result<Result<ShardQueueId, Failure>, JoinError>) -> Result<(), Failure> {
-        self.lanes
+        self.batcher
             .stored(stored.map_err(|error| Failure::passing(format!("a batch was not stored: {error}")))??);
         self.release();
         Ok(())

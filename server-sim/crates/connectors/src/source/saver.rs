@@ -34,8 +34,8 @@ impl Saver {
     /// Queues entries that cover the given target streams.
     pub fn add(&mut self, changes: Changes, streams: impl IntoIterator<Item = String>) {
         for (key, value) in changes {
-            if let Some(place) = self.changes.iter().position(|(known, _)| *known == key) {
-                let (_, old) = self.changes.remove(place);
+            if let Some(position) = self.changes.iter().position(|(known, _)| *known == key) {
+                let (_, old) = self.changes.remove(position);
                 self.held -= old.len();
             }
             self.held += value.len();

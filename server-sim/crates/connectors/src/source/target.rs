@@ -69,8 +69,9 @@ impl Targets {
     }
 
     fn new(all: Vec<Target>) -> Targets {
-        let places = all.iter().enumerate();
-        let mut known: Vec<_> = places.map(|(place, target)| (target.name.clone(), Some(place))).collect();
+        let positions = all.iter().enumerate();
+        let mut known: Vec<_> =
+            positions.map(|(position, target)| (target.name.clone(), Some(position))).collect();
         known.sort();
         Targets { all, known, last: 0 }
     }
@@ -81,20 +82,20 @@ impl Targets {
         let mut is_new = false;
         if self.known.get(self.last).is_none_or(|(name, _)| stream != *name) {
             match self.known.binary_search_by(|(name, _)| name.borrowed().cmp(&stream)) {
-                Ok(place) => self.last = place,
-                Err(place) => {
+                Ok(position) => self.last = position,
+                Err(position) => {
                     let found = self.by_name(stream.name);
                     is_new = found.is_none();
                     if self.known.len() >= self.all.len() + MAX_UNKNOWN {
-                        return (found.and_then(|place| self.all.get_mut(place)), false);
+                        return (found.and_then(|position| self.all.get_mut(position)), false);
                     }
-                    self.known.insert(place, (stream.to_owned(), found));
-                    self.last = place;
+                    self.known.insert(position, (stream.to_owned(), found));
+                    self.last = position;
                 }
             }
         }
-        let place = self.known.get(self.last).and_then(|(_, place)| *place);
-        (place.and_then(|place| self.all.get_mut(place)), is_new)
+        let position = self.known.get(self.last).and_then(|(_, position)| *position);
+        (position.and_then(|position| self.all.get_mut(position)), is_new)
     }
 
     /// Matches by name alone, if that is unique. Some sources omit the namespace in records, or use
@@ -102,7 +103,7 @@ impl Targets {
     fn by_name(&self, name: &str) -> Option<usize> {
         let mut found = self.all.iter().enumerate().filter(|(_, target)| target.name.name == name);
         match (found.next(), found.next()) {
-            (Some((place, _)), None) => Some(place),
+            (Some((position, _)), None) => Some(position),
             _ => None,
         }
     }

@@ -132,13 +132,13 @@ async fn a_disk_that_stalls_holds_nothing_up_and_what_is_lost_is_told() {
     fs::remove_file(&stalled).unwrap();
     let page = log.read(1, u64::MAX).await.unwrap();
     drop(reader);
-    let (told, kept): (Vec<&str>, Vec<&str>) =
+    let (reported, kept): (Vec<&str>, Vec<&str>) =
         texts(&page).into_iter().partition(|text| text.starts_with("WARN "));
-    let missing = told.iter().map(|text| {
+    let missing = reported.iter().map(|text| {
         text["WARN ".len()..].split_once(" lines are missing here").unwrap().0.parse::<usize>().unwrap()
     });
     assert_eq!(missing.sum::<usize>() + kept.len(), LINES + 1);
-    assert!(kept.len() > 1000 && texts(&page).last() == told.last(), "{} lines were kept", kept.len());
+    assert!(kept.len() > 1000 && texts(&page).last() == reported.last(), "{} lines were kept", kept.len());
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ pub struct Table {
     /// Whether the temporary table has rows of this transaction.
     used: bool,
     replaced: u64,
-    unfit: RejectionPolicy,
+    rejection_policy: RejectionPolicy,
 }
 
 impl Table {
@@ -112,7 +112,7 @@ impl Table {
             ids: HashSet::new(),
             used: false,
             replaced: 0,
-            unfit: RejectionPolicy::from_env(),
+            rejection_policy: RejectionPolicy::from_env(),
         };
         let mut needed = match &stream.mode {
             Mode::Latest { key, cursor } => key.iter().chain(cursor).cloned().collect(),
@@ -236,7 +236,7 @@ impl Table {
                             "a record for the table {} has no value for {field:?}, which is a part of its primary key",
                             self.sql
                         ));
-                        return self.unfit.reject(self.columns.id(record), failure).map(|()| 0);
+                        return self.rejection_policy.reject(self.columns.id(record), failure).map(|()| 0);
                     }
                 }
             }
@@ -247,7 +247,7 @@ impl Table {
                 ConversionError::TooLarge => self.widen(client, column)?,
                 ConversionError::Type => {
                     let id = self.columns.id(record);
-                    return self.unfit.reject(id, self.conversion_error(column, id)).map(|()| 0);
+                    return self.rejection_policy.reject(id, self.conversion_error(column, id)).map(|()| 0);
                 }
             }
         }
@@ -293,7 +293,7 @@ impl Table {
         let change =
             format!("change the column: ALTER TABLE {table} ALTER COLUMN {} TYPE text", quoted(name));
         // Records with an id come from HStream, where they cannot be corrected.
-        let remedy = match (id, self.unfit) {
+        let remedy = match (id, self.rejection_policy) {
             (None, _) => format!("correct the records, or {change}"),
             (Some(_), RejectionPolicy::EndsTheRun) => {
                 format!(
@@ -320,7 +320,7 @@ impl Table {
             self.used = false;
         }
         let mut rows = std::mem::take(&mut self.rows);
-        match self.unfit {
+        match self.rejection_policy {
             RejectionPolicy::EndsTheRun => {
                 self.send(client, &rows, &doing).map_err(|refused| refused.failure)?
             }
@@ -371,7 +371,7 @@ impl Table {
                 .reason(doing)?;
             match halves(part) {
                 Some((first, second)) => parts.extend([second, first]),
-                None => self.unfit.reject(self.id_of(part).as_deref(), failure)?,
+                None => self.rejection_policy.reject(self.id_of(part).as_deref(), failure)?,
             }
         }
         Ok(())
@@ -408,7 +408,7 @@ impl Table {
         let Some(code) = error.code().map(SqlState::code).filter(|code| code.starts_with("22")) else {
             return of_call(error, doing);
         };
-        let place = || {
+        let location = || {
             let context = error.as_db_error()?.where_()?;
             let table = if self.identity == Identity::None { &self.name } else { &self.waiting };
             let (line, context) = context
@@ -426,7 +426,7 @@ impl Table {
             let row = rows.split(|byte| *byte == b'\n').nth(line.parse::<usize>().ok()?.checked_sub(1)?)?;
             Some(self.conversion_error(column, self.id_of(row).as_deref()))
         };
-        place().unwrap_or_else(|| {
+        location().unwrap_or_else(|| {
             Failure::config(format!(
                 "cannot {doing}: a value of the stream {} does not fit (SQLSTATE {code}); the log of PostgreSQL names it",
                 self.stream

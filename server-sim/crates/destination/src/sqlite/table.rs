@@ -34,7 +34,7 @@ pub struct Table<'a> {
     sql: String,
     insert: Option<Statement<'a>>,
     replaced: u64,
-    unfit: RejectionPolicy,
+    rejection_policy: RejectionPolicy,
 }
 
 impl<'a> Table<'a> {
@@ -60,7 +60,7 @@ impl<'a> Table<'a> {
             sql: String::new(),
             insert: None,
             replaced: 0,
-            unfit: RejectionPolicy::from_env(),
+            rejection_policy: RejectionPolicy::from_env(),
         };
         let mut needed = match &stream.mode {
             Mode::Latest { key, cursor } => key.iter().chain(cursor).cloned().collect(),
@@ -235,14 +235,14 @@ impl<'a> Table<'a> {
                         "a record for the table {:?} has no value for {field:?}, which is a part of its primary key",
                         self.name
                     ));
-                    return self.unfit.reject(self.columns.id(record), failure);
+                    return self.rejection_policy.reject(self.columns.id(record), failure);
                 }
             }
             match self.insert(record) {
                 Ok(None) => return Ok(()),
                 Ok(Some(column)) => self.untype(column)?,
                 Err(Refused { failure, is_of_a_row: true }) => {
-                    return self.unfit.reject(self.columns.id(record), failure);
+                    return self.rejection_policy.reject(self.columns.id(record), failure);
                 }
                 Err(Refused { failure, .. }) => return Err(failure),
             }

@@ -116,7 +116,7 @@ pub enum BackupError {
     #[error("the restore was interrupted")]
     Interrupted,
     /// A restore failed after it had started writing.
-    #[error("{cause}{}; {}", away_clause(away), left_clause(left))]
+    #[error("{cause}{}; {}", unreachable_clause(away), left_clause(left))]
     Aborted {
         /// The failure.
         cause: Box<BackupError>,
@@ -136,7 +136,7 @@ pub enum BackupError {
     },
 }
 
-fn away_clause(away: &[String]) -> String {
+fn unreachable_clause(away: &[String]) -> String {
     match away {
         [] => String::new(),
         // NATS notices a killed peer only after that time (`orphMax` and `chkOrph` in nats-server).

@@ -99,7 +99,7 @@ impl Image {
     fn add_file(&mut self, name: &str, content: &[u8]) {
         let mut head = [0; TAR_BLOCK_BYTES];
         let mut put = |at: usize, text: &str| {
-            head.iter_mut().skip(at).zip(text.bytes()).for_each(|(place, byte)| *place = byte);
+            head.iter_mut().skip(at).zip(text.bytes()).for_each(|(slot, byte)| *slot = byte);
         };
         put(0, name);
         put(100, "0000600\0");
@@ -113,7 +113,7 @@ impl Image {
         put(257, "ustar\x0000");
         let sum: u32 = head.iter().map(|byte| u32::from(*byte)).sum();
         let sum = format!("{sum:06o}\0 ");
-        head.iter_mut().skip(148).zip(sum.bytes()).for_each(|(place, byte)| *place = byte);
+        head.iter_mut().skip(148).zip(sum.bytes()).for_each(|(slot, byte)| *slot = byte);
         self.frame(&head);
         self.frame(content);
         self.frame(&vec![0; content.len().next_multiple_of(TAR_BLOCK_BYTES) - content.len()]);

@@ -62,7 +62,7 @@ impl Marker {
         });
         match target.jetstream.api(&format!("STREAM.CREATE.{}", self.stream), &config).await {
             Ok(_) => {}
-            Err(ApiFailure::Said(error)) if error.err_code == STREAM_EXISTS => {
+            Err(ApiFailure::Rejected(error)) if error.err_code == STREAM_EXISTS => {
                 return Err(BackupError::Busy { url: target.url() });
             }
             Err(failure) => {

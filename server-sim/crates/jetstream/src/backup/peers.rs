@@ -52,7 +52,7 @@ impl Peers {
                 info.pointer("/cluster/leader").and_then(Value::as_str).filter(|name| !name.is_empty());
             if let Some(leader) = leader {
                 let led = elected.get_or_insert_with(Instant::now).elapsed();
-                let peers = Peers::heard(&info, leader, led);
+                let peers = Peers::recently_active(&info, leader, led);
                 if peers.away.is_empty() || led >= JOIN_TIMEOUT {
                     return Ok(peers);
                 }
@@ -65,7 +65,7 @@ impl Peers {
 
     /// Splits the peers of a stream by whether its leader has heard from them `within` this time. In a new stream NATS
     /// 2.12 reports a dead peer as current, and as last active when the stream was created.
-    fn heard(info: &Value, leader: &str, within: Duration) -> Peers {
+    fn recently_active(info: &Value, leader: &str, within: Duration) -> Peers {
         let mut peers = Peers { running: vec![leader.to_owned()], away: Vec::new() };
         for replica in info.pointer("/cluster/replicas").and_then(Value::as_array).into_iter().flatten() {
             let silent = Duration::from_nanos(replica.get("active").and_then(Value::as_u64).unwrap_or(0));

@@ -74,9 +74,9 @@ impl<'a> Placement<'a> {
     pub fn warning(&self) -> Option<String> {
         let lanes: BTreeMap<_, _> =
             self.peers.running.iter().map(|peer| (peer, self.lanes_on(peer))).collect();
-        let (fewest, most) = (lanes.values().min()?, lanes.values().max()?);
+        let (fewest, max) = (lanes.values().min()?, lanes.values().max()?);
         let counts: Vec<String> = lanes.iter().map(|(peer, lanes)| format!("{lanes} on {peer}")).collect();
-        (most - fewest > 1).then(|| {
+        (max - fewest > 1).then(|| {
             format!(
                 "the NATS streams with one replica are not spread evenly ({}); to move them see \"Streams with one copy\" in \
                  docs/jetstream.md",
@@ -126,8 +126,12 @@ impl<'a> Placement<'a> {
     async fn settled(&self, lane: &Lane, replicas: u32) -> Result<ReplicaStatus, BackupError> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
-            match lane.place().await {
-                Ok(place) if place.leader.is_some() && place.copies == replicas as usize => return Ok(place),
+            match lane.replica_status().await {
+                Ok(replica_status)
+                    if replica_status.leader.is_some() && replica_status.copies == replicas as usize =>
+                {
+                    return Ok(replica_status);
+                }
                 _ if Instant::now() < deadline => self.target.pause(POLL_INTERVAL).await?,
                 _ => {
                     let reason =

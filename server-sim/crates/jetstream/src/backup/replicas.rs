@@ -36,7 +36,7 @@ pub(super) async fn verify(
         return Ok(Vec::new());
     }
     let mut ends: BTreeMap<String, u64> = BTreeMap::new();
-    let (mut advanced, mut place) = (Instant::now(), None);
+    let (mut advanced, mut replica_status) = (Instant::now(), None);
     loop {
         let sample = target.unless_stopped(sample(target, stream)).await?;
         if let Some((peer, end)) = sample.filter(|(peer, end)| ends.get(peer).is_none_or(|known| known < end))
@@ -50,10 +50,11 @@ pub(super) async fn verify(
             return Ok(Vec::new());
         }
         if let Ok(info) = target.jetstream.api_once(&format!("STREAM.INFO.{stream}"), &json!({})).await {
-            place = Some(ReplicaStatus::of(&info));
+            replica_status = Some(ReplicaStatus::of(&info));
         }
-        let (servers, missing) =
-            place.as_ref().map_or((&[][..], &[][..]), |place| (&place.servers, &place.missing));
+        let (servers, missing) = replica_status
+            .as_ref()
+            .map_or((&[][..], &[][..]), |replica_status| (&replica_status.servers, &replica_status.missing));
         let mut lacking: Vec<String> =
             servers.iter().chain(missing).filter(|peer| !is_complete(peer)).cloned().collect();
         lacking.sort();

@@ -85,7 +85,7 @@ impl<'a> PeerSpace<'a> {
         }
         let common = everywhere.iter().map(|demand| demand.bytes).sum::<u64>();
         let Some(largest) = placed.iter().max_by_key(|demand| demand.bytes) else {
-            return Err(space.lack(count, common));
+            return Err(space.no_space_error(count, common));
         };
         space.require(count, common).await?;
         space.require(largest.replicas, common + largest.bytes).await?;
@@ -96,7 +96,7 @@ impl<'a> PeerSpace<'a> {
                 return Ok(space);
             }
         }
-        Err(space.lack(count, share(count)))
+        Err(space.no_space_error(count, share(count)))
     }
 
     /// Checks that the peers which NATS may choose can take one more stream.
@@ -108,10 +108,10 @@ impl<'a> PeerSpace<'a> {
     async fn require(&self, count: u32, bytes: u64) -> Result<(), BackupError> {
         let fits =
             self.is_ample || self.peers.have_space(self.target, count, with_margin(bytes), true).await?;
-        if fits { Ok(()) } else { Err(self.lack(count, bytes)) }
+        if fits { Ok(()) } else { Err(self.no_space_error(count, bytes)) }
     }
 
-    fn lack(&self, count: u32, bytes: u64) -> BackupError {
+    fn no_space_error(&self, count: u32, bytes: u64) -> BackupError {
         let bytes = format_bytes(with_margin(bytes));
         let reason = match (count, self.peers.count()) {
             (_, 1) => format!("it needs {bytes}, and the server has less free storage (max_file_store)"),

@@ -155,13 +155,13 @@ fn stored(message: &Message, prefix: &str) -> Option<Stored> {
         seq: header("Nats-Sequence")?.parse().ok()?,
         time_ns: time.timestamp_nanos_opt()?,
         subject: header("Nats-Subject")?.strip_prefix(prefix)?.to_owned(),
-        headers: wire_size(headers),
+        headers: encode_headers(headers),
         payload: message.payload.clone(),
     })
 }
 
 /// Encodes headers as they are stored, omitting those that servers add. Returns empty bytes if none remain.
-pub(super) fn wire_size(headers: &HeaderMap) -> Bytes {
+pub(super) fn encode_headers(headers: &HeaderMap) -> Bytes {
     let mut text = String::new();
     for (name, values) in headers.iter().filter(|(name, _)| !SERVER_HEADERS.contains(&name.as_ref())) {
         for value in values {

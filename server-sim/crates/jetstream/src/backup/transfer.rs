@@ -6,7 +6,7 @@ use super::error::BackupError;
 use super::image::Image;
 use super::part::{Part, Stream};
 use super::space::Demand;
-use super::stream_copy::{END_MARK, END_MARK_TTL_SECS, wire_size};
+use super::stream_copy::{END_MARK, END_MARK_TTL_SECS, encode_headers};
 use super::target::Target;
 use super::upload::{CHUNK_BYTES, Upload};
 use crate::meta;
@@ -124,7 +124,7 @@ fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
     let Stored { subject, payload, .. } = &message;
     if part == Part::Metadata {
         let (subject, headers) = meta::as_stored(subject, payload);
-        let (subject, headers) = (format!("{}{subject}", stream.prefix), wire_size(&headers));
+        let (subject, headers) = (format!("{}{subject}", stream.prefix), encode_headers(&headers));
         return Stored { subject, headers, ..message };
     }
     Stored { subject: format!("{}{subject}", stream.prefix), ..message }
@@ -134,6 +134,6 @@ fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
 fn end(stream: &Stream, seq: u64) -> Stored {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-TTL", END_MARK_TTL_SECS);
-    let (subject, headers) = (format!("{}{END_MARK}", stream.prefix), wire_size(&headers));
+    let (subject, headers) = (format!("{}{END_MARK}", stream.prefix), encode_headers(&headers));
     Stored { seq, time_ns: now_ns(), subject, headers, ..Stored::default() }
 }

@@ -109,7 +109,7 @@ impl Upload {
     async fn publish(&mut self, piece: Bytes) -> Result<(), String> {
         self.open += 1;
         let sent = self.client.publish_with_reply(self.subject.clone(), self.inbox.clone(), piece);
-        timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| stuck())?.map_err(|error| error.to_string())
+        timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| stall_message())?.map_err(|error| error.to_string())
     }
 
     /// Waits for an acknowledgement, which is empty on success.
@@ -119,7 +119,10 @@ impl Upload {
     }
 
     async fn answer(&mut self, within: Duration) -> Result<Bytes, String> {
-        let answer = timeout(within, self.answers.next()).await.map_err(|_| stuck())?.ok_or_else(stuck)?;
+        let answer = timeout(within, self.answers.next())
+            .await
+            .map_err(|_| stall_message())?
+            .ok_or_else(stall_message)?;
         self.open = self.open.saturating_sub(1);
         match answer.status {
             Some(StatusCode::NO_RESPONDERS) => Err(NO_SERVER.to_owned()),
@@ -128,7 +131,7 @@ impl Upload {
     }
 }
 
-fn stuck() -> String {
+fn stall_message() -> String {
     "they do not answer".to_owned()
 }
 

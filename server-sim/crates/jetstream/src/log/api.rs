@@ -244,7 +244,7 @@ impl JetStreamApi {
         match self.api(&format!("STREAM.CREATE.{name}"), config).await {
             Ok(_) => return Ok(()),
             // An operator may have changed other settings, which is allowed.
-            Err(ApiFailure::Said(ApiError { err_code: code::STREAM_EXISTS, .. })) => {}
+            Err(ApiFailure::Rejected(ApiError { err_code: code::STREAM_EXISTS, .. })) => {}
             Err(failure) => return Err(failure.into_error(&format!("creating the stream {name}"))),
         }
         let info = self.info(name, &json!({})).await?;
@@ -276,7 +276,7 @@ impl JetStreamApi {
         loop {
             match self.api(&format!("STREAM.INFO.{stream}"), request).await {
                 // Another node is creating the stream: its name is taken, but it does not exist yet.
-                Err(ApiFailure::Said(error)) if error.err_code == NO_STREAM => {
+                Err(ApiFailure::Rejected(error)) if error.err_code == NO_STREAM => {
                     let waited = back_off(&mut backoff, deadline).await;
                     waited.map_err(|()| unreachable(&what, &error.to_string()))?;
                 }

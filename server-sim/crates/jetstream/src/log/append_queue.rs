@@ -29,10 +29,10 @@ pub struct Writer {
     /// Queue number of the first queued batch.
     first: u64,
     /// The number of batches in flight, and the id of their frame.
-    flying: usize,
-    flight: u128,
+    batches_in_flight: usize,
+    frame_in_flight: u128,
     /// Whether the frame in flight may have been stored and removed without being observed.
-    doubt: bool,
+    is_uncertain: bool,
     /// Whether another node's message arrived, so that the queue must be deduplicated again before sending.
     stale: bool,
     /// The id and sequence of this writer's last stored frame.
@@ -148,17 +148,17 @@ impl Writer {
     }
 
     pub fn is_in_flight(&self) -> bool {
-        self.flying > 0
+        self.batches_in_flight > 0
     }
 
     /// Whether the frame in flight may have been stored and removed without being observed.
     pub fn doubts(&self) -> bool {
-        self.doubt
+        self.is_uncertain
     }
 
     /// Records that the servers confirmed that the frame in flight was not stored.
     pub fn is_sure(&mut self) {
-        self.doubt = false;
+        self.is_uncertain = false;
     }
 
     pub fn is_idle(&self) -> bool {
@@ -223,13 +223,13 @@ impl Writer {
             }
             accepted
         });
-        let mut verdict = accepted.check(stamp, limits, time_ms);
-        if matches!(&verdict, Ok(StampOutcome::Repeat(known)) if known.lsn >= QUEUED_LSN_BASE && known.lsn - QUEUED_LSN_BASE < self.first)
+        let mut stamp_outcome = accepted.check(stamp, limits, time_ms);
+        if matches!(&stamp_outcome, Ok(StampOutcome::Repeat(known)) if known.lsn >= QUEUED_LSN_BASE && known.lsn - QUEUED_LSN_BASE < self.first)
         {
             // The original has been stored since.
-            verdict = table.check(stamp, limits, time_ms);
+            stamp_outcome = table.check(stamp, limits, time_ms);
         }
-        Ok(match verdict? {
+        Ok(match stamp_outcome? {
             StampOutcome::Store => DedupOutcome::Store,
             StampOutcome::Repeat(known) if known.lsn >= QUEUED_LSN_BASE => DedupOutcome::Queued(
                 usize::try_from(known.lsn - QUEUED_LSN_BASE - self.first).unwrap_or(usize::MAX),
@@ -271,7 +271,7 @@ impl Writer {
     pub fn start_frame(
         &mut self,
         id: u128,
-        most_bytes: usize,
+        max_bytes: usize,
         limits: &ProducerLimits,
         time_ms: u64,
     ) -> Option<FrameBatches> {
@@ -283,7 +283,7 @@ impl Writer {
         let mut bytes = 0;
         for waiting in self.line.iter().take(MAX_FRAME_BATCHES) {
             bytes += waiting.batch.bytes.len() + MAX_BATCH_HEADER_BYTES;
-            if !load.batches.is_empty() && bytes > most_bytes {
+            if !load.batches.is_empty() && bytes > max_bytes {
                 break;
             }
             load.batches.push(frame_header::Batch {
@@ -294,8 +294,8 @@ impl Writer {
             });
             load.bodies.push(waiting.batch.bytes.clone());
         }
-        self.flying = load.batches.len();
-        self.flight = id;
+        self.batches_in_flight = load.batches.len();
+        self.frame_in_flight = id;
         Some(load)
     }
 
@@ -306,11 +306,11 @@ impl Writer {
             self.table = None;
             self.gathered = None;
         }
-        let ours = matches!(frame_header, Some(FrameHeader::Frame(frame)) if self.flying > 0 && frame.id == self.flight);
+        let ours = matches!(frame_header, Some(FrameHeader::Frame(frame)) if self.batches_in_flight > 0 && frame.id == self.frame_in_flight);
         if !ours {
             self.accepted = None;
             self.stale = !self.line.is_empty();
-            self.doubt |= missed && self.flying > 0;
+            self.is_uncertain |= missed && self.batches_in_flight > 0;
         }
         let Some(FrameHeader::Frame(frame)) = frame_header else { return };
         for (at, batch) in frame.batches.iter().enumerate() {
@@ -334,7 +334,7 @@ impl Writer {
 
     /// Completes the frame in flight, which was stored at `seq`, when later messages have already been observed.
     pub fn stored_earlier(&mut self, seq: u64, frame: &Frame) {
-        if self.flying == 0 || frame.id != self.flight {
+        if self.batches_in_flight == 0 || frame.id != self.frame_in_flight {
             return;
         }
         if frame.is_stamped() {
@@ -342,14 +342,14 @@ impl Writer {
             self.table = None;
             self.gathered = None;
         }
-        self.doubt = false;
+        self.is_uncertain = false;
         self.settle(seq, frame);
     }
 
     /// Acknowledges the batches of this writer's stored frame.
     fn settle(&mut self, seq: u64, frame: &Frame) {
-        self.flying = 0;
-        self.landed = (self.flight, seq);
+        self.batches_in_flight = 0;
+        self.landed = (self.frame_in_flight, seq);
         for (at, batch) in frame.batches.iter().enumerate() {
             let Some(landed) = self.line.pop_front() else { break };
             self.first += 1;
@@ -372,11 +372,11 @@ impl Writer {
     /// Requeues the batches of a frame that can no longer be stored. If the stamps are loaded, the whole queue is
     /// deduplicated again.
     pub fn requeue(&mut self, limits: &ProducerLimits, time_ms: u64) {
-        let flew = std::mem::take(&mut self.flying);
+        let flew = std::mem::take(&mut self.batches_in_flight);
         self.accepted = None;
         // Without the stamps, deduplication waits until they are loaded.
         self.stale = self.table.is_none();
-        if std::mem::take(&mut self.doubt) {
+        if std::mem::take(&mut self.is_uncertain) {
             self.give_up_unstamped(flew);
         }
         if self.table.is_none() {
@@ -423,8 +423,8 @@ impl Writer {
 
     /// Fails all queued batches.
     pub fn fail(&mut self, error: &StoreError) {
-        self.flying = 0;
-        self.doubt = false;
+        self.batches_in_flight = 0;
+        self.is_uncertain = false;
         self.accepted = None;
         self.first += self.line.len() as u64;
         for waiting in std::mem::take(&mut self.line) {
@@ -521,17 +521,17 @@ mod tests {
 
     #[test]
     fn a_batch_that_somebody_else_has_stored_meanwhile_does_not_fly() {
-        for flying in [false, true] {
+        for batches_in_flight in [false, true] {
             let mut writer = writer();
             let (waiting, plain) = (wait(&mut writer, 1, 0), wait(&mut writer, 0, 0));
             let load = start_frame(&mut writer, 7).unwrap();
-            if !flying {
+            if !batches_in_flight {
                 writer.requeue(&ProducerLimits::default(), 5);
             }
             // The same batch, through another node.
             let theirs = FrameBatches { batches: load.batches[..1].to_vec(), ..load };
             writer.observe(4, Some(&frame(99, theirs)), false, false);
-            if flying {
+            if batches_in_flight {
                 writer.requeue(&ProducerLimits::default(), 5);
             }
             let load = start_frame(&mut writer, 8).unwrap();

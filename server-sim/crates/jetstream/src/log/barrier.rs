@@ -27,7 +27,7 @@ pub struct Barrier {
     /// Notified when a stored barrier is not delivered. A consumer can send heartbeats and still deliver nothing.
     pub stalled: Notify,
     /// Whether the rollback has been logged.
-    told: AtomicBool,
+    reported: AtomicBool,
 }
 
 impl Barrier {
@@ -72,7 +72,7 @@ impl Barrier {
             let reason = match publish().await {
                 // If only barrier messages were lost, a retry soon passes the observed position.
                 Ok(seq) if seq <= before => {
-                    if !self.told.swap(true, Ordering::Relaxed) {
+                    if !self.reported.swap(true, Ordering::Relaxed) {
                         tracing::error!(seq, before, "the log was rolled back: {ROLLBACK_MESSAGE}");
                     }
                     ROLLBACK_MESSAGE.to_owned()

@@ -26,12 +26,12 @@ pub struct Demux {
 enum Route {
     Shard(Arc<Shard>),
     /// A shard that is not in the directory, perhaps not yet, and when it was first seen.
-    Stranger(ShardState, Instant),
+    UnknownShard(ShardState, Instant),
 }
 
 impl Route {
     fn unknown_shard() -> Route {
-        Route::Stranger(ShardState::default(), Instant::now())
+        Route::UnknownShard(ShardState::default(), Instant::now())
     }
 }
 
@@ -45,7 +45,7 @@ impl Demux {
         let mut routes = self.routes.lock();
         let known = match routes.get(&id) {
             Some(Route::Shard(shard)) => return Arc::clone(shard),
-            Some(Route::Stranger(known, _)) => *known,
+            Some(Route::UnknownShard(known, _)) => *known,
             None => ShardState::default(),
         };
         let shard = make(known);
@@ -62,7 +62,7 @@ impl Demux {
     /// Returns the unregistered shards that were first seen no later than `before`.
     pub fn unknown_shards(&self, before: Instant) -> Vec<ShardId> {
         let routes = self.routes.lock();
-        let old = |routes: &Route| matches!(routes, Route::Stranger(_, since) if *since <= before);
+        let old = |routes: &Route| matches!(routes, Route::UnknownShard(_, since) if *since <= before);
         routes.iter().filter(|(_, routes)| old(routes)).map(|(id, _)| *id).collect()
     }
 
@@ -110,7 +110,7 @@ impl Demux {
             let mut routes = self.routes.lock();
             match routes.entry(id).or_insert_with(Route::unknown_shard) {
                 Route::Shard(shard) => Arc::clone(shard),
-                Route::Stranger(known, _) => {
+                Route::UnknownShard(known, _) => {
                     match frame_header {
                         Some(frame_header) => known.apply(seq, frame_header),
                         None => known.apply_unreadable(seq),

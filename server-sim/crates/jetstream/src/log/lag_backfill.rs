@@ -20,7 +20,7 @@ impl Engine {
             return Lag::default();
         }
         let (lag, is_whole) = state.lag_index.behind(after);
-        if !is_whole && !std::mem::replace(&mut state.lag_index.backfill_permits, true) {
+        if !is_whole && !std::mem::replace(&mut state.lag_index.is_backfilling, true) {
             drop(state);
             let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
             background::spawn(async move {
@@ -36,12 +36,14 @@ impl Engine {
 
     async fn backfill(&self, shard: &Shard, after: Lsn) {
         // The semaphore is never closed.
-        let _place = self.backfill_permits.acquire().await;
-        let past = self.past(shard, after).await;
+        let _permit = self.backfill_permits.acquire().await;
+        let fetch_backfill = self.fetch_backfill(shard, after).await;
         let mut state = shard.state();
-        state.lag_index.backfill_permits = false;
-        match past {
-            Ok(past) => past.into_iter().for_each(|past| state.lag_index.reach_back(past)),
+        state.lag_index.is_backfilling = false;
+        match fetch_backfill {
+            Ok(fetch_backfill) => fetch_backfill
+                .into_iter()
+                .for_each(|fetch_backfill| state.lag_index.reach_back(fetch_backfill)),
             Err(error) => {
                 tracing::debug!(shard = shard.spec.shard, %error, "the lag backfill failed");
             }
@@ -49,11 +51,11 @@ impl Engine {
     }
 
     /// Fetches the first frame after `after` and the number of frames from there on.
-    async fn past(&self, shard: &Shard, after: Lsn) -> Result<Option<Backfill>> {
-        let wanted = ReadRequest { from: lsn::seq(after) + 1, most: 1, bytes: 1, known: None };
+    async fn fetch_backfill(&self, shard: &Shard, after: Lsn) -> Result<Option<Backfill>> {
+        let wanted = ReadRequest { from: lsn::seq(after) + 1, max_messages: 1, bytes: 1, known: None };
         let reads = &shard.lane.jetstream.reads;
         let found = reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
-        let past = found.first().and_then(|stored| {
+        let fetch_backfill = found.first().and_then(|stored| {
             let FrameHeader::Frame(frame) = stored.frame_header(shard.spec.shard)? else { return None };
             Some(Backfill {
                 after,
@@ -63,6 +65,6 @@ impl Engine {
                 frames: stored.behind + 1,
             })
         });
-        Ok(past)
+        Ok(fetch_backfill)
     }
 }

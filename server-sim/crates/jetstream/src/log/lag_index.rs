@@ -29,8 +29,8 @@ impl Span {
         if after >= self.last {
             return Lag::default();
         }
-        let places = (self.last - self.first + 1) as f64;
-        let passed = (after - self.first + 1) as f64 / places;
+        let count = (self.last - self.first + 1) as f64;
+        let passed = (after - self.first + 1) as f64 / count;
         let records = (self.records as f64 * (1.0 - passed)).round().max(1.0) as u64;
         let oldest_ms = self.first_ms + (self.last_ms.saturating_sub(self.first_ms) as f64 * passed) as u64;
         Lag { records, oldest_ms: Some(oldest_ms) }
@@ -64,7 +64,7 @@ pub struct LagIndex {
     frames: u64,
     records: u64,
     /// Whether a backfill is running.
-    pub backfill_permits: bool,
+    pub is_backfilling: bool,
 }
 
 impl LagIndex {
@@ -74,7 +74,7 @@ impl LagIndex {
     }
 
     fn from(after: Lsn, after_ms: u64) -> Self {
-        LagIndex { after, after_ms, spans: VecDeque::new(), frames: 0, records: 0, backfill_permits: false }
+        LagIndex { after, after_ms, spans: VecDeque::new(), frames: 0, records: 0, is_backfilling: false }
     }
 
     /// Adds the shard's next message. `known` already includes it. `missed` means that earlier messages may not have
@@ -88,14 +88,12 @@ impl LagIndex {
     ) {
         let Some(FrameHeader::Frame(frame)) = frame_header else {
             // No data precedes a mark, and an unreadable frame delivers no records.
-            *self = LagIndex { backfill_permits: self.backfill_permits, ..LagIndex::at(known) };
+            *self = LagIndex { is_backfilling: self.is_backfilling, ..LagIndex::at(known) };
             return;
         };
         if missed {
-            *self = LagIndex {
-                backfill_permits: self.backfill_permits,
-                ..LagIndex::from(frame.prev, frame.prev_ms)
-            };
+            *self =
+                LagIndex { is_backfilling: self.is_backfilling, ..LagIndex::from(frame.prev, frame.prev_ms) };
         }
         let records = frame.batches.iter().map(|batch| u64::from(batch.records)).sum();
         self.frames += 1;

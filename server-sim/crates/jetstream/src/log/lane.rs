@@ -42,7 +42,7 @@ pub struct Lane {
     pub barrier: Barrier,
     pub fences: Fences,
     /// The server timestamp of the last observed message, in Unix milliseconds, and its arrival time.
-    told: Mutex<(u64, Instant)>,
+    server_time: Mutex<(u64, Instant)>,
     made: OnceCell<()>,
     /// Whether atomic batches are known to be enabled on the stream.
     takes_batches: AtomicBool,
@@ -89,7 +89,7 @@ impl Lane {
             position: watch::Sender::new(0),
             barrier: Barrier::default(),
             fences: Fences::default(),
-            told: Mutex::new((0, Instant::now())),
+            server_time: Mutex::new((0, Instant::now())),
             made: OnceCell::new(),
             takes_batches: AtomicBool::new(false),
             copies: Mutex::default(),
@@ -190,12 +190,12 @@ impl Lane {
 
     /// Records the server timestamp of an observed message.
     pub fn note_time(&self, time_ms: u64) {
-        *self.told.lock() = (time_ms, Instant::now());
+        *self.server_time.lock() = (time_ms, Instant::now());
     }
 
     /// Returns the server timestamp of the last observed message, in Unix milliseconds, and its arrival time.
-    pub fn told(&self) -> (u64, Instant) {
-        *self.told.lock()
+    pub fn server_time(&self) -> (u64, Instant) {
+        *self.server_time.lock()
     }
 
     /// Returns the servers' current time in Unix milliseconds.
@@ -204,7 +204,7 @@ impl Lane {
     /// The same as [`Lane::catch_up`].
     pub async fn time_ms(&self) -> Result<u64> {
         self.catch_up().await?;
-        Ok(self.told().0)
+        Ok(self.server_time().0)
     }
 
     /// Waits until everything stored in this lane before this call has been observed.
@@ -262,20 +262,20 @@ impl Lane {
             self.takes_batches.store(true, Ordering::Relaxed);
         }
         let batch = format!("{:032x}", rand::random::<u128>());
-        let place = |headers: &mut HeaderMap, place: usize| {
+        let add_batch_headers = |headers: &mut HeaderMap, position: usize| {
             headers.insert("Nats-Batch-Id", batch.as_str());
-            headers.insert("Nats-Batch-Sequence", place.to_string());
+            headers.insert("Nats-Batch-Sequence", position.to_string());
         };
         for (at, fence) in fences.iter().enumerate() {
             let (barrier, mut headers) = self.barrier_message();
-            place(&mut headers, at + 1);
+            add_batch_headers(&mut headers, at + 1);
             headers.insert(LAST_SUBJECT_SEQUENCE, fence.seq.to_string());
             headers.insert(EXPECTED_SUBJECT, self.fence_subject(shard, fence.producer));
             // Nothing of the batch is stored without its last message.
-            let told = self.jetstream.publish_unacked(&barrier, headers).await;
-            told.map_err(|error| PublishError::NotSent(format!("{error:?}")))?;
+            let server_time = self.jetstream.publish_unacked(&barrier, headers).await;
+            server_time.map_err(|error| PublishError::NotSent(format!("{error:?}")))?;
         }
-        place(&mut headers, fences.len() + 1);
+        add_batch_headers(&mut headers, fences.len() + 1);
         headers.insert("Nats-Batch-Commit", "1");
         let stored = self.jetstream.publish_until(&subject, headers, payload, deadline).await;
         if !matches!(stored, Ok(_) | Err(PublishError::Wrong(_) | PublishError::Busy(_))) {

@@ -89,14 +89,14 @@ impl Engine {
             shard.lane.id == lane.id && shard.known().is_ok_and(|known| !known.is_initialised())
         };
         let silent: Vec<Arc<Shard>> = self.directory.all().into_iter().filter(silent).collect();
-        let heard = futures::stream::iter(silent).map(|shard| async move {
+        let recovered = futures::stream::iter(silent).map(|shard| async move {
             match self.hear(&shard).await {
                 // Deleted meanwhile.
                 Ok(()) | Err(StoreError::ShardNotFound(_)) => Ok(()),
                 Err(error) => Err(error),
             }
         });
-        heard.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
+        recovered.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
     }
 
     /// Recovers a lane that was offline, and performs its deferred sequence repair.

@@ -33,9 +33,9 @@ mod tests {
 
     #[test]
     fn an_lsn_names_its_frame_and_grows_with_it() {
-        for (at, place) in [(1, 0), (1, 1023), (7, 5), (u64::from(u32::MAX), 9)] {
-            let lsn = lsn(at, place);
-            assert_eq!((seq(lsn), index(lsn)), (at, place));
+        for (at, position) in [(1, 0), (1, 1023), (7, 5), (u64::from(u32::MAX), 9)] {
+            let lsn = lsn(at, position);
+            assert_eq!((seq(lsn), index(lsn)), (at, position));
             assert_eq!(lsn.to_string().len(), 19);
         }
         assert!(lsn(1, 0) >= FIRST_LSN && lsn(1, 1023) < lsn(2, 0));

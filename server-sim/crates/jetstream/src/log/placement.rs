@@ -56,10 +56,10 @@ impl Lane {
             }
         }
         let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
-        let place = loop {
+        let replica_status = loop {
             // Another node may be creating the stream: its name is taken, but it does not exist yet.
-            let failure = match self.place().await {
-                Ok(place) if place.leader.is_some() => break place,
+            let failure = match self.replica_status().await {
+                Ok(replica_status) if replica_status.leader.is_some() => break replica_status,
                 Ok(_) => ApiFailure::Transient("the stream has no leader".to_owned()),
                 Err(failure) => failure,
             };
@@ -68,19 +68,24 @@ impl Lane {
             }
         };
         // An operator may have added replicas to a lane that is in use.
-        if place.copies < 2 || !place.is_new {
+        if replica_status.copies < 2 || !replica_status.is_new {
             return Ok(());
         }
-        let turn = usize::try_from(self.id.number).unwrap_or_default() % place.servers.len().max(1);
-        if let Some(server) = place.servers.get(turn)
-            && place.leader.as_ref() != Some(server)
+        let rotation =
+            usize::try_from(self.id.number).unwrap_or_default() % replica_status.servers.len().max(1);
+        if let Some(server) = replica_status.servers.get(rotation)
+            && replica_status.leader.as_ref() != Some(server)
         {
             // Concurrent nodes choose the same server.
             self.lead(server).await;
         }
         jetstream.api(&format!("STREAM.UPDATE.{}", self.stream), &self.config(self.id.replicas)).await?;
         let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
-        while !self.place().await.is_ok_and(|place| place.leader.is_some() && place.copies == 1) {
+        while !self
+            .replica_status()
+            .await
+            .is_ok_and(|replica_status| replica_status.leader.is_some() && replica_status.copies == 1)
+        {
             if back_off(&mut backoff, deadline).await.is_err() {
                 break;
             }
@@ -97,7 +102,11 @@ impl Lane {
             let _ = self.jetstream.api_once(&what, &wanted).await;
             let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + ELECTION_TIMEOUT);
             loop {
-                if self.place().await.is_ok_and(|place| place.leader.as_deref() == Some(server)) {
+                if self
+                    .replica_status()
+                    .await
+                    .is_ok_and(|replica_status| replica_status.leader.as_deref() == Some(server))
+                {
                     return true;
                 }
                 if back_off(&mut backoff, deadline).await.is_err() {

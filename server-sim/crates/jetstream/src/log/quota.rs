@@ -92,8 +92,8 @@ impl Quota {
     }
 
     fn left(&self, copies: u32) -> i64 {
-        let place = usize::try_from(copies).unwrap_or(1).clamp(1, MAX_REPLICAS) - 1;
-        self.left.get(place).map_or(i64::MAX, |left| left.load(Ordering::Relaxed))
+        let position = usize::try_from(copies).unwrap_or(1).clamp(1, MAX_REPLICAS) - 1;
+        self.left.get(position).map_or(i64::MAX, |left| left.load(Ordering::Relaxed))
     }
 
     /// Returns a short delay until the next usage report if an append may be waiting for one.

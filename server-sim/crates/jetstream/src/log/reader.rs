@@ -233,7 +233,7 @@ impl Engine {
         let there = shard.since(seq).filter(|there| there.frames <= frames && there.bytes <= bytes);
         let wanted = ReadRequest {
             from: seq,
-            most: there.map_or(frames, |there| there.frames),
+            max_messages: there.map_or(frames, |there| there.frames),
             bytes,
             known: there.map(|there| there.bytes),
         };
@@ -282,7 +282,7 @@ impl Engine {
 
     /// The first message at or after a sequence.
     async fn next(&self, shard: &Shard, seq: u64) -> Result<Option<Found>> {
-        let wanted = ReadRequest { from: seq, most: 1, bytes: 1, known: None };
+        let wanted = ReadRequest { from: seq, max_messages: 1, bytes: 1, known: None };
         let stored = shard.lane.jetstream.reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
         match stored.into_iter().next().map(|stored| Found::of(shard, stored)) {
             Some(found) if found.is_sound() => Ok(Some(found)),

@@ -29,9 +29,9 @@ const ECHO_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub struct Reads {
     client: Client,
-    /// The remaining budget of requested bytes, out of `most`.
+    /// The remaining budget of requested bytes, out of `max_bytes`.
     room: Arc<Semaphore>,
-    most: usize,
+    max_bytes: usize,
     /// Maximum message size in bytes.
     largest: usize,
     /// How long calls keep retrying.
@@ -44,7 +44,7 @@ pub struct ReadRequest {
     /// The first sequence.
     pub from: u64,
     /// Maximum number of messages.
-    pub most: usize,
+    pub max_messages: usize,
     /// The servers stop after this many bytes.
     pub bytes: usize,
     /// Total size of the messages, if known.
@@ -80,8 +80,8 @@ impl Drop for PendingRead {
 impl Reads {
     /// Creates a reader with at most `room` bytes in flight. `largest` is the maximum message size.
     pub fn new(client: Client, room: usize, largest: usize, timeout: Duration) -> Reads {
-        let most = room.clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
-        Reads { client, room: Arc::new(Semaphore::new(most)), most, largest, timeout }
+        let max_bytes = room.clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
+        Reads { client, room: Arc::new(Semaphore::new(max_bytes)), max_bytes, largest, timeout }
     }
 
     /// The connection.
@@ -92,18 +92,24 @@ impl Reads {
 
     /// Fetches messages of `subject` from any replica. The replica may lag, so missing messages may still exist.
     pub async fn batch(&self, stream: &str, subject: &str, wanted: ReadRequest) -> Result<Vec<Stored>> {
-        let ReadRequest { from, most, bytes, known } = wanted;
-        let (from, most, bytes) = (from.max(1), most.max(1), bytes.max(1));
-        let request = json!({ "seq": from, "next_by_subj": subject, "batch": most, "max_bytes": bytes });
+        let ReadRequest { from, max_messages, bytes, known } = wanted;
+        let (from, max_messages, bytes) = (from.max(1), max_messages.max(1), bytes.max(1));
+        let request =
+            json!({ "seq": from, "next_by_subj": subject, "batch": max_messages, "max_bytes": bytes });
         // The last message may exceed the byte limit.
         self.gather(stream, &request, known.unwrap_or(bytes + self.largest)).await
     }
 
-    /// Fetches the last message of up to `most` matching subjects from any replica. The result is cut off at a quarter
+    /// Fetches the last message of up to `max_messages` matching subjects from any replica. The result is cut off at a quarter
     /// of the read budget.
-    pub async fn last_of_each(&self, stream: &str, subjects: &str, most: usize) -> Result<Vec<Stored>> {
-        let bytes = (self.most / 4).max(1);
-        let request = json!({ "multi_last": [subjects], "batch": most, "max_bytes": bytes });
+    pub async fn last_of_each(
+        &self,
+        stream: &str,
+        subjects: &str,
+        max_messages: usize,
+    ) -> Result<Vec<Stored>> {
+        let bytes = (self.max_bytes / 4).max(1);
+        let request = json!({ "multi_last": [subjects], "batch": max_messages, "max_bytes": bytes });
         self.gather(stream, &request, bytes + self.largest).await
     }
 
@@ -154,12 +160,12 @@ impl Reads {
 
     /// Waits for `bytes` of budget, in FIFO order. Times out only if no data arrives meanwhile.
     async fn admit(&self, bytes: usize) -> Result<PendingRead> {
-        let bytes = u32::try_from(bytes.min(self.most)).unwrap_or(u32::MAX);
-        let mut turn = pin!(Arc::clone(&self.room).acquire_many_owned(bytes));
+        let bytes = u32::try_from(bytes.min(self.max_bytes)).unwrap_or(u32::MAX);
+        let mut acquire = pin!(Arc::clone(&self.room).acquire_many_owned(bytes));
         let received = || self.client.statistics().in_bytes.load(Ordering::Relaxed);
         loop {
             let before = received();
-            match timeout(self.timeout, &mut turn).await {
+            match timeout(self.timeout, &mut acquire).await {
                 Ok(Ok(room)) => return Ok(PendingRead { reads: self.clone(), room: Some(room) }),
                 Err(_) if received() != before => {}
                 Ok(Err(_)) | Err(_) => {
@@ -169,10 +175,11 @@ impl Reads {
         }
     }
 
-    /// Fetches up to `most` raw messages of a stream from `from` on. The responding replica may lag.
-    pub async fn whole(&self, stream: &str, from: u64, most: usize) -> Result<Vec<Message>> {
-        let bytes = (self.most / 8).max(1);
-        let request = json!({ "seq": from.max(1), "next_by_subj": ">", "batch": most, "max_bytes": bytes });
+    /// Fetches up to `max_messages` raw messages of a stream from `from` on. The responding replica may lag.
+    pub async fn whole(&self, stream: &str, from: u64, max_messages: usize) -> Result<Vec<Message>> {
+        let bytes = (self.max_bytes / 8).max(1);
+        let request =
+            json!({ "seq": from.max(1), "next_by_subj": ">", "batch": max_messages, "max_bytes": bytes });
         self.messages(stream, &request, bytes + self.largest).await
     }
 

@@ -86,13 +86,13 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn place(info: &Value) -> ReplicaStatus {
+    fn parse_status(info: &Value) -> ReplicaStatus {
         ReplicaStatus::of(info.as_object().unwrap())
     }
 
     #[test]
     fn copies_that_are_silent_or_far_behind_are_missing() {
-        let place = place(&json!({
+        let status = parse_status(&json!({
             "config": {"num_replicas": 5},
             "cluster": {"leader": "b", "replicas": [
                 {"name": "f", "offline": true, "current": true, "active": 1},
@@ -105,17 +105,17 @@ mod tests {
         }));
         let names = |names: &str| names.chars().map(String::from).collect::<Vec<_>>();
         assert_eq!(
-            (place.leader.as_deref(), place.servers),
+            (status.leader.as_deref(), status.servers),
             (Some("b"), names("abcde")),
             "the last one is away"
         );
-        assert_eq!((place.missing, place.copies, place.configured), (names("cdef"), 6, 5));
-        assert!(place.is_new);
+        assert_eq!((status.missing, status.copies, status.configured), (names("cdef"), 6, 5));
+        assert!(status.is_new);
     }
 
     #[test]
     fn a_lone_server_says_nothing_of_copies() {
-        let place = place(&json!({"config": {"num_replicas": 1}, "state": {"last_seq": 7}}));
+        let status = parse_status(&json!({"config": {"num_replicas": 1}, "state": {"last_seq": 7}}));
         let none = Vec::new;
         let expected = ReplicaStatus {
             leader: None,
@@ -125,6 +125,6 @@ mod tests {
             configured: 1,
             is_new: false,
         };
-        assert_eq!(place, expected);
+        assert_eq!(status, expected);
     }
 }

@@ -24,7 +24,7 @@ impl LogSettings {
         match self.replicas {
             // With one replica, record the requested count anyway, as the embedded store does.
             ..=1 => chosen.unwrap_or(1),
-            most => chosen.or(self.default_replicas).unwrap_or(most).clamp(self.min_replicas, most),
+            max => chosen.or(self.default_replicas).unwrap_or(max).clamp(self.min_replicas, max),
         }
     }
 }
@@ -34,7 +34,7 @@ impl Lane {
     ///
     /// # Errors
     /// The API failure, usually because the lane has no leader.
-    pub async fn place(&self) -> Result<ReplicaStatus, ApiFailure> {
+    pub async fn replica_status(&self) -> Result<ReplicaStatus, ApiFailure> {
         let info = self.jetstream.api_once(&format!("STREAM.INFO.{}", self.stream), &json!({})).await?;
         Ok(ReplicaStatus::of(&info))
     }
@@ -49,7 +49,7 @@ impl Lane {
         if self.copies.lock().fault.as_ref().is_some_and(|fault| !fault.is_reachable) {
             return true;
         }
-        match timeout(STATUS_TIMEOUT, self.place()).await {
+        match timeout(STATUS_TIMEOUT, self.replica_status()).await {
             // The stream is created with its first shard.
             Ok(Err(failure)) if failure.is_no_stream() => false,
             found => !self.note(found.ok().and_then(Result::ok)),
@@ -60,7 +60,7 @@ impl Lane {
     fn note(&self, found: Option<ReplicaStatus>) -> bool {
         let mut copies = self.copies.lock();
         let wanted = self.id.replicas as usize;
-        let (is_reachable, servers) = match found.filter(|place| place.leader.is_some()) {
+        let (is_reachable, servers) = match found.filter(|replica_status| replica_status.leader.is_some()) {
             None => (false, copies.servers.clone()),
             Some(ReplicaStatus { servers, missing, copies: count, .. }) => {
                 // A new lane with one replica temporarily has more.
@@ -81,7 +81,7 @@ impl Lane {
 
     /// Checks the replicas, and adds more if the lane was created while too few servers were up.
     async fn check_replicas(&self, is_followed: bool) {
-        let found = match self.place().await {
+        let found = match self.replica_status().await {
             // The lane has no shards yet. Its fault dates from a check during an outage.
             Err(failure) if failure.is_no_stream() && !is_followed => {
                 self.copies.lock().fault = None;
@@ -89,7 +89,10 @@ impl Lane {
             }
             found => found.ok(),
         };
-        let configured = found.as_ref().filter(|place| place.leader.is_some()).map(|place| place.configured);
+        let configured = found
+            .as_ref()
+            .filter(|replica_status| replica_status.leader.is_some())
+            .map(|replica_status| replica_status.configured);
         self.note(found);
         if configured.is_some_and(|configured| configured < u64::from(self.id.replicas)) {
             let raised = self.jetstream.raise_replicas(&self.stream, self.id.replicas).await;
@@ -103,13 +106,13 @@ impl Lane {
 impl Engine {
     /// Returns those of the new shards whose lanes are unreachable.
     pub async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
-        let most = self.settings.replicas;
-        if most <= 1 {
+        let max = self.settings.replicas;
+        if max <= 1 {
             // All lanes are on one server.
             return Vec::new();
         }
         let lane_of = |spec: &ShardSpec| {
-            self.directory.lanes.of(&ShardSpec { replicas: spec.replicas.clamp(1, most), ..spec.clone() })
+            self.directory.lanes.of(&ShardSpec { replicas: spec.replicas.clamp(1, max), ..spec.clone() })
         };
         let lanes: BTreeMap<LaneId, Arc<Lane>> =
             shards.iter().map(lane_of).map(|lane| (lane.id, lane)).collect();

@@ -54,7 +54,7 @@ pub enum ApiFailure {
     /// A retry may succeed.
     Transient(String),
     /// The servers rejected the request with this error.
-    Said(ApiError),
+    Rejected(ApiError),
 }
 
 /// Parses an API response.
@@ -71,7 +71,7 @@ pub fn parse_response(answer: &Message) -> Result<serde_json::Map<String, Value>
         Some(error) if error.is_transient() || error.err_code == NO_SUITABLE_PEERS => {
             Err(ApiFailure::Transient(error.description))
         }
-        Some(error) => Err(ApiFailure::Said(error)),
+        Some(error) => Err(ApiFailure::Rejected(error)),
     }
 }
 
@@ -83,19 +83,19 @@ impl ApiFailure {
 
     /// Whether there is no such message.
     pub fn is_no_message(&self) -> bool {
-        matches!(self, ApiFailure::Said(error) if error.err_code == NO_MESSAGE)
+        matches!(self, ApiFailure::Rejected(error) if error.err_code == NO_MESSAGE)
     }
 
     /// Whether there is no such stream.
     pub fn is_no_stream(&self) -> bool {
-        matches!(self, ApiFailure::Said(error) if error.err_code == NO_STREAM)
+        matches!(self, ApiFailure::Rejected(error) if error.err_code == NO_STREAM)
     }
 
     pub fn into_error(self, what: &str) -> StoreError {
         match self {
             ApiFailure::Transient(reason) => unreachable(what, &reason),
-            ApiFailure::Said(error) if error.is_full() => StoreError::DiskFull(error.description),
-            ApiFailure::Said(error) => StoreError::Io(format!("{what}: JetStream refuses: {error}")),
+            ApiFailure::Rejected(error) if error.is_full() => StoreError::DiskFull(error.description),
+            ApiFailure::Rejected(error) => StoreError::Io(format!("{what}: JetStream refuses: {error}")),
         }
     }
 }
@@ -104,7 +104,7 @@ impl std::fmt::Display for ApiFailure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             ApiFailure::Transient(reason) => f.write_str(reason),
-            ApiFailure::Said(error) => error.fmt(f),
+            ApiFailure::Rejected(error) => error.fmt(f),
         }
     }
 }

@@ -34,8 +34,8 @@ impl Engine {
     /// replace the shard's last frame with a mark.
     pub fn lifetime_secs(&self, shard: &Shard) -> Option<u64> {
         let retention = u64::from(shard.spec.retention_secs);
-        let (least, most, part) = LIFETIME_MARGIN;
-        (retention > 0).then(|| retention + (retention / part).clamp(least, most))
+        let (least, max, part) = LIFETIME_MARGIN;
+        (retention > 0).then(|| retention + (retention / part).clamp(least, max))
     }
 
     pub async fn trim(&self, shard: &Shard, up_to: Lsn) -> Result<()> {

@@ -22,7 +22,7 @@ pub struct Shard {
     pub spec: ShardSpec,
     pub lane: Arc<Lane>,
     /// Orders appends. Each takes the lock on its first poll and holds it until its batch is queued.
-    pub turn: tokio::sync::Mutex<()>,
+    pub write_lock: tokio::sync::Mutex<()>,
     /// Held while the stamps are loaded.
     pub loading: tokio::sync::Mutex<()>,
     /// Notified when the shard's state changes.
@@ -48,7 +48,7 @@ impl Shard {
         Arc::new(Shard {
             spec,
             lane,
-            turn: tokio::sync::Mutex::new(()),
+            write_lock: tokio::sync::Mutex::new(()),
             loading: tokio::sync::Mutex::new(()),
             news: Notify::new(),
             state: Mutex::new(State {
@@ -71,16 +71,16 @@ impl Shard {
     /// Returns the append time of the next frame. It also considers the servers' time, because this node's clock may be
     /// slow.
     pub fn time_behind(&self, known: &ShardState, now_ms: u64) -> u64 {
-        append_time(known.time_ms, now_ms, now_ms.max(self.lane.told().0))
+        append_time(known.time_ms, now_ms, now_ms.max(self.lane.server_time().0))
     }
 
     /// Refreshes the servers' time if the last append time is ahead of this node's clock but not of the last server
     /// timestamp. Either this node's clock is slow, or both others were fast.
     pub async fn compare_clocks(&self, now_ms: u64) -> Result<()> {
-        let (last_ms, (servers_ms, heard)) = (self.known()?.time_ms, self.lane.told());
+        let (last_ms, (servers_ms, wait_until_delivered)) = (self.known()?.time_ms, self.lane.server_time());
         if is_ahead(last_ms, now_ms)
             && !is_ahead(last_ms, servers_ms)
-            && heard.elapsed() > MAX_SERVER_TIME_AGE
+            && wait_until_delivered.elapsed() > MAX_SERVER_TIME_AGE
         {
             self.lane.catch_up().await?;
         }
@@ -147,7 +147,7 @@ impl Shard {
                     writer.observe(seq, frame_header, skipped, missed);
                 }
                 if let Some(watch) = &state.watch {
-                    watch.send_if_modified(|told| std::mem::replace(told, tail) != tail);
+                    watch.send_if_modified(|current| std::mem::replace(current, tail) != tail);
                 }
             }
         }
@@ -184,7 +184,7 @@ impl Shard {
     }
 
     /// Waits until a message with at least this sequence has been observed.
-    pub async fn heard(&self, seq: u64) {
+    pub async fn wait_until_delivered(&self, seq: u64) {
         loop {
             let news = self.news.notified();
             tokio::pin!(news);

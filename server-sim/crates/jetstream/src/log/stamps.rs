@@ -50,7 +50,7 @@ impl Engine {
         if shard.live()?.writer().is_loaded() {
             return Ok(());
         }
-        let _turn = shard.loading.lock().await;
+        let _guard = shard.loading.lock().await;
         let _gathering = GatherGuard(shard);
         let (lags_until, mut backoff) = (Instant::now() + REPLICA_LAG_TIMEOUT, REQUEST_BACKOFF);
         let mut at_leader = false;

@@ -65,10 +65,10 @@ enum FrameOutcome {
 
 impl Engine {
     pub async fn append(self: &Arc<Self>, shard: Arc<Shard>, batch: NewBatch) -> Result<Appended> {
-        let most = self.settings.max_batch_bytes;
-        if batch.bytes.len() > most {
+        let max = self.settings.max_batch_bytes;
+        if batch.bytes.len() > max {
             return Err(StoreError::Io(format!(
-                "a batch of {} bytes cannot be stored; the limit is {most}",
+                "a batch of {} bytes cannot be stored; the limit is {max}",
                 batch.bytes.len()
             )));
         }
@@ -95,11 +95,11 @@ impl Engine {
         let mut sure = false;
         let (accepted, start) = loop {
             // Appends are queued in the order of their first poll, even if tokio's cooperative budget is exhausted.
-            let turn = match shard.turn.try_lock() {
-                Ok(turn) => turn,
+            let write_lock = match shard.write_lock.try_lock() {
+                Ok(write_lock) => write_lock,
                 Err(_) => {
-                    let turn = tokio::task::unconstrained(shard.turn.lock());
-                    timeout_at(deadline, turn).await.map_err(|_| crowded())?
+                    let write_lock = tokio::task::unconstrained(shard.write_lock.lock());
+                    timeout_at(deadline, write_lock).await.map_err(|_| contention_error())?
                 }
             };
             if batch.producer.is_some() {
@@ -107,7 +107,7 @@ impl Engine {
                 loaded.map_err(|_| unreachable("appending", "loading the producer stamps timed out"))??;
             }
             let room = timeout_at(deadline, self.room(batch.bytes.len())).await;
-            let room = room.map_err(|_| crowded())??;
+            let room = room.map_err(|_| contention_error())??;
             let refused = {
                 let mut state = shard.live()?;
                 if self.is_closed() {
@@ -127,7 +127,7 @@ impl Engine {
                     Err(refused) => refused,
                 }
             };
-            drop(turn);
+            drop(write_lock);
             // The rejection may be due to another node's append that has not been observed yet.
             let final_word =
                 matches!(refused, StoreError::Stamp(StampError::Fenced { .. } | StampError::TooOld { .. }));
@@ -189,7 +189,7 @@ impl Engine {
                 }
                 Err(PublishError::Wrong(last)) => {
                     // The last message may be this mark, if its acknowledgement was lost.
-                    let _ = timeout(DELIVERY_TIMEOUT, shard.heard(last)).await;
+                    let _ = timeout(DELIVERY_TIMEOUT, shard.wait_until_delivered(last)).await;
                     let known = shard.known()?;
                     if known.last == after {
                         shard.lane.catch_up().await?;
@@ -276,7 +276,7 @@ impl Engine {
                         // With fences, the failed precondition may be a fence's.
                         _ if fences.is_empty()
                             && last > after
-                            && timeout(DELIVERY_TIMEOUT, shard.heard(last)).await.is_ok() =>
+                            && timeout(DELIVERY_TIMEOUT, shard.wait_until_delivered(last)).await.is_ok() =>
                         {
                             Ok(())
                         }
@@ -358,7 +358,7 @@ impl Engine {
     }
 }
 
-fn crowded() -> StoreError {
+fn contention_error() -> StoreError {
     unreachable("appending", "the append queue is full")
 }
 
@@ -388,7 +388,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             state.writer().fail(&with_outcome(error, open));
         }
         let id = rand::random();
-        let most =
+        let max =
             engine.settings.frame_bytes.min(engine.jetstream.max_message().saturating_sub(FRAME_OVERHEAD));
         let (after, expected, fences, mut frame, load) = {
             let mut state = shard.state();
@@ -404,7 +404,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             let mut fences = shard.lane.fences.of(shard.spec.shard);
             writer.reject_fenced(|stamp| fences.iter().try_for_each(|fence| fence.check(stamp)));
             let limits = &engine.settings.producers;
-            let Some(load) = writer.start_frame(id, most, limits, frame.time_ms) else {
+            let Some(load) = writer.start_frame(id, max, limits, frame.time_ms) else {
                 writer.running = false;
                 std::mem::forget(stopped);
                 break;

@@ -34,8 +34,8 @@ impl MetaState {
     pub(super) async fn fresh(&self, deadline: Instant) -> Result<(), NoResponse> {
         let number = self.barrier.asked.fetch_add(1, Ordering::SeqCst) + 1;
         let late = |why: &str| NoResponse { sent: false, why: why.to_owned() };
-        let turn = timeout_at(deadline, self.barrier.turn.lock()).await;
-        let _turn = turn.map_err(|_| late("an earlier read of the metadata is still waiting"))?;
+        let lock = timeout_at(deadline, self.barrier.lock.lock()).await;
+        let _guard = lock.map_err(|_| late("an earlier read of the metadata is still waiting"))?;
         if self.barrier.served.load(Ordering::SeqCst) >= number {
             return Ok(());
         }

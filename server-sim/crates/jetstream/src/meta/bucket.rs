@@ -55,7 +55,7 @@ impl Bucket {
                     Ok(()) => wanted,
                     // The server routes messages to other servers but has no JetStream cluster, for example a leaf
                     // node.
-                    Err(failure) if replicas.is_none() && is_lone(&failure) => {
+                    Err(failure) if replicas.is_none() && is_single_replica_only(&failure) => {
                         let made = self.create(connection, 1, deadline).await;
                         made.map_err(|failure| self.refusal(connection, 1, failure))?;
                         1
@@ -88,7 +88,7 @@ impl Bucket {
                 Ok(wanted)
             }
             Err(failure) if replicas.is_some() => Err(self.refusal(connection, wanted, failure)),
-            Err(failure) if is_lone(&failure) => Ok(has),
+            Err(failure) if is_single_replica_only(&failure) => Ok(has),
             Err(failure) => {
                 tracing::warn!("the metadata has fewer than {wanted} replicas: {failure}");
                 Ok(has)
@@ -164,7 +164,7 @@ impl Bucket {
 }
 
 /// Whether the server reported that it supports only one replica.
-fn is_lone(failure: &ApiFailure) -> bool {
+fn is_single_replica_only(failure: &ApiFailure) -> bool {
     matches!(failure, ApiFailure::Refused(error) if error.err_code == NOT_CLUSTERED)
 }
 

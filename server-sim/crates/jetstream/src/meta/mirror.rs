@@ -110,10 +110,10 @@ impl Mirror {
         if let Some(listed) = &mut state.listed {
             listed.insert(key.to_owned(), version);
         }
-        let told = state.take(key, version, change, now);
+        let events = state.take(key, version, change, now);
         state.forget(now);
         drop(state);
-        self.feeds.publish(told.as_slice());
+        self.feeds.publish(events.as_slice());
     }
 
     /// Starts a full list. Keys that it omits count as deleted.
@@ -133,14 +133,14 @@ impl Mirror {
         let gone =
             |(key, entry): &(&String, &Entry)| entry.version < position && !listed.contains_key(key.as_str());
         let gone: Vec<String> = state.entries.iter().filter(gone).map(|(key, _)| key.clone()).collect();
-        let mut told = Vec::new();
+        let mut events = Vec::new();
         for key in gone {
             // The key's tombstone has expired. `position` is higher than any version that the key had.
             let absent = Change { content: Content::Absent, id: None, chain: None };
-            told.extend(state.take(&key, position, absent, now));
+            events.extend(state.take(&key, position, absent, now));
         }
         drop(state);
-        self.feeds.publish(&told);
+        self.feeds.publish(&events);
     }
 
     /// Whether the servers have lost a change that the mirror holds. This is permanent, because readers may have acted

@@ -38,7 +38,7 @@ pub(super) struct Barrier {
     pub(super) asked: AtomicU64,
     /// All requests up to this number have been served.
     pub(super) served: AtomicU64,
-    pub(super) turn: tokio::sync::Mutex<()>,
+    pub(super) lock: tokio::sync::Mutex<()>,
     pub(super) marks: AtomicU64,
     /// Whether the rollback has been logged.
     pub(super) warned: AtomicBool,

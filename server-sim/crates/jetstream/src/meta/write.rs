@@ -262,10 +262,10 @@ impl MetaState {
 
     async fn send_write(&self, write: &Write, condition: Condition<'_>, deadline: Instant) -> SendOutcome {
         let size = write.value.as_ref().map_or(0, Bytes::len) + write.encoded.len() + MAX_HEADER_BYTES;
-        let most = self.connection.max_payload();
-        if size > most {
+        let max = self.connection.max_payload();
+        if size > max {
             return SendOutcome::Refused(StoreError::Io(format!(
-                "the value of {:?} takes {size} bytes, and the NATS servers take at most {most} (max_payload)",
+                "the value of {:?} takes {size} bytes, and the NATS servers take at most {max} (max_payload)",
                 write.key
             )));
         }

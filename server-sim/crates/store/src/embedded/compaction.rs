@@ -177,8 +177,10 @@ impl Compaction {
         }
         let mut sources = HashMap::new();
         for source in &plan.sources {
-            let found =
-                shared.segments.get(&*shared.disk, source.slot).map_err(cannot_now("open a segment"))?;
+            let found = shared
+                .segments
+                .get(&*shared.disk, source.slot)
+                .map_err(abort_on_io_error("open a segment"))?;
             // A segment that was already removed has nothing to copy.
             sources.extend(found.map(|segment| (source.slot, segment)));
         }
@@ -199,7 +201,7 @@ impl Compaction {
         };
         let start = segment_start(&id, &encode_snapshot(state.iter())).map_err(cannot("copy a segment"))?;
         let name = id.name() + TEMP_SUFFIX;
-        let file = shared.disk.create(&name).map_err(cannot_now("create a segment"))?;
+        let file = shared.disk.create(&name).map_err(abort_on_io_error("create a segment"))?;
         let unfinished = TempFile { disk: Arc::clone(&shared.disk), name };
         file.write_at(0, &start).map_err(cannot("write a segment"))?;
         let offsets = Vec::with_capacity(batches.len());
@@ -336,7 +338,7 @@ impl Compaction {
 
 /// Reads a segment's initial snapshot. Returns `None` if both copies are damaged.
 fn start_of(shared: &Shared, next: &SegmentUse) -> Result<Option<Vec<ShardSnapshot>>, AbortReason> {
-    let found = shared.segments.get(&*shared.disk, next.slot).map_err(cannot_now("open a segment"))?;
+    let found = shared.segments.get(&*shared.disk, next.slot).map_err(abort_on_io_error("open a segment"))?;
     let Some(segment) = found else { return Ok(None) };
     let mut offset = 0;
     for _ in 0..2 {
@@ -365,14 +367,14 @@ fn start_of(shared: &Shared, next: &SegmentUse) -> Result<Option<Vec<ShardSnapsh
     Ok(None)
 }
 
-fn cannot_now(what: &'static str) -> impl Fn(io::Error) -> AbortReason {
+fn abort_on_io_error(what: &'static str) -> impl Fn(io::Error) -> AbortReason {
     move |error| AbortReason::NotNow(format!("cannot {what}: {error}"))
 }
 
 fn cannot(what: &'static str) -> impl Fn(io::Error) -> AbortReason {
     move |error| {
         if is_full(&error) {
-            cannot_now(what)(error)
+            abort_on_io_error(what)(error)
         } else {
             AbortReason::Broken(format!("cannot {what}: {error}"))
         }

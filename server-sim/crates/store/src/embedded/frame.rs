@@ -218,7 +218,7 @@ pub fn find_header(segment: &[u8], from: usize, position: FramePosition) -> Opti
 mod tests {
     use super::*;
 
-    const PLACE: FramePosition = FramePosition { segment: 3, salt: 99, offset: 4096 };
+    const POSITION: FramePosition = FramePosition { segment: 3, salt: 99, offset: 4096 };
 
     fn header() -> Header {
         Header {
@@ -236,22 +236,22 @@ mod tests {
 
     #[test]
     fn a_header_survives_encoding_and_no_flipped_bit_does() {
-        let bytes = header().encode(PLACE);
-        assert_eq!(Header::decode(&bytes, PLACE), Some(header()));
+        let bytes = header().encode(POSITION);
+        assert_eq!(Header::decode(&bytes, POSITION), Some(header()));
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes;
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Header::decode(&flipped, PLACE), None, "bit {bit}");
+            assert_eq!(Header::decode(&flipped, POSITION), None, "bit {bit}");
         }
     }
 
     #[test]
     fn a_header_is_valid_only_where_it_was_written() {
-        let bytes = header().encode(PLACE);
+        let bytes = header().encode(POSITION);
         for position in [
-            FramePosition { segment: 4, ..PLACE },
-            FramePosition { salt: 98, ..PLACE },
-            FramePosition { offset: 4097, ..PLACE },
+            FramePosition { segment: 4, ..POSITION },
+            FramePosition { salt: 98, ..POSITION },
+            FramePosition { offset: 4097, ..POSITION },
         ] {
             assert_eq!(Header::decode(&bytes, position), None);
         }
@@ -261,9 +261,9 @@ mod tests {
     fn the_next_header_is_found_behind_rubbish() {
         let mut segment = b"hsfr rubbish hsf".to_vec();
         let offset = segment.len() as u32;
-        segment.extend(header().encode(FramePosition { offset, ..PLACE }));
-        assert_eq!(find_header(&segment, 0, PLACE), Some((offset, header())));
-        assert_eq!(find_header(&segment, offset as usize + 1, PLACE), None);
+        segment.extend(header().encode(FramePosition { offset, ..POSITION }));
+        assert_eq!(find_header(&segment, 0, POSITION), Some((offset, header())));
+        assert_eq!(find_header(&segment, offset as usize + 1, POSITION), None);
     }
 
     #[test]

@@ -162,9 +162,9 @@ impl LogStore for SegmentLog {
             )));
         }
         // Appends queue in the order of their first poll, even if tokio's cooperative budget is used up.
-        let turn = match shard.turn.try_lock() {
-            Ok(turn) => turn,
-            Err(_) => tokio::task::unconstrained(shard.turn.lock()).await,
+        let append_lock = match shard.append_lock.try_lock() {
+            Ok(append_lock) => append_lock,
+            Err(_) => tokio::task::unconstrained(shard.append_lock.lock()).await,
         };
         let room = self.room(batch.bytes.len()).await?;
         let body_crc = crc32c::crc32c(&batch.bytes);
@@ -187,7 +187,7 @@ impl LogStore for SegmentLog {
         let now = (self.shared.options.clock)();
         let accepted =
             shard.accept(records, producer.as_ref(), &self.shared.options.producers, now, enqueue)?;
-        drop(turn);
+        drop(append_lock);
         match accepted {
             Accepted::Known(appended) => Ok(appended),
             Accepted::Write(reply) | Accepted::Wait(reply) => self.reply(reply).await,

@@ -59,7 +59,7 @@ struct MetaFile {
 struct Opened {
     database: Arc<Database>,
     /// True if a write failed because the disk was full.
-    lacked_room: Arc<AtomicBool>,
+    was_disk_full: Arc<AtomicBool>,
 }
 
 impl MetaFile {
@@ -70,7 +70,7 @@ impl MetaFile {
 
     fn database(&self) -> Result<Arc<Database>> {
         let mut opened = self.opened.lock();
-        if opened.lacked_room.load(Ordering::Acquire) {
+        if opened.was_disk_full.load(Ordering::Acquire) {
             *opened = open_database(Arc::clone(&self.file), self.cache_bytes)?;
         }
         Ok(Arc::clone(&opened.database))
@@ -127,10 +127,10 @@ impl RedbMeta {
         let file = Arc::new(MetaFile::open(file, cache_bytes)?);
         let (changes, queue) = mpsc::channel(QUEUE_LEN);
         let feeds = Arc::new(MetaFeeds::default());
-        let (on, told) = (Arc::clone(&file), Arc::clone(&feeds));
+        let (on, committer_feeds) = (Arc::clone(&file), Arc::clone(&feeds));
         let committer = std::thread::Builder::new()
             .name("hstream-meta".into())
-            .spawn(move || commit_all(&on, queue, &told))
+            .spawn(move || commit_all(&on, queue, &committer_feeds))
             .map_err(io)?;
         Ok(RedbMeta { open: Mutex::new(Some(Open { file, changes, committer })), feeds })
     }
@@ -394,14 +394,14 @@ fn decode(key: &str, bytes: &[u8]) -> Result<Versioned> {
 fn was_left_open(file: &Arc<dyn DiskFile>) -> Result<bool> {
     guarded(|| {
         let was_left = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&was_left);
+        let needs_repair = Arc::clone(&was_left);
         let mut builder = Database::builder();
         builder.set_repair_callback(move |repair| {
-            told.store(true, Ordering::Relaxed);
+            needs_repair.store(true, Ordering::Relaxed);
             repair.abort();
         });
         let opened =
-            builder.create_with_backend(Backend { file: Arc::clone(file), lacked_room: Arc::default() });
+            builder.create_with_backend(Backend { file: Arc::clone(file), was_disk_full: Arc::default() });
         if was_left.load(Ordering::Relaxed) { Ok(true) } else { opened.map(|_| false).map_err(failed) }
     })
 }
@@ -427,8 +427,8 @@ fn write_again(file: &dyn DiskFile) -> io::Result<()> {
 
 fn open_database(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Opened> {
     guarded(|| {
-        let lacked_room = Arc::new(AtomicBool::new(false));
-        let backend = Backend { file, lacked_room: Arc::clone(&lacked_room) };
+        let was_disk_full = Arc::new(AtomicBool::new(false));
+        let backend = Backend { file, was_disk_full: Arc::clone(&was_disk_full) };
         let mut builder = Database::builder();
         builder.set_cache_size(cache_bytes);
         let database = Arc::new(builder.create_with_backend(backend).map_err(failed)?);
@@ -437,14 +437,14 @@ fn open_database(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Opened> 
         let reading = database.begin_read().map_err(failed)?;
         if reading.open_table(VALUES).is_ok() && reading.open_table(COUNTERS).is_ok() {
             drop(reading);
-            return Ok(Opened { database, lacked_room });
+            return Ok(Opened { database, was_disk_full });
         }
         drop(reading);
         let transaction = database.begin_write().map_err(failed)?;
         transaction.open_table(VALUES).map_err(failed)?;
         transaction.open_table(COUNTERS).map_err(failed)?;
         transaction.commit().map_err(failed)?;
-        Ok(Opened { database, lacked_room })
+        Ok(Opened { database, was_disk_full })
     })
 }
 
@@ -478,13 +478,13 @@ fn message_of(panic: &(dyn Any + Send)) -> &str {
 #[derive(Debug)]
 struct Backend {
     file: Arc<dyn DiskFile>,
-    lacked_room: Arc<AtomicBool>,
+    was_disk_full: Arc<AtomicBool>,
 }
 
 impl Backend {
     /// Returns the file, unless the disk was full. After that, a reopened database may own the file.
     fn file(&self) -> io::Result<&dyn DiskFile> {
-        if self.lacked_room.load(Ordering::Acquire) {
+        if self.was_disk_full.load(Ordering::Acquire) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(&*self.file)
@@ -492,7 +492,7 @@ impl Backend {
 
     fn note(&self, result: io::Result<()>) -> io::Result<()> {
         if result.as_ref().is_err_and(is_full) {
-            self.lacked_room.store(true, Ordering::Release);
+            self.was_disk_full.store(true, Ordering::Release);
         }
         result
     }

@@ -92,19 +92,19 @@ mod tests {
             let mut index: VecDeque<Entry> = (1..=found).map(entry).collect();
             let mut sums = PrefixSums::of(&index);
             let mut last = found;
-            for (step, place) in steps {
+            for (step, position) in steps {
                 match step {
-                    0 => for _ in 0..place.index(700) {
+                    0 => for _ in 0..position.index(700) {
                         last += 1;
                         sums.push(&entry(last));
                         index.push_back(entry(last));
                     },
                     1 if !index.is_empty() => {
-                        let lost = index.remove(place.index(index.len())).unwrap();
+                        let lost = index.remove(position.index(index.len())).unwrap();
                         sums.remove(&lost);
                     }
                     _ => {
-                        let up_to = place.index(last as usize + 1) as Lsn / 2;
+                        let up_to = position.index(last as usize + 1) as Lsn / 2;
                         index.retain(|entry| entry.lsn > up_to);
                         sums.trim(up_to);
                     }

@@ -15,24 +15,24 @@ const JUMP_CONFIRMATION_TIME: Duration = Duration::from_secs(3600);
 #[derive(Debug)]
 pub struct RetentionClock {
     /// The last accepted wall time, and when it was read.
-    believed: (u64, Instant),
+    accepted: (u64, Instant),
     ahead_since: Option<Instant>,
 }
 
 impl RetentionClock {
     /// Creates a clock that starts at the given wall time.
-    pub fn new(told_ms: u64) -> RetentionClock {
-        RetentionClock { believed: (told_ms, Instant::now()), ahead_since: None }
+    pub fn new(reported_ms: u64) -> RetentionClock {
+        RetentionClock { accepted: (reported_ms, Instant::now()), ahead_since: None }
     }
 
     /// Returns the time for retention in milliseconds, given the current wall time.
-    pub fn time_ms(&mut self, told_ms: u64) -> u64 {
-        let (believed_ms, at) = self.believed;
+    pub fn time_ms(&mut self, reported_ms: u64) -> u64 {
+        let (believed_ms, at) = self.accepted;
         let expected_ms = believed_ms.saturating_add(millis(at.elapsed()));
-        if told_ms > expected_ms.saturating_add(millis(MAX_TRUSTED_JUMP)) {
+        if reported_ms > expected_ms.saturating_add(millis(MAX_TRUSTED_JUMP)) {
             let since = *self.ahead_since.get_or_insert_with(|| {
                 tracing::warn!(
-                    ahead = ?Duration::from_millis(told_ms - expected_ms),
+                    ahead = ?Duration::from_millis(reported_ms - expected_ms),
                     "the clock jumped ahead; retention ignores the jump for the next hour"
                 );
                 Instant::now()
@@ -41,8 +41,8 @@ impl RetentionClock {
                 return expected_ms;
             }
         }
-        *self = RetentionClock::new(told_ms);
-        told_ms
+        *self = RetentionClock::new(reported_ms);
+        reported_ms
     }
 }
 
@@ -72,9 +72,9 @@ mod tests {
     async fn a_clock_that_stays_ahead_is_right_after_an_hour() {
         let mut clock = RetentionClock::new(DAY);
         for minute in 0..=70 {
-            let told = 2 * DAY + minute * MINUTE;
-            let time = if minute < 60 { DAY + minute * MINUTE } else { told };
-            assert_eq!(clock.time_ms(told), time, "minute {minute}");
+            let reported = 2 * DAY + minute * MINUTE;
+            let time = if minute < 60 { DAY + minute * MINUTE } else { reported };
+            assert_eq!(clock.time_ms(reported), time, "minute {minute}");
             tokio::time::advance(Duration::from_millis(MINUTE)).await;
         }
     }

@@ -38,7 +38,7 @@ struct Waiter {
 pub struct Shard {
     pub spec: ShardSpec,
     /// Held by an append from its first poll until it is queued, so that appends are stored in poll order.
-    pub turn: tokio::sync::Mutex<()>,
+    pub append_lock: tokio::sync::Mutex<()>,
     state: Mutex<ShardState>,
 }
 
@@ -99,7 +99,7 @@ impl Shard {
         let ShardSnapshot { spec, trimmed, tail, time_ms, producers } = snapshot;
         Shard {
             spec,
-            turn: tokio::sync::Mutex::new(()),
+            append_lock: tokio::sync::Mutex::new(()),
             state: Mutex::new(ShardState {
                 accepted_lsn: tail,
                 accepted_time_ms: time_ms,
@@ -160,11 +160,11 @@ impl Shard {
         let time_ms = append_time(state.accepted_time_ms, now_ms, now_ms);
         if let Some(stamp) = stamp {
             state.check_fence(stamp.id, stamp.epoch)?;
-            let verdict = state.accepted_producers().check(stamp, limits, time_ms);
-            if state.pending.is_empty() && verdict != Ok(StampOutcome::Store) {
+            let stamp_outcome = state.accepted_producers().check(stamp, limits, time_ms);
+            if state.pending.is_empty() && stamp_outcome != Ok(StampOutcome::Store) {
                 state.settle();
             }
-            if let StampOutcome::Repeat(known) = verdict? {
+            if let StampOutcome::Repeat(known) = stamp_outcome? {
                 let appended =
                     Appended { lsn: known.lsn, records: known.records, time_ms: known.time_ms, repeat: true };
                 return Ok(match state.wait_for(known.lsn) {

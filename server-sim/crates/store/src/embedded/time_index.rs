@@ -109,13 +109,13 @@ mod tests {
     /// The origin of the times in these tests.
     const DAWN: u64 = 1_800_000_000_000;
 
-    fn entry(place: usize, second: u64) -> Entry {
-        let lsn = place as Lsn + 1;
+    fn entry(position: usize, second: u64) -> Entry {
+        let lsn = position as Lsn + 1;
         Entry { lsn, time_ms: DAWN + second * 1000, segment: 1, offset: 0, body_len: 10, records: 1 }
     }
 
     fn index(seconds: &[u64]) -> VecDeque<Entry> {
-        seconds.iter().enumerate().map(|(place, second)| entry(place, *second)).collect()
+        seconds.iter().enumerate().map(|(position, second)| entry(position, *second)).collect()
     }
 
     /// Looks up each time in `wanted` with the clock at `now`.
@@ -154,8 +154,9 @@ mod tests {
 
     /// A linear reference implementation of [`TimeIndex::find`].
     fn looked_through(index: &VecDeque<Entry>, time_ms: u64, now_ms: u64, end_ms: u64) -> usize {
-        let ahead = |place: usize| is_ahead(index[place].time_ms, now_ms);
-        let right = (0..index.len()).find(|place| !ahead(*place) && index[*place].time_ms >= time_ms);
+        let ahead = |position: usize| is_ahead(index[position].time_ms, now_ms);
+        let right =
+            (0..index.len()).find(|position| !ahead(*position) && index[*position].time_ms >= time_ms);
         let mut found = right.unwrap_or(index.len());
         while found > 0 && ahead(found - 1) && (right.is_some() || time_ms <= end_ms) {
             found -= 1;

@@ -54,12 +54,12 @@ impl FaultLink {
 
     /// Cuts or heals the link to the log.
     pub fn set_log(&self, open: bool) {
-        self.log.gate.turn(open);
+        self.log.gate.set_open(open);
     }
 
     /// Cuts or heals the link to the metadata.
     pub fn set_meta(&self, open: bool) {
-        self.meta.gate.turn(open);
+        self.meta.gate.set_open(open);
     }
 
     /// Cuts both links.

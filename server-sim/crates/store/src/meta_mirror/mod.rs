@@ -296,9 +296,9 @@ impl<M: MirrorState> MetaMirror<M> {
     fn notify(&self, state: RwLockWriteGuard<'_, State<M>>) {
         let time = state.time;
         drop(state);
-        self.changes.send_if_modified(|told| {
-            let more = time > *told;
-            *told = time.max(*told);
+        self.changes.send_if_modified(|published| {
+            let more = time > *published;
+            *published = time.max(*published);
             more
         });
     }
@@ -312,7 +312,7 @@ impl<M: MirrorState> MetaMirror<M> {
 
     /// Lists all prefixes unconditionally. With `strict`, an invalid entry is an error.
     async fn list(&self, strict: bool) -> Result<(), M::Error> {
-        let _turn = self.listing.lock().await;
+        let _guard = self.listing.lock().await;
         let (asked, missed) = (self.ask(), self.state.read().missed);
         let mut listed = Vec::new();
         for prefix in &self.prefixes {

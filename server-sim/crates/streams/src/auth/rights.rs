@@ -33,7 +33,7 @@ impl Right {
     }
 
     /// Returns the verb that follows "may not" in an error message.
-    fn deed(self) -> &'static str {
+    fn verb(self) -> &'static str {
         match self {
             Right::Describe => "see",
             Right::Read => "read",
@@ -215,8 +215,8 @@ impl Rights {
 impl fmt::Display for Rights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(granted) = &self.0 else { return f.write_str("all") };
-        for (place, (right, names)) in granted.iter().enumerate() {
-            write!(f, "{}{}:{names}", if place == 0 { "" } else { " " }, right.word())?;
+        for (position, (right, names)) in granted.iter().enumerate() {
+            write!(f, "{}{}:{names}", if position == 0 { "" } else { " " }, right.word())?;
         }
         Ok(())
     }
@@ -224,7 +224,7 @@ impl fmt::Display for Rights {
 
 /// Describes a missing right, as in `may not read orders`.
 pub(super) fn refusal(right: Right, what: &str) -> String {
-    format!("may not {} {what}", right.deed())
+    format!("may not {} {what}", right.verb())
 }
 
 #[cfg(test)]

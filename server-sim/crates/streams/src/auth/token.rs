@@ -124,8 +124,10 @@ impl Entry {
             return Ok(Entry { hash, principal, has_spaces: !rest.is_empty() });
         }
         let hash = read_hash(words.remove(0))?;
-        let name =
-            words.iter().position(|word| word.starts_with(NAME_PREFIX)).map(|place| words.remove(place));
+        let name = words
+            .iter()
+            .position(|word| word.starts_with(NAME_PREFIX))
+            .map(|position| words.remove(position));
         if words.iter().map(|word| word.len() + 1).sum::<usize>() > MAX_RIGHTS_BYTES {
             return Err(ParseEntryError::Long);
         }

@@ -188,7 +188,7 @@ mod tests {
         let (old, new) = (CancellationToken::new(), CancellationToken::new());
         let lies = budget.reserve(60).await.in_transport(old.clone());
         tokio::time::advance(Duration::from_secs(600)).await;
-        assert!(!old.is_cancelled(), "nobody needs the memory");
+        assert!(!old.is_cancelled(), "no other request needs the memory");
         let fresh = budget.reserve(40).await.in_transport(new.clone());
         let waiting = tokio::spawn({
             let budget = budget.clone();

@@ -63,20 +63,20 @@ pub struct CallLimits {
     key_reads: Arc<PermitPool>,
     requests: Arc<Budget>,
     lists: Arc<Budget>,
-    most: usize,
+    max: usize,
     limits: Limits,
 }
 
 impl CallLimits {
     /// Creates the layer. `most` is the maximum message size in bytes.
-    pub fn new(limits: &Limits, most: usize) -> Self {
+    pub fn new(limits: &Limits, max: usize) -> Self {
         CallLimits {
             short: Arc::new(PermitPool::new("short_calls", limits.max_short_calls)),
             long: Arc::new(PermitPool::new("long_calls", limits.max_long_calls)),
             key_reads: Arc::new(PermitPool::new("key_reads", limits.max_key_reads)),
             requests: Budget::new(limits.request_memory, limits.stall),
             lists: Budget::new(limits.response_memory, limits.stall),
-            most,
+            max,
             limits: limits.clone(),
         }
     }
@@ -139,8 +139,8 @@ where
             (false, _) => (&limits.short, "short calls"),
         };
         let Some(call) = calls.take() else {
-            let most = calls.capacity();
-            let text = format!("this node has reached its limit of {most} {kind}; try again later");
+            let max = calls.capacity();
+            let text = format!("this node has reached its limit of {max} {kind}; try again later");
             let refused = crate::status::status(ServerError::new(Class::ResourceExhausted, text));
             return Box::pin(async move { Ok(refused.into_http()) });
         };
@@ -151,7 +151,7 @@ where
                 inner,
                 budget: limits.requests.clone(),
                 charges: Arc::clone(&charges),
-                most: limits.most,
+                max: limits.max,
                 complete_within: limits.limits.complete_within,
                 streaming,
                 append,

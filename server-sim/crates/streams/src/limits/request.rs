@@ -33,7 +33,7 @@ pub(super) struct RequestBody {
     pub(super) budget: Arc<Budget>,
     pub(super) charges: Charges,
     /// Maximum message size in bytes.
-    pub(super) most: usize,
+    pub(super) max: usize,
     /// Timeout for receiving one message, or the whole request if the call is not streaming.
     pub(super) complete_within: Duration,
     /// Whether the client streams messages. Each charge is then released when the next message is polled.
@@ -61,7 +61,7 @@ impl Message {
     /// Consumes bytes and returns the size to charge for the messages that start in them.
     ///
     /// Fails with the length of a message that exceeds `most`.
-    fn advance(&mut self, mut bytes: &[u8], most: usize) -> Result<usize, usize> {
+    fn advance(&mut self, mut bytes: &[u8], max: usize) -> Result<usize, usize> {
         let mut charged = 0;
         while !bytes.is_empty() {
             if self.left == 0 {
@@ -76,7 +76,7 @@ impl Message {
                 }
                 let [_, a, b, c, d] = self.prefix;
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
-                if length > most {
+                if length > max {
                     return Err(length);
                 }
                 if length > MAX_UNCHARGED_REQUEST_BYTES {
@@ -101,10 +101,10 @@ impl RequestBody {
         crate::status::status(if self.append {
             ServerError::new(Class::InvalidRecordSize, size)
         } else {
-            let most = self.most;
+            let max = self.max;
             ServerError::new(
                 Class::ResourceExhausted,
-                format!("the request has {size} bytes; this server takes at most {most}"),
+                format!("the request has {size} bytes; this server takes at most {max}"),
             )
         })
     }
@@ -147,7 +147,7 @@ impl HttpBody for RequestBody {
             }
         };
         let Some(bytes) = frame.data_ref() else { return Poll::Ready(Some(Ok(frame))) };
-        let charged = match this.message.advance(bytes, this.most) {
+        let charged = match this.message.advance(bytes, this.max) {
             Ok(charged) => charged,
             Err(size) => return Poll::Ready(Some(Err(this.too_large(size)))),
         };

@@ -22,28 +22,28 @@ pub struct Usage {
 pub struct PermitPool {
     limit: &'static str,
     room: Arc<Semaphore>,
-    most: u32,
+    max: u32,
     refused: AtomicU64,
 }
 
 impl PermitPool {
     /// Creates a pool of `most` permits, named `limit`.
-    pub fn new(limit: &'static str, most: u32) -> PermitPool {
-        PermitPool { limit, room: Arc::new(Semaphore::new(most as usize)), most, refused: AtomicU64::new(0) }
+    pub fn new(limit: &'static str, max: u32) -> PermitPool {
+        PermitPool { limit, room: Arc::new(Semaphore::new(max as usize)), max, refused: AtomicU64::new(0) }
     }
 
     /// Takes a permit, or counts a rejection and returns `None`.
     pub fn take(&self) -> Option<OwnedSemaphorePermit> {
-        let place = self.room.clone().try_acquire_owned().ok();
-        if place.is_none() {
+        let permit = self.room.clone().try_acquire_owned().ok();
+        if permit.is_none() {
             self.refused.fetch_add(1, Ordering::Relaxed);
         }
-        place
+        permit
     }
 
     /// Returns the total number of permits.
     pub fn capacity(&self) -> u32 {
-        self.most
+        self.max
     }
 
     #[doc(hidden)]
@@ -55,8 +55,8 @@ impl PermitPool {
     /// Returns the current usage.
     pub fn usage(&self) -> Usage {
         let free = self.room.available_permits() as u64;
-        let (most, refused) = (u64::from(self.most), self.refused.load(Ordering::Relaxed));
-        Usage { limit: self.limit, used: most.saturating_sub(free), most, refused: Some(refused) }
+        let (max, refused) = (u64::from(self.max), self.refused.load(Ordering::Relaxed));
+        Usage { limit: self.limit, used: max.saturating_sub(free), most: max, refused: Some(refused) }
     }
 }
 
@@ -66,12 +66,12 @@ mod tests {
 
     #[test]
     fn places_are_counted_and_so_is_who_got_none() {
-        let places = PermitPool::new("guests", 2);
+        let pool = PermitPool::new("guests", 2);
         let usage = |used, refused| Usage { limit: "guests", used, most: 2, refused: Some(refused) };
-        let (one, two) = (places.take(), places.take());
-        assert!(one.is_some() && two.is_some() && places.take().is_none());
-        assert_eq!(places.usage(), usage(2, 1));
+        let (one, two) = (pool.take(), pool.take());
+        assert!(one.is_some() && two.is_some() && pool.take().is_none());
+        assert_eq!(pool.usage(), usage(2, 1));
         drop(one);
-        assert_eq!(places.usage(), usage(1, 1));
+        assert_eq!(pool.usage(), usage(1, 1));
     }
 }

@@ -75,9 +75,9 @@ async fn feed<R: Send>(
         let mut idle = true;
         let mut position = 0;
         while let Some(cursor) = cursors.get_mut(position) {
-            let most = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_BATCHES_PER_MESSAGE);
+            let max = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_BATCHES_PER_MESSAGE);
             let mut charge = memory.reserve(MAX_READ_BYTES).await;
-            match cursor.step(log, ReadLimits { max_batches: most, max_bytes: MAX_READ_BYTES }).await? {
+            match cursor.step(log, ReadLimits { max_batches: max, max_bytes: MAX_READ_BYTES }).await? {
                 Step::Done => {
                     cursors.swap_remove(position);
                     continue;

@@ -77,7 +77,7 @@ struct Reader {
     shard: ShardId,
     position: Position,
     /// Held by one poll at a time.
-    turn: tokio::sync::Mutex<ReaderState>,
+    state: tokio::sync::Mutex<ReaderState>,
 }
 
 #[derive(Debug)]
@@ -283,14 +283,14 @@ impl PolledReaders {
     /// node owns it, or any store error.
     pub async fn poll(&self, id: &str, max_batches: u32) -> Result<(Vec<ReceivedRecord>, Option<Charge>)> {
         let reader = self.reader(id).await?;
-        let mut turn = reader.turn.lock().await;
+        let mut state = reader.state.lock().await;
         // A new poll implies that the client received the previous response.
         if reader.position.receive() {
             self.saved.moved.notify_one();
         }
         let claim = reader.position.claim();
         let answer = tokio::select! {
-            answer = turn.read(&*self.log, &self.memory, max_batches) => answer,
+            answer = state.read(&*self.log, &self.memory, max_batches) => answer,
             // Stop waiting, so that the client can find the new owner.
             () = claim.lost().cancelled() => Ok((Vec::new(), None)),
         };
@@ -298,7 +298,7 @@ impl PolledReaders {
             let text = format!("shard reader {id} moves to another node; look it up and ask there");
             return Err(ServerError::new(Class::ServerNotAvailable, text));
         }
-        reader.position.answer(turn.cursor.next());
+        reader.position.answer(state.cursor.next());
         answer
     }
 
@@ -321,7 +321,7 @@ impl PolledReaders {
         let opened = Arc::new(Reader {
             shard: spec.shard,
             position: Position::new(found.version, start, claim),
-            turn: tokio::sync::Mutex::new(ReaderState { spec, cursor }),
+            state: tokio::sync::Mutex::new(ReaderState { spec, cursor }),
         });
         let opened = self.saved.share(id, opened);
         // Discard the reader if it was deleted or re-created while it was being opened.
@@ -343,15 +343,12 @@ impl ReaderState {
         memory: &Arc<Budget>,
         max_batches: u32,
     ) -> Result<(Vec<ReceivedRecord>, Option<Charge>)> {
-        let most = (max_batches as usize).clamp(1, MAX_BATCHES_PER_POLL);
+        let max = (max_batches as usize).clamp(1, MAX_BATCHES_PER_POLL);
         let wait = Duration::from_millis(u64::from(self.spec.timeout_ms)).min(MAX_WAIT);
         let deadline = tokio::time::Instant::now() + wait;
         loop {
             let charge = memory.reserve(MAX_MESSAGE_BYTES).await;
-            match self
-                .cursor
-                .step(log, ReadLimits { max_batches: most, max_bytes: MAX_MESSAGE_BYTES })
-                .await?
+            match self.cursor.step(log, ReadLimits { max_batches: max, max_bytes: MAX_MESSAGE_BYTES }).await?
             {
                 Step::Batches(batches) => {
                     if let Some(gap) = self.cursor.lost() {
@@ -363,7 +360,7 @@ impl ReaderState {
                         return Err(ServerError::new(Class::DataLossGapError, text));
                     }
                     if !batches.is_empty() {
-                        let batches = self.fill(log, batches, most).await?;
+                        let batches = self.fill(log, batches, max).await?;
                         let records = self.take(batches).await;
                         // The start index may be past the batch's last record. An empty response would look
                         // like the end.
@@ -389,17 +386,17 @@ impl ReaderState {
         &mut self,
         log: &dyn LogStore,
         mut batches: Vec<StoredBatch>,
-        most: usize,
+        max: usize,
     ) -> Result<Vec<StoredBatch>> {
         let tail = log.tail(self.spec.shard)?;
         let mut size: usize = batches.iter().map(received_bytes).sum();
-        while batches.len() < most && size < MAX_MESSAGE_BYTES && self.cursor.next() <= tail {
+        while batches.len() < max && size < MAX_MESSAGE_BYTES && self.cursor.next() <= tail {
             let next = self.cursor.next();
             match self
                 .cursor
                 .step(
                     log,
-                    ReadLimits { max_batches: most - batches.len(), max_bytes: MAX_MESSAGE_BYTES - size },
+                    ReadLimits { max_batches: max - batches.len(), max_bytes: MAX_MESSAGE_BYTES - size },
                 )
                 .await
             {

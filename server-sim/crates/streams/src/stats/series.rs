@@ -233,11 +233,11 @@ mod tests {
             let from = i128::from(now) - i128::from(interval);
             let slack = i128::from(resolution(interval));
             let seconds = interval.min(now.max(1_000)) as f64 / 1000.0;
-            let (least, most) = (after(from + slack) as f64, after(from - slack) as f64);
+            let (least, max) = (after(from + slack) as f64, after(from - slack) as f64);
             let got = rate * seconds;
             prop_assert!(
-                least - 1e-3 <= got && got <= most + 1e-3,
-                "{interval} ms at {now}: {got} is not between {least} and {most}"
+                least - 1e-3 <= got && got <= max + 1e-3,
+                "{interval} ms at {now}: {got} is not between {least} and {max}"
             );
         }
         Ok(())

@@ -109,7 +109,7 @@ fn listed(streams: &BTreeSet<String>) -> String {
 mod tests {
     use super::*;
 
-    fn said(reason: &Reason, count: usize) -> String {
+    fn describe(reason: &Reason, count: usize) -> String {
         text(
             reason,
             &["a", "b", "c", "d", "e", "f", "g"].into_iter().take(count).map(str::to_owned).collect(),
@@ -120,17 +120,19 @@ mod tests {
     fn a_notice_says_which_streams_why_and_what_to_do() {
         let servers = || vec!["nats-2".to_owned()];
         assert_eq!(
-            said(&Reason::Only(servers()), 2),
+            describe(&Reason::Only(servers()), 2),
             "Records of a and b cannot be reached: their only copy is on NATS server nats-2, which does not answer. Start it again; \
              if it is gone for good, so are these records."
         );
-        assert!(said(&Reason::Only(Vec::new()), 1).contains("is on a NATS server that does not answer"));
+        assert!(describe(&Reason::Only(Vec::new()), 1).contains("is on a NATS server that does not answer"));
         assert_eq!(
-            said(&Reason::Some(servers()), 7),
+            describe(&Reason::Some(servers()), 7),
             "Records of a, b, c, d, e and 2 more streams lack copies: NATS server nats-2 does not answer, or is behind. Start it \
              again, or replace it."
         );
-        assert!(said(&Reason::Some(Vec::new()), 1).contains("too few NATS servers. Add one."));
-        assert!(said(&Reason::TooFew, 6).starts_with("Records of a, b, c, d, e and 1 more stream cannot"));
+        assert!(describe(&Reason::Some(Vec::new()), 1).contains("too few NATS servers. Add one."));
+        assert!(
+            describe(&Reason::TooFew, 6).starts_with("Records of a, b, c, d, e and 1 more stream cannot")
+        );
     }
 }

@@ -78,8 +78,8 @@ impl Stream {
 
     /// Returns the shard whose range contains a key hash.
     pub fn shard_of(&self, point: u128) -> Option<&Shard> {
-        let place = self.shards.partition_point(|shard| shard.end < point);
-        self.shards.get(place).filter(|shard| shard.start <= point)
+        let position = self.shards.partition_point(|shard| shard.end < point);
+        self.shards.get(position).filter(|shard| shard.start <= point)
     }
 
     /// Returns the shard for a partition key.
@@ -120,9 +120,9 @@ mod tests {
     #[test]
     fn each_point_has_the_shard_whose_range_it_lies_in() {
         for count in [1, 2, 3, 16] {
-            let shards = (0..count).map(|place| {
-                let (start, end) = even_range(place, count);
-                Shard { id: u64::from(place) + 1, start, end }
+            let shards = (0..count).map(|position| {
+                let (start, end) = even_range(position, count);
+                Shard { id: u64::from(position) + 1, start, end }
             });
             let shards: Vec<Shard> = shards.collect();
             let (id, name, archived) = (StreamId(1), "s".to_owned(), false);

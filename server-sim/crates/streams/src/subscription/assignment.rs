@@ -34,12 +34,12 @@ impl Assignment {
     pub(super) fn attach(&mut self, consumer: ConsumerId) -> Vec<ShardId> {
         self.owned.entry(consumer).or_default();
         let mut moved = self.hand_out();
-        while let Some((most, shards)) = self.most() {
+        while let Some((busiest, shards)) = self.most_loaded() {
             let own = self.owned.get(&consumer).map_or(0, BTreeSet::len);
-            if most == consumer || shards < own + 2 {
+            if busiest == consumer || shards < own + 2 {
                 break;
             }
-            let Some(shard) = self.owned.get_mut(&most).and_then(BTreeSet::pop_last) else { break };
+            let Some(shard) = self.owned.get_mut(&busiest).and_then(BTreeSet::pop_last) else { break };
             self.give(shard, consumer);
             moved.push(shard);
         }
@@ -83,7 +83,7 @@ impl Assignment {
         self.owned.entry(to).or_default().insert(shard);
     }
 
-    fn most(&self) -> Option<(ConsumerId, usize)> {
+    fn most_loaded(&self) -> Option<(ConsumerId, usize)> {
         self.owned.iter().map(|(id, shards)| (*id, shards.len())).max_by_key(|(id, shards)| (*shards, *id))
     }
 }

@@ -75,7 +75,7 @@ impl Subscriptions {
             Ok(start) => start,
             // A deletion removes the shards first, so the stream may be in the middle of one.
             Err(StoreError::ShardNotFound(_)) if !self.streams.is_named(&stream.name, stream.id).await? => {
-                return self.if_made_again(new);
+                return self.retry_if_recreated(new);
             }
             Err(error) => return Err(error.into()),
         };
@@ -107,7 +107,7 @@ impl Subscriptions {
             Ok(true) => Ok(Some(Arc::new(definition))),
             Ok(false) => {
                 self.withdraw(&definition).await?;
-                self.if_made_again(new)
+                self.retry_if_recreated(new)
             }
             Err(error) => {
                 background::spawn(settle(Arc::downgrade(self), definition));
@@ -117,7 +117,7 @@ impl Subscriptions {
     }
 
     /// Handles a stream that was deleted meanwhile. Requests a retry if it has been re-created.
-    fn if_made_again(&self, new: &NewSubscription) -> Result<Option<Arc<Definition>>> {
+    fn retry_if_recreated(&self, new: &NewSubscription) -> Result<Option<Arc<Definition>>> {
         if self.streams.by_name(&new.stream_name).is_some() { Ok(None) } else { Err(no_stream(new)) }
     }
 

@@ -89,13 +89,13 @@ impl LiveSubscription {
                 }
                 Job::Redeliver { shard, part, open } => {
                     if let Err(error) = self.redeliver(shard, part, open).await {
-                        self.state().not_again(shard, part, Instant::now());
+                        self.state().postpone_redelivery(shard, part, Instant::now());
                         if let Some(error) = self.read_failed(shard, error) {
                             return error;
                         }
                     }
                 }
-                Job::Bury { shard, part, open, deliveries } => {
+                Job::DeadLetter { shard, part, open, deliveries } => {
                     if let Err(reason) = self.move_to_dead_letter(shard, part, open, deliveries).await {
                         tracing::warn!(
                             subscription = self.definition.id,
@@ -104,7 +104,7 @@ impl LiveSubscription {
                             reason,
                             "cannot move records to the dead-letter stream; retrying"
                         );
-                        self.state().not_again(shard, part, Instant::now());
+                        self.state().postpone_redelivery(shard, part, Instant::now());
                     }
                 }
                 Job::Wait(until) => {

@@ -71,7 +71,7 @@ impl Subscriptions {
             {
                 continue;
             }
-            let _turn = entry.ending.lock().await;
+            let _guard = entry.ending.lock().await;
             if !self.entry(subscription).is_ok_and(|there| Arc::ptr_eq(&there, &entry)) {
                 // A concurrent check removed it.
                 continue;

@@ -89,7 +89,7 @@ impl MirrorState for Entries {
 pub(super) struct Entry {
     definition: RwLock<Arc<Definition>>,
     /// Held while the subscription is started, changed or deleted.
-    pub(super) turn: tokio::sync::Mutex<()>,
+    pub(super) operation_lock: tokio::sync::Mutex<()>,
     /// Held while this node checks whether the subscription is drained.
     pub(super) ending: tokio::sync::Mutex<()>,
     phase: Mutex<Phase>,
@@ -112,7 +112,7 @@ impl Entry {
     fn new(definition: Definition) -> Arc<Self> {
         Arc::new(Entry {
             definition: RwLock::new(Arc::new(definition)),
-            turn: tokio::sync::Mutex::default(),
+            operation_lock: tokio::sync::Mutex::default(),
             ending: tokio::sync::Mutex::default(),
             phase: Mutex::new(Phase::Idle),
             served: AtomicBool::new(false),
@@ -126,7 +126,7 @@ impl Entry {
 
     /// Durably replaces the definition, and stores `acked` as the acknowledgements after its new start.
     ///
-    /// The caller must hold the entry's `turn` lock and the claim.
+    /// The caller must hold the entry's `operation_lock` lock and the claim.
     pub(super) async fn redefine(
         &self,
         definition: Definition,

@@ -114,7 +114,7 @@ impl Reader {
         };
         tokio::pin!(given_up);
         // A final empty request marks a graceful leave. The end of the stream alone could be a disconnect.
-        let mut said_all = false;
+        let mut is_graceful = false;
         let lost = loop {
             let request = tokio::select! {
                 biased;
@@ -124,14 +124,14 @@ impl Reader {
             };
             match request {
                 Some(Ok(request)) => {
-                    said_all = request.ack_ids.is_empty();
+                    is_graceful = request.ack_ids.is_empty();
                     self.take(request.ack_ids);
                 }
                 Some(Err(_)) => break true,
                 None => break false,
             }
         };
-        if said_all {
+        if is_graceful {
             self.live.leave(self.id);
         } else {
             self.live.detach(self.id);

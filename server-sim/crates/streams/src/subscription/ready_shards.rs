@@ -78,7 +78,7 @@ pub(super) struct Round {
 
 impl Round {
     /// Marks a shard as due, unless this round has already visited it.
-    pub(super) fn insist_on(&mut self, shard: ShardId) {
+    pub(super) fn mark_due(&mut self, shard: ShardId) {
         self.due.insert(shard);
     }
 
@@ -157,9 +157,9 @@ mod tests {
         ready_shards.note(4, true, Some(now));
         ready_shards.served(5);
         let mut round = ready_shards.round(now);
-        round.insist_on(8);
+        round.mark_due(8);
         assert_eq!(round.next(&ready_shards), Some(6));
-        round.insist_on(6);
+        round.mark_due(6);
         round.only_due();
         let rest: Vec<_> = std::iter::from_fn(|| round.next(&ready_shards)).collect();
         assert_eq!(rest, [8, 4]);

@@ -110,7 +110,7 @@ impl Subscriptions {
         if matches!(*entry.phase(), Phase::Deleting) {
             return Err(deleted());
         }
-        let _turn = entry.turn.lock().await;
+        let _guard = entry.operation_lock.lock().await;
         if reason == Reason::Finished && self.has_left(entry).await? {
             return Ok(false);
         }

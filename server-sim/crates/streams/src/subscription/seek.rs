@@ -73,7 +73,7 @@ impl Subscriptions {
         position: Position,
         force: bool,
     ) -> Result<Vec<RecordId>> {
-        let _turn = entry.turn.lock().await;
+        let _guard = entry.operation_lock.lock().await;
         let definition = entry.definition();
         let id = &definition.id;
         let live = match &*entry.phase() {
@@ -106,12 +106,12 @@ impl Subscriptions {
             *entry.phase() = Phase::Idle;
         }
         let positions = self.positions(&definition, position).await?;
-        let start = positions.iter().map(|(&shard, place)| (shard, place.first)).collect();
+        let start = positions.iter().map(|(&shard, shard_position)| (shard, shard_position.first)).collect();
         let moved = Definition { incarnation: rand::random(), start, ..(*definition).clone() };
         let acked: Vec<(ShardId, AckedAhead)> = positions
             .iter()
-            .filter(|(_, place)| !place.acked.is_empty())
-            .map(|(&shard, place)| (shard, place.acked.clone()))
+            .filter(|(_, shard_position)| !shard_position.acked.is_empty())
+            .map(|(&shard, shard_position)| (shard, shard_position.acked.clone()))
             .collect();
         // Writing the definition commits the seek atomically, because old checkpoints belong to the old
         // incarnation. If a crash loses `acked`, those records are redelivered.
@@ -119,7 +119,7 @@ impl Subscriptions {
         *entry.phase() = Phase::Idle;
         outcome?;
         LiveSubscription::forget_checkpoints(&definition, &*self.meta).await;
-        Ok(positions.iter().map(|(&shard, place)| place.record(shard)).collect())
+        Ok(positions.iter().map(|(&shard, shard_position)| shard_position.record(shard)).collect())
     }
 
     async fn positions(

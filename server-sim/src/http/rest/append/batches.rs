@@ -42,7 +42,7 @@ type Outcome = (ShardQueueId, ShardId, Result<Appended, ServerError>);
 pub(super) struct Batches {
     node: Access,
     stream: Arc<Stream>,
-    lanes: ShardBatcher<()>,
+    batcher: ShardBatcher<()>,
     /// Bytes read since batches were last sent.
     read: usize,
     /// Appends run as separate tasks, so they complete even if the client disconnects.
@@ -57,7 +57,7 @@ pub(super) struct Batches {
 #[derive(Debug, Default)]
 struct Ids {
     /// The shard queue of each record.
-    lanes: Vec<ShardQueueId>,
+    queues: Vec<ShardQueueId>,
     /// The stored ids of each shard queue.
     stored: HashMap<ShardQueueId, VecDeque<RecordId>>,
 }
@@ -65,7 +65,7 @@ struct Ids {
 impl Ids {
     /// Returns the ids in request order.
     fn in_order(mut self) -> Vec<RecordId> {
-        self.lanes.iter().filter_map(|lane| self.stored.get_mut(lane)?.pop_front()).collect()
+        self.queues.iter().filter_map(|queue| self.stored.get_mut(queue)?.pop_front()).collect()
     }
 }
 
@@ -78,9 +78,9 @@ impl Batches {
         let node = calls.access()?;
         let stream = find(&node, name).await.map_err(problem)?;
         let max_record_bytes = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
-        let (lanes, ids) = (ShardBatcher::new(max_record_bytes, None), Some(Ids::default()));
+        let (batcher, ids) = (ShardBatcher::new(max_record_bytes, None), Some(Ids::default()));
         let (appends, spans) = (FuturesUnordered::new(), BTreeMap::new());
-        Ok(Batches { node, stream, lanes, read: 0, appends, stored: 0, spans, ids })
+        Ok(Batches { node, stream, batcher, read: 0, appends, stored: 0, spans, ids })
     }
 
     /// Disables collecting record ids, for requests of unbounded size.
@@ -97,18 +97,18 @@ impl Batches {
         let Some(shard) = self.stream.shard_of_key(key).map(|shard| shard.id) else {
             return Err(self.refused(no_shard(&self.stream)).await);
         };
-        let lane = self.lanes.queue(&(), shard);
-        let before = self.lanes.pending_bytes();
-        self.lanes.skip(line - 1);
-        if let Err(too_large) = self.lanes.push(lane, &record) {
+        let queue = self.batcher.queue(&(), shard);
+        let before = self.batcher.pending_bytes();
+        self.batcher.skip(line - 1);
+        if let Err(too_large) = self.batcher.push(queue, &record) {
             self.settle().await?;
             let error = problem(ServerError::new(Class::InvalidRecordSize, too_large.bytes));
             return Err(AppendFailure { problem: error, stored: self.stored, line: Some(line) });
         }
         if let Some(ids) = &mut self.ids {
-            ids.lanes.push(lane);
+            ids.queues.push(queue);
         }
-        self.read += self.lanes.pending_bytes() - before;
+        self.read += self.batcher.pending_bytes() - before;
         if self.read >= FLUSH_BYTES {
             self.read = 0;
             while let Some(Some(outcome)) = self.appends.next().now_or_never() {
@@ -116,7 +116,7 @@ impl Batches {
             }
             self.send_ready();
         }
-        while self.lanes.pending_bytes() > MAX_PENDING_BYTES {
+        while self.batcher.pending_bytes() > MAX_PENDING_BYTES {
             self.wait().await?;
         }
         Ok(())
@@ -125,13 +125,13 @@ impl Batches {
     /// Starts appending the batches that are ready.
     fn send_ready(&mut self) {
         while self.appends.len() < MAX_CONCURRENT_APPENDS
-            && let Some(ReadyBatch { lane, shard, batch, .. }) = self.lanes.next_ready()
+            && let Some(ReadyBatch { lane: queue, shard, batch, .. }) = self.batcher.next_ready()
         {
             let node = self.node.clone();
             self.appends.push(background::spawn(async move {
                 let appended =
                     timeout(APPEND_TIMEOUT, append(&node, shard, Some(batch.bytes), Ok(None))).await;
-                (lane, shard, appended.unwrap_or_else(|_| Err(late())))
+                (queue, shard, appended.unwrap_or_else(|_| Err(late())))
             }));
         }
     }
@@ -153,19 +153,19 @@ impl Batches {
     }
 
     fn count(&mut self, outcome: Result<Outcome, JoinError>) -> Result<(), ServerError> {
-        let (lane, shard_id, appended) = outcome.map_err(|error| {
+        let (queue, shard_id, appended) = outcome.map_err(|error| {
             let text =
                 format!("the append failed inside the server, and some records may be stored: {error}");
             ServerError::plain(Code::Internal, text)
         })?;
         let Appended { lsn, records, .. } = appended?;
         let id = |batch_index| RecordId { shard_id, batch_id: lsn, batch_index };
-        self.lanes.stored(lane);
+        self.batcher.stored(queue);
         self.stored += u64::from(records);
         let last = id(records.saturating_sub(1));
         self.spans.entry(shard_id).or_insert((id(0), last)).1 = last;
         if let Some(ids) = &mut self.ids {
-            ids.stored.entry(lane).or_default().extend((0..records).map(id));
+            ids.stored.entry(queue).or_default().extend((0..records).map(id));
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl Batches {
         AppendFailure {
             problem: problem(error),
             stored: self.stored,
-            line: Some(self.lanes.watermark().durable() + 1),
+            line: Some(self.batcher.watermark().durable() + 1),
         }
     }
 
@@ -192,7 +192,7 @@ impl Batches {
     /// # Errors
     /// The first failed append.
     pub(super) async fn settle(&mut self) -> Result<(), AppendFailure> {
-        while self.lanes.pending_bytes() > 0 {
+        while self.batcher.pending_bytes() > 0 {
             self.wait().await?;
         }
         Ok(())

@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(record(1, &wide, "").unwrap_err(), "the body is in UTF-16LE; send it in UTF-8");
         assert!(record(1, b"\r\n", "").unwrap().is_none());
         assert!(record(1, b"\xef\xbb\xbf{\"data\":1}\r\n", "").unwrap().is_some());
-        for (text, said) in [
+        for (text, expected_text) in [
             (&b"{\"data\":}"[..], "line 7 is wrong at data: expected value at column 9"),
             (b"{\"data\":1,\"keys\":2}", "line 7 is wrong at keys: unknown field `keys`"),
             (b"{\"data\":1} {", "more data after the JSON value"),
@@ -149,7 +149,7 @@ mod tests {
             (b"{\"data\":\"?\",\"encoding\":\"base64\"}", "line 7 is wrong: data is not base64"),
         ] {
             let reason = record(7, text, "").unwrap_err();
-            assert!(reason.contains(said), "{reason}");
+            assert!(reason.contains(expected_text), "{reason}");
         }
     }
 

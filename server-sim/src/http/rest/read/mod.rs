@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use gap::Gap;
 use lines::Line;
-use params::Wanted;
+use params::Options;
 use serde::Serialize;
 use source::{ReadItem, Source};
 use utoipa::ToSchema;
@@ -56,12 +56,12 @@ struct Page {
 ///
 /// Records keep their order within a shard. `key`, `shard` or a record id selects one shard; otherwise the
 /// records of all shards are interleaved.
-#[utoipa::path(get, path = "/v1/streams/{stream}/records", tag = "Records", params(("stream" = String, Path), Wanted),
+#[utoipa::path(get, path = "/v1/streams/{stream}/records", tag = "Records", params(("stream" = String, Path), Options),
     responses((status = OK, content((Page = "application/json"), (Line = "application/x-ndjson")))))]
 async fn read_records(
     calls: Calls,
     PathParams(stream): PathParams<String>,
-    QueryParams(wanted): QueryParams<Wanted>,
+    QueryParams(wanted): QueryParams<Options>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();

@@ -6,7 +6,7 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct Wanted {
+pub(super) struct Options {
     /// Start position: `earliest`, `latest`, a relative time such as `-10m`, a time such as
     /// `2026-01-31T12:00:00Z`, milliseconds since 1970, or a record id.
     #[serde(default = "earliest")]

@@ -1,7 +1,7 @@
 //! Yields the records that a read request selects, one at a time.
 
 use super::gap::{Gap, Reason};
-use super::params::Wanted;
+use super::params::Options;
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
@@ -99,7 +99,7 @@ impl Source {
     pub(super) async fn open(
         calls: &Calls,
         stream: &str,
-        wanted: &Wanted,
+        wanted: &Options,
         limit: Option<u64>,
         is_long: bool,
     ) -> Result<Source, Problem> {
@@ -200,7 +200,7 @@ impl Source {
                 if self.last.is_some_and(|last| id > last) {
                     return Ok(None);
                 }
-                self.went_to(RecordId { batch_index: id.batch_index.saturating_add(1), ..id });
+                self.advance_to(RecordId { batch_index: id.batch_index.saturating_add(1), ..id });
                 if self.first.is_some_and(|first| id < first) || !self.has_key(&stored) {
                     continue;
                 }
@@ -234,7 +234,7 @@ impl Source {
                         }
                     },
                 };
-                self.went_to(behind(last));
+                self.advance_to(behind(last));
                 return Ok(Some(ReadItem::Gap(Gap {
                     shard: first.shard_id.to_string(),
                     first_batch: first.batch_id.to_string(),
@@ -264,7 +264,7 @@ impl Source {
         self.next.map(|id| id.to_string())
     }
 
-    fn went_to(&mut self, id: RecordId) {
+    fn advance_to(&mut self, id: RecordId) {
         self.next = self.next.map(|_| id);
     }
 

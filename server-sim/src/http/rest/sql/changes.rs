@@ -54,7 +54,7 @@ async fn lines(node: &Access, sql: &str, memory: ResponseMemory) -> Result<Body,
     let ended = node
         .ends_read(move |node| sources.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop)));
     Ok(streaming_body::written(|mut outlet| async move {
-        let Err(End::Told(error)) = write(watch, ended, &memory, &mut outlet).await else {
+        let Err(End::Error(error)) = write(watch, ended, &memory, &mut outlet).await else {
             return Err(Disconnected);
         };
         let mut line = Text::default();
@@ -70,7 +70,7 @@ enum End {
     /// The client disconnected.
     Gone,
     /// An error to send to the client.
-    Told(Problem),
+    Error(Problem),
 }
 
 impl From<Disconnected> for End {
@@ -81,7 +81,7 @@ impl From<Disconnected> for End {
 
 impl From<Problem> for End {
     fn from(problem: Problem) -> End {
-        End::Told(problem)
+        End::Error(problem)
     }
 }
 

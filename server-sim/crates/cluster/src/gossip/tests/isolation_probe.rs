@@ -24,5 +24,5 @@ async fn a_node_whose_store_is_silent_keeps_its_session_as_long_as_another_node_
     let isolated = Duration::from_secs(6);
     assert!(tokio::time::timeout(isolated, over.cancelled()).await.is_err(), "node 2 answers");
     drop(two);
-    tokio::time::timeout(SOON, over.cancelled()).await.expect("nobody answers any more");
+    tokio::time::timeout(SOON, over.cancelled()).await.expect("no node responds any more");
 }

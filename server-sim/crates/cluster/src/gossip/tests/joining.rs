@@ -4,8 +4,8 @@ use super::*;
 
 #[tokio::test]
 async fn a_node_without_others_is_alone_and_no_error() {
-    let nobody = Port::keep();
-    let absent = at(&nobody);
+    let unused_port = Port::keep();
+    let absent = at(&unused_port);
     let node = TestNode::start(&Spec::new(1, &[absent]));
     node.gossip.join().await.unwrap();
     let status = node.gossip.seeds().borrow()[0].clone();

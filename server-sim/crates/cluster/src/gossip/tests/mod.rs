@@ -73,15 +73,15 @@ impl TestNode {
         TestNode::start_at(spec, None)
     }
 
-    /// Like [`TestNode::start`], but advertises `told` as the gossip address.
-    fn start_at(spec: &Spec, told: Option<SocketAddr>) -> TestNode {
+    /// Like [`TestNode::start`], but advertises `advertised_override` as the gossip address.
+    fn start_at(spec: &Spec, advertised_override: Option<SocketAddr>) -> TestNode {
         let net = Net::new();
         let (calls, socket) = listen(&net, spec.bind);
         let address = calls.local_addr().unwrap();
         let me = Member {
             id: NodeId(spec.id),
             generation: spec.generation,
-            internal: told.unwrap_or(address),
+            internal: advertised_override.unwrap_or(address),
             state: MemberState::Alive,
             phase: Phase::Starting,
             advertised: Advertised {

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// A handler with a shared set of capable nodes, which records its calls.
 #[derive(Debug)]
 struct SelectiveHandler {
-    able: Arc<Mutex<BTreeSet<u32>>>,
+    capable: Arc<Mutex<BTreeSet<u32>>>,
     ownership: Weak<Ownership>,
     /// Whether the resource is running here, which keeps it from being rebalanced.
     runs: AtomicBool,
@@ -33,7 +33,7 @@ impl SelectiveHandler {
 impl ResourceHandler for SelectiveHandler {
     fn fitness(&self, _: &str, node: Candidate) -> Fitness {
         assert!(node.session.is_some(), "every node here has a lease: {node:?}");
-        if self.able.lock().unwrap().contains(&node.node.0) { Fitness::Serves } else { Fitness::Answers }
+        if self.capable.lock().unwrap().contains(&node.node.0) { Fitness::Serves } else { Fitness::Answers }
     }
 
     fn is_idle(&self, _: &str) -> bool {
@@ -59,14 +59,14 @@ impl ResourceHandler for SelectiveHandler {
 
 type Able = Arc<Mutex<BTreeSet<u32>>>;
 
-/// Starts `count` nodes, of which only those in `able` can serve resources.
-fn started(count: u32, able: &[u32]) -> (World, Able, Vec<Arc<SelectiveHandler>>) {
+/// Starts `count` nodes, of which only those in `capable` can serve resources.
+fn started(count: u32, capable: &[u32]) -> (World, Able, Vec<Arc<SelectiveHandler>>) {
     let world = World::started(1, count);
-    let able: Able = Arc::new(Mutex::new(able.iter().copied().collect()));
+    let capable: Able = Arc::new(Mutex::new(capable.iter().copied().collect()));
     let handlers = (1..=count).map(|node| {
         let ownership = world.node(node).ownership().unwrap();
         let handler = Arc::new(SelectiveHandler {
-            able: able.clone(),
+            capable: capable.clone(),
             ownership: Arc::downgrade(&ownership),
             runs: AtomicBool::new(false),
             looks: AtomicUsize::new(0),
@@ -77,7 +77,7 @@ fn started(count: u32, able: &[u32]) -> (World, Able, Vec<Arc<SelectiveHandler>>
         handler
     });
     let handlers = handlers.collect();
-    (world, able, handlers)
+    (world, capable, handlers)
 }
 
 fn drain(world: &mut World, node: u32) {
@@ -112,7 +112,7 @@ fn only_nodes_that_can_serve_a_resource_get_it() {
 
 #[test]
 fn a_node_that_stops_gives_only_to_those_that_can_and_ends_its_work_before_its_claim() {
-    let (mut world, able, handlers) = started(3, &[1, 3]);
+    let (mut world, capable, handlers) = started(3, &[1, 3]);
     let claim = world.claimed(1, "s");
     drain(&mut world, 1);
     assert!(!world.is_valid(1, &claim));
@@ -120,9 +120,9 @@ fn a_node_that_stops_gives_only_to_those_that_can_and_ends_its_work_before_its_c
     assert_eq!(world.owner(2, "s"), Some(3));
     assert!(handlers[2].looks.load(Ordering::Relaxed) > 0, "it is told that it has something to serve");
     let last = world.claimed(3, "s");
-    able.lock().unwrap().remove(&1);
+    capable.lock().unwrap().remove(&1);
     drain(&mut world, 3);
-    assert!(world.is_valid(3, &last), "nobody else can: it serves until it has stopped");
+    assert!(world.is_valid(3, &last), "no other node can take over: it serves until it has stopped");
 }
 
 #[test]
@@ -141,10 +141,10 @@ fn what_runs_is_not_moved_to_share_the_load() {
 
 #[test]
 fn an_owner_that_cannot_serve_any_more_lets_go_itself_and_is_not_cut_off() {
-    let (mut world, able, handlers) = started(2, &[1]);
+    let (mut world, capable, handlers) = started(2, &[1]);
     handlers[0].runs.store(true, Ordering::Relaxed);
     let claim = world.claimed(1, "s");
-    *able.lock().unwrap() = [2].into();
+    *capable.lock().unwrap() = [2].into();
     assert_eq!(world.owner(1, "s"), Some(2));
     let taking = world.claim(2, "s");
     world.run(3 * wait_ms() - 100);

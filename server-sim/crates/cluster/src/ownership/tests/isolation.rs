@@ -138,7 +138,7 @@ fn a_node_that_is_started_again_at_its_address_is_not_waited_for_either() {
 
 #[test]
 fn a_process_that_was_paused_knows_at_once_that_others_may_have_taken_over() {
-    for (paused, goes_on) in [(1_500, true), (4_000, false)] {
+    for (paused, should_continue) in [(1_500, true), (4_000, false)] {
         let mut world = started(1, 2);
         let claim = world.claimed(1, "s");
         world.run(1_000);
@@ -146,7 +146,7 @@ fn a_process_that_was_paused_knows_at_once_that_others_may_have_taken_over() {
         world.run(paused);
         world.pause(1, false);
         world.step();
-        assert_eq!(world.is_valid(1, &claim), goes_on, "after {paused} ms");
+        assert_eq!(world.is_valid(1, &claim), should_continue, "after {paused} ms");
     }
 }
 

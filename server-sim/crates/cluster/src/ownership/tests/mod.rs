@@ -304,7 +304,7 @@ fn a_node_that_gossips_and_cannot_reach_the_store_loses_what_it_has() {
     world.cut(1, true);
     let start = world.now;
     while world.owner(2, "s") != Some(2) {
-        assert!(world.now - start < 3 * wait_ms(), "gossip alone keeps nobody an owner");
+        assert!(world.now - start < 3 * wait_ms(), "gossip alone does not preserve ownership");
         world.run(100);
     }
     world.claimed(2, "s");
@@ -319,15 +319,15 @@ fn a_node_without_the_store_names_owners_that_are_there_and_otherwise_nodes_that
     for name in &names {
         world.claimed(2, name);
     }
-    let told = |world: &mut World| {
-        let told: std::collections::BTreeSet<_> = names.iter().map(|name| world.owner(3, name)).collect();
-        told.into_iter().collect::<Vec<_>>()
+    let reported = |world: &mut World| {
+        let reported: std::collections::BTreeSet<_> = names.iter().map(|name| world.owner(3, name)).collect();
+        reported.into_iter().collect::<Vec<_>>()
     };
     world.cut(3, true);
     world.says(3, Phase::NoLease);
     // Much longer than an unrenewed lease lasts.
     world.run(8 * wait_ms());
-    assert_eq!(told(&mut world), [Some(2)], "it does not see that leases are renewed");
+    assert_eq!(reported(&mut world), [Some(2)], "it does not see that leases are renewed");
     // The owner also loses the store, and another node takes over.
     world.cut(2, true);
     world.says(2, Phase::NoLease);
@@ -335,15 +335,15 @@ fn a_node_without_the_store_names_owners_that_are_there_and_otherwise_nodes_that
     for name in &names {
         world.claimed(1, name);
     }
-    assert_eq!(told(&mut world), [Some(1)], "who serves knows better");
+    assert_eq!(reported(&mut world), [Some(1)], "who serves knows better");
     // No node is running any more.
     world.says(1, Phase::NoLease);
-    assert_eq!(told(&mut world), [Some(2)], "what was known last is as good as anything");
+    assert_eq!(reported(&mut world), [Some(2)], "what was known last is as good as anything");
     // The node's own gossip phase is stale: it was serving a moment ago.
     world.says(1, Phase::Running);
     world.says(3, Phase::Running);
     world.all_see(2, MemberState::Down);
-    assert_eq!(told(&mut world), [Some(1)], "who has no lease takes nothing");
+    assert_eq!(reported(&mut world), [Some(1)], "who has no lease takes nothing");
 }
 
 #[test]
@@ -407,7 +407,7 @@ fn a_node_that_drains_gives_everything_away_and_takes_nothing() {
         assert_ne!(owner, 1);
         let start = world.now;
         world.claimed(owner, name);
-        assert!(world.now - start < 100, "nobody is waited for");
+        assert!(world.now - start < 100, "the takeover does not wait");
         let back = world.claim_here(1, name);
         assert_eq!(world.outcome(back, 1_000).unwrap_err(), ClaimError::Elsewhere(NodeId(owner)));
     }

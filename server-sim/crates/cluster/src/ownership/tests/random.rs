@@ -65,7 +65,7 @@ struct History {
     checkpoints: BTreeMap<String, u64>,
     /// Scheduled changes of view: (time, observer, node, state).
     rumours: Vec<(u64, u32, u32, MemberState)>,
-    told: Vec<String>,
+    trace: Vec<String>,
     serving: Vec<bool>,
     /// The time at which all nodes can reach the store again.
     elected: Option<Ms>,
@@ -88,14 +88,14 @@ impl History {
             world.clock(node, rng.random_range(97..=103));
         }
         let serving = vec![false; count as usize];
-        let told = vec![format!("{count} nodes, ways of up to {slow} ms, {late} of 1000 calls late")];
+        let trace = vec![format!("{count} nodes, ways of up to {slow} ms, {late} of 1000 calls late")];
         let (checkpoints, rumours) = (BTreeMap::new(), Vec::new());
         let (elected, twice) = (None, BTreeMap::new());
-        History { world, rng, count, checkpoints, rumours, told, serving, elected, twice }
+        History { world, rng, count, checkpoints, rumours, trace, serving, elected, twice }
     }
 
     fn tell(&mut self, what: String) {
-        self.told.push(format!("{:>7} ms: {what}", self.world.now));
+        self.trace.push(format!("{:>7} ms: {what}", self.world.now));
     }
 
     /// Schedules all other nodes to see `node` in `state`, each after a random delay.
@@ -331,10 +331,10 @@ fn histories(lease: Duration) {
     for seed in first.unwrap_or(1)..first.unwrap_or(1) + rounds.unwrap_or(sample::some_or_all(4_u64, 8)) {
         let mut history = History::new(seed, lease);
         if let Err(broken) = history.run() {
-            panic!("seed {seed}: {broken}\n{}", history.told.join("\n"));
+            panic!("seed {seed}: {broken}\n{}", history.trace.join("\n"));
         }
         progress += history.checkpoints.values().sum::<u64>();
-        moves += history.told.len();
+        moves += history.trace.len();
     }
     assert!(progress > 1_000 && moves > 60, "nothing happened: {progress} checkpoints, {moves} events");
 }

@@ -19,7 +19,7 @@ fn newcomers_get_their_share_one_by_one() {
     world.run(20_000);
     let on =
         |world: &mut World, node: u32| names.iter().filter(|name| world.owner(1, name) == Some(node)).count();
-    assert_eq!([on(&mut world, 1), on(&mut world, 2)], [12, 12], "nothing moves while nobody joins");
+    assert_eq!([on(&mut world, 1), on(&mut world, 2)], [12, 12], "nothing moves while no node joins");
     world.start(3);
     world.until("it has begun", 6_000, |world| world.node(3).ownership().is_some());
     world.all_see(3, MemberState::Alive);

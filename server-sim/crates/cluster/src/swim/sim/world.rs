@@ -23,7 +23,7 @@ pub struct World {
     pub settings: GossipSettings,
     nodes: Vec<Process>,
     queue: BinaryHeap<Reverse<Entry>>,
-    happenings: BTreeMap<u64, SimEvent>,
+    events_by_time: BTreeMap<u64, SimEvent>,
     scheduled: u64,
     rng: SmallRng,
     /// The events that each node observed.
@@ -98,7 +98,7 @@ impl World {
             settings,
             nodes: (0..nodes).map(process).collect(),
             queue: BinaryHeap::new(),
-            happenings: BTreeMap::new(),
+            events_by_time: BTreeMap::new(),
             scheduled: 0,
             rng: SmallRng::seed_from_u64(seed),
             log: Vec::new(),
@@ -198,9 +198,9 @@ impl World {
         self.nodes[node].paused = false;
         let waiting = std::mem::take(&mut self.nodes[node].waiting);
         let (timers, packets): (Vec<_>, Vec<_>) =
-            waiting.into_iter().partition(|happening| matches!(happening, SimEvent::Timer { .. }));
-        for happening in timers.into_iter().chain(packets) {
-            self.happen(happening);
+            waiting.into_iter().partition(|sim_event| matches!(sim_event, SimEvent::Timer { .. }));
+        for sim_event in timers.into_iter().chain(packets) {
+            self.apply_event(sim_event);
         }
     }
 
@@ -302,31 +302,31 @@ impl World {
         }
         self.queue.pop();
         self.now = due;
-        if let Some(happening) = self.happenings.remove(&number) {
-            self.happen(happening);
+        if let Some(sim_event) = self.events_by_time.remove(&number) {
+            self.apply_event(sim_event);
         }
         true
     }
 
-    fn schedule(&mut self, after: Duration, happening: SimEvent) {
+    fn schedule(&mut self, after: Duration, sim_event: SimEvent) {
         self.scheduled += 1;
         self.queue.push(Reverse((self.now + after, self.scheduled)));
-        self.happenings.insert(self.scheduled, happening);
+        self.events_by_time.insert(self.scheduled, sim_event);
     }
 
-    fn happen(&mut self, happening: SimEvent) {
-        let node = match &happening {
+    fn apply_event(&mut self, sim_event: SimEvent) {
+        let node = match &sim_event {
             SimEvent::Timer { node, .. } => *node,
             SimEvent::Packet { to, .. } | SimEvent::Visit { to, .. } | SimEvent::Answer { to, .. } => *to,
         };
         let process = &mut self.nodes[node];
         if process.paused {
-            if process.waiting.len() < SOCKET_BUFFER || matches!(happening, SimEvent::Timer { .. }) {
-                process.waiting.push(happening);
+            if process.waiting.len() < SOCKET_BUFFER || matches!(sim_event, SimEvent::Timer { .. }) {
+                process.waiting.push(sim_event);
             }
             return;
         }
-        match happening {
+        match sim_event {
             SimEvent::Packet { to, bytes } => self.handle(to, Input::Packet(&bytes)),
             // A new process does not know the timers of the old one.
             SimEvent::Timer { node, run, token } if run == self.nodes[node].generation => {

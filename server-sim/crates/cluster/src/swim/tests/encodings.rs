@@ -61,8 +61,8 @@ fn records() -> impl Strategy<Value = Records> {
 
 /// Corrupts some bytes, and returns the result both whole and truncated.
 fn damaged(mut bytes: Vec<u8>, damage: Vec<(Index, u8)>, cut: Index) -> [Vec<u8>; 2] {
-    for (place, byte) in damage {
-        *place.get_mut(&mut bytes) = byte;
+    for (position, byte) in damage {
+        *position.get_mut(&mut bytes) = byte;
     }
     [bytes[..cut.index(bytes.len())].to_vec(), bytes]
 }

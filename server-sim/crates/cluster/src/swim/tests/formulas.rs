@@ -32,7 +32,7 @@ fn print(nodes: usize, times: usize, deaths: &Deaths, packets: f64, bytes: f64) 
         picked_after(nodes),
         mean(&deaths.spread),
         (nodes as f64).ln(),
-        mean(&deaths.verdict),
+        mean(&deaths.declared_dead),
         suspicion(nodes),
         mean(&deaths.known),
         most(&deaths.known),
@@ -56,11 +56,11 @@ fn hold(nodes: usize, times: usize) -> f64 {
     assert!(mean(&deaths.spread) <= (nodes as f64).ln() + 1.0, "{nodes} nodes: {:?}", deaths.spread);
     let expected = f64::from(suspicion(nodes));
     assert!(
-        deaths.verdict.iter().all(|verdict| *verdict >= expected - 0.01),
+        deaths.declared_dead.iter().all(|declared_dead| *declared_dead >= expected - 0.01),
         "{nodes} nodes: {:?}",
-        deaths.verdict
+        deaths.declared_dead
     );
-    assert!(mean(&deaths.verdict) <= expected * 1.1, "{nodes} nodes: {:?}", deaths.verdict);
+    assert!(mean(&deaths.declared_dead) <= expected * 1.1, "{nodes} nodes: {:?}", deaths.declared_dead);
     // Announcements to dead nodes and TCP state exchanges add a few packets.
     assert!((1.95..=2.05).contains(&packets), "{nodes} nodes send {packets} packets");
     assert_eq!((quiet.downs, quiet.suspicions), (0, 0));
@@ -114,5 +114,5 @@ fn loss_up_to_128_nodes() {
     lose(&[3, 5, 8, 16, 32, 64, 128], 500);
     let bad = quiet(100, 500, 0.10, false, 1);
     println!("\n100 nodes, 500 periods at 10 % loss: {bad:?}");
-    assert!(bad.agree, "somebody is still thought dead");
+    assert!(bad.agree, "a node is still considered dead");
 }

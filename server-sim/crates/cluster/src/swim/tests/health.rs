@@ -5,7 +5,7 @@ use crate::swim::{Event, GossipSettings};
 use std::time::Duration;
 
 /// Counts the declared deaths of healthy nodes and of slow nodes, over all observers.
-fn verdicts(
+fn death_counts(
     nodes: usize,
     slow: usize,
     delay: Duration,
@@ -13,7 +13,7 @@ fn verdicts(
     seeds: u64,
     time: Duration,
 ) -> (usize, usize) {
-    let mut verdicts = (0, 0);
+    let mut death_counts = (0, 0);
     for seed in 0..seeds {
         let settings = GossipSettings { max_local_health, ..GossipSettings::default() };
         let mut world = World::settled(nodes, settings, seed);
@@ -22,16 +22,16 @@ fn verdicts(
         for (.., event) in &world.log {
             if let Event::Down(peer) = event {
                 let is_slow = (0..slow).any(|node| peer.id == id_of(node));
-                *(if is_slow { &mut verdicts.1 } else { &mut verdicts.0 }) += 1;
+                *(if is_slow { &mut death_counts.1 } else { &mut death_counts.0 }) += 1;
             }
         }
     }
-    verdicts
+    death_counts
 }
 
 fn compare(nodes: usize, slow: usize, delay: Duration, seeds: u64, time: Duration) -> (usize, usize) {
-    let (well, sick) = verdicts(nodes, slow, delay, 7, seeds, time);
-    let (well_without, sick_without) = verdicts(nodes, slow, delay, 0, seeds, time);
+    let (well, sick) = death_counts(nodes, slow, delay, 7, seeds, time);
+    let (well_without, sick_without) = death_counts(nodes, slow, delay, 0, seeds, time);
     println!(
         "{nodes} nodes, {slow} with {} ms of delay, {} s: verdicts over the well {well} (without stretching {well_without}), over the slow {sick} ({sick_without})",
         delay.as_millis(),

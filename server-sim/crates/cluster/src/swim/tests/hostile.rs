@@ -17,7 +17,7 @@ fn node(number: usize, now: Instant) -> Membership {
 /// Returns two nodes that know each other, and all packets that they sent.
 fn acquainted(now: Instant) -> (Membership, Membership, Vec<Vec<u8>>) {
     let (mut a, mut b) = (node(0, now), node(1, now));
-    let mut said = Vec::new();
+    let mut sent_packets = Vec::new();
     b.handle(Input::Records(&a.records()), now);
     let mut to_a: Vec<Output> = vec![a.handle(Input::Records(&b.records()), now)];
     for second in 1..20 {
@@ -26,25 +26,25 @@ fn acquainted(now: Instant) -> (Membership, Membership, Vec<Vec<u8>>) {
         for (_, token) in timers {
             let output = a.handle(Input::Timer(token), at);
             for packet in &output.packets {
-                said.push(packet.bytes.to_vec());
+                sent_packets.push(packet.bytes.to_vec());
                 for reply in b.handle(Input::Packet(&packet.bytes), at).packets {
-                    said.push(reply.bytes.to_vec());
+                    sent_packets.push(reply.bytes.to_vec());
                     a.handle(Input::Packet(&reply.bytes), at);
                 }
             }
             to_a.push(output);
         }
     }
-    assert!(said.len() > 10, "{}", said.len());
-    (a, b, said)
+    assert!(sent_packets.len() > 10, "{}", sent_packets.len());
+    (a, b, sent_packets)
 }
 
 #[test]
 fn damaged_packets_are_counted_and_change_nothing_that_lasts() {
     let now = Instant::now();
-    let (mut a, mut b, said) = acquainted(now);
+    let (mut a, mut b, sent_packets) = acquainted(now);
     let mut fed = 0_u64;
-    for packet in &said {
+    for packet in &sent_packets {
         for cut in 0..packet.len() {
             b.handle(Input::Packet(&packet[..cut]), now);
             fed += 1;
@@ -82,9 +82,9 @@ fn nodes_that_cannot_be_are_refused() {
 #[test]
 fn noise_and_packets_that_are_too_long_are_dropped() {
     let now = Instant::now();
-    let (_, mut b, said) = acquainted(now);
+    let (_, mut b, sent_packets) = acquainted(now);
     let before = (b.members().nodes, b.stats());
-    let mut long = said[0].clone();
+    let mut long = sent_packets[0].clone();
     long.resize(MAX_PACKET + 1, 0);
     b.handle(Input::Packet(&long), now);
     b.handle(Input::Packet(&[]), now);
@@ -106,7 +106,7 @@ fn noise_and_packets_that_are_too_long_are_dropped() {
 }
 
 /// Introduces `count` unknown nodes, each with its own records.
-fn strangers(membership: &mut Membership, from: usize, count: usize, now: Instant) {
+fn unknown_members(membership: &mut Membership, from: usize, count: usize, now: Instant) {
     for number in from..from + count {
         let internal = SocketAddr::new(
             IpAddr::V4(Ipv4Addr::new(10, 9, (number / 250) as u8, (number % 250 + 1) as u8)),
@@ -122,7 +122,7 @@ fn strangers(membership: &mut Membership, from: usize, count: usize, now: Instan
 fn there_are_no_more_members_than_may_be() {
     let now = Instant::now();
     let mut a = node(0, now);
-    strangers(&mut a, 0, MAX_MEMBERS + 200, now);
+    unknown_members(&mut a, 0, MAX_MEMBERS + 200, now);
     let stats = a.stats();
     assert_eq!(stats.alive, MAX_MEMBERS);
     assert_eq!(stats.refused, 201);
@@ -140,9 +140,9 @@ fn the_dead_make_room_for_the_living() {
     let mut full = node(7, now);
     full.handle(Input::Records(&world.membership(0).records()), now);
     assert_eq!(full.stats().down, 2);
-    strangers(&mut full, 0, MAX_MEMBERS - 4, now);
+    unknown_members(&mut full, 0, MAX_MEMBERS - 4, now);
     assert_eq!((full.stats().alive, full.stats().down), (MAX_MEMBERS - 2, 2));
-    strangers(&mut full, MAX_MEMBERS, 3, now);
+    unknown_members(&mut full, MAX_MEMBERS, 3, now);
     assert_eq!((full.stats().alive, full.stats().down, full.stats().refused), (MAX_MEMBERS, 0, 1));
 }
 

@@ -14,17 +14,17 @@ pub struct Deaths {
     /// From the first suspicion until all nodes suspect.
     pub spread: Vec<f64>,
     /// From the first suspicion until the node is first declared dead.
-    pub verdict: Vec<f64>,
+    pub declared_dead: Vec<f64>,
     /// From the death until all nodes know of it.
     pub known: Vec<f64>,
 }
 
-pub fn mean(figures: &[f64]) -> f64 {
-    figures.iter().sum::<f64>() / figures.len() as f64
+pub fn mean(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len() as f64
 }
 
-pub fn most(figures: &[f64]) -> f64 {
-    figures.iter().copied().fold(0.0, f64::max)
+pub fn most(values: &[f64]) -> f64 {
+    values.iter().copied().fold(0.0, f64::max)
 }
 
 /// Kills and restarts nodes of a stable cluster, at times independent of the probe period.
@@ -63,7 +63,7 @@ pub fn deaths(nodes: usize, times: usize, seed: u64) -> Deaths {
         deaths.detection.push(periods(suspected - died));
         deaths.spread.push(periods(spread - suspected));
         if judged {
-            deaths.verdict.push(periods(downs().min().unwrap_or_default() - suspected));
+            deaths.declared_dead.push(periods(downs().min().unwrap_or_default() - suspected));
             deaths.known.push(periods(downs().max().unwrap_or_default() - died));
         }
         world.start(victim);
@@ -92,15 +92,15 @@ pub struct Quiet {
 
 pub fn quiet(nodes: usize, periods: u32, loss: f64, no_suspicion: bool, seed: u64) -> Quiet {
     let mut world = World::settled(nodes, GossipSettings::default(), seed);
-    let sum = |world: &World, figure: fn(&SwimStats) -> u64| -> u64 {
-        (0..nodes).map(|node| figure(&world.membership(node).stats())).sum()
+    let sum = |world: &World, counter: fn(&SwimStats) -> u64| -> u64 {
+        (0..nodes).map(|node| counter(&world.membership(node).stats())).sum()
     };
     (world.network.loss, world.no_suspicion) = (loss, no_suspicion);
-    let figures: [fn(&SwimStats) -> u64; 5] =
+    let values: [fn(&SwimStats) -> u64; 5] =
         [|s| s.packets_sent, |s| s.bytes_sent, |s| s.downs, |s| s.suspicions, |s| s.gossip_sent];
-    let before = figures.map(|figure| sum(&world, figure));
+    let before = values.map(|counter| sum(&world, counter));
     world.periods(periods);
-    let mut spent = figures.map(|figure| sum(&world, figure));
+    let mut spent = values.map(|counter| sum(&world, counter));
     spent.iter_mut().zip(before).for_each(|(spent, before)| *spent -= before);
     let per_node = |total: u64| total as f64 / nodes as f64 / f64::from(periods);
     let agree = world.all_agree() || world.periods_until(60, World::all_agree);

@@ -50,7 +50,7 @@ fn a_node_that_stops_for_long_is_dead_and_returns_by_itself() {
         assert!(world.periods_until(10, World::all_agree), "seed {seed}");
         world.run(seconds(60));
         assert!(world.all_agree(), "seed {seed}");
-        assert_eq!(world.noticed(woken, is_down), [], "seed {seed}: nobody is dead now");
+        assert_eq!(world.noticed(woken, is_down), [], "seed {seed}: no node is dead now");
         assert_eq!(world.view(0).get(id_of(1)).unwrap().generation, generation);
         let stats = |node| world.membership(node).stats();
         assert!(stats(1).returns >= 1 && stats(0).false_downs == 1, "seed {seed}");

@@ -58,8 +58,8 @@ fn what_nodes_say_is_what_the_first_release_reads() {
         postcard::to_stdvec(&records().members[0]).unwrap(),
     ];
     assert_eq!(written.map(|bytes| hex(&bytes)), FIRST_RELEASE);
-    let [told, all, ..] = FIRST_RELEASE.map(bytes);
-    assert_eq!(NodeMetadata::decode(&told).unwrap(), description(1));
+    let [announced, all, ..] = FIRST_RELEASE.map(bytes);
+    assert_eq!(NodeMetadata::decode(&announced).unwrap(), description(1));
     let read = Records::decode(&all).unwrap();
     assert_eq!((read.from, read.metadata), (identity(1), records().metadata));
 }
@@ -76,8 +76,8 @@ fn what_a_later_release_says_besides_is_kept_and_passed_on() {
         let me = member(id_of(number), 1, address_of(number));
         Membership::new(&me, GossipSettings::default(), number as u64, now).unwrap().0
     };
-    let told = Records { metadata: vec![description(2), later(1)], ..records() };
-    let mut bytes = told.encode();
+    let announced = Records { metadata: vec![description(2), later(1)], ..records() };
+    let mut bytes = announced.encode();
     bytes.extend(b"and more");
     let (mut first, mut second) = (node(5), node(6));
     first.handle(Input::Records(&bytes), now);

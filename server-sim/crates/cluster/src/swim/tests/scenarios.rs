@@ -55,9 +55,9 @@ fn who_leaves_is_seen_leaving_by_all_at_once() {
         assert!(world.all_see(2, MemberState::Left), "seed {seed}");
         world.run(seconds(120));
         assert!(world.all_see(2, MemberState::Left), "seed {seed}");
-        let told =
+        let announced =
             world.log.iter().filter(|(.., event)| matches!(event, Event::Left(peer) if peer.id == id_of(2)));
-        assert_eq!(told.count(), 7);
+        assert_eq!(announced.count(), 7);
         assert_eq!(world.log.len(), 7, "{:?}", world.log);
     }
 }
@@ -181,10 +181,10 @@ fn a_node_that_moved_is_listed_once_and_its_old_place_is_not_called() {
         assert_eq!((view.nodes.len(), view.get(id_of(2)).unwrap().internal), (4, new));
     }
     assert!(world.all_agree());
-    let twins = world.noticed(Duration::ZERO, |event| {
+    let duplicates = world.noticed(Duration::ZERO, |event| {
         matches!(event, Event::Duplicate { older, newer } if older.internal == old && newer.internal == new)
     });
-    assert!(!twins.is_empty(), "both seemed to be alive for a while");
+    assert!(!duplicates.is_empty(), "both seemed to be alive for a while");
 }
 
 #[test]

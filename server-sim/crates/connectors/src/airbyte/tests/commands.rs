@@ -161,12 +161,12 @@ async fn an_answer_counts_whatever_the_exit_code_is() {
 async fn secrets_that_the_log_knows_are_masked() {
     let failed = r#"{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"hunter22 is wrong"}}"#;
     let connector = Connector::new(&say(&[failed])).await;
-    let places = SecretPaths::of(&json!({"properties": {"token": {"airbyte_secret": true}}}));
-    connector.log.set_secrets(places.secrets(json!({"token": "hunter22"}).as_object().unwrap()));
+    let secret_paths = SecretPaths::of(&json!({"properties": {"token": {"airbyte_secret": true}}}));
+    connector.log.set_secrets(secret_paths.secrets(json!({"token": "hunter22"}).as_object().unwrap()));
     let error = connector.check().await.0.unwrap_err();
     assert!(error.why.ends_with(": ********** is wrong"), "{error}");
     // The server's own words are not masked, although they contain the secret.
-    connector.log.set_secrets(places.secrets(json!({"token": "configuration"}).as_object().unwrap()));
+    connector.log.set_secrets(secret_paths.secrets(json!({"token": "configuration"}).as_object().unwrap()));
     let error = connector.check().await.0.unwrap_err();
     assert_eq!(error.why, r#"the source "test" refuses its configuration: hunter22 is wrong"#);
 }

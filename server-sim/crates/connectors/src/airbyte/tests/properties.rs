@@ -121,12 +121,12 @@ proptest! {
         end in option::of(any::<prop::sample::Index>()),
     ) {
         let mut damaged = line.as_bytes().to_vec();
-        for (place, byte, is_new) in edits {
-            let place = place.index(damaged.len());
+        for (position, byte, is_new) in edits {
+            let position = position.index(damaged.len());
             match byte {
-                Some(byte) if is_new => damaged.insert(place, byte),
-                Some(byte) => damaged[place] = byte,
-                None => drop(damaged.remove(place)),
+                Some(byte) if is_new => damaged.insert(position, byte),
+                Some(byte) => damaged[position] = byte,
+                None => drop(damaged.remove(position)),
             }
         }
         damaged.truncate(end.map_or(damaged.len(), |end| end.index(damaged.len())));

@@ -187,7 +187,7 @@ proptest! {
             format!("\"meta\":{other}"),
             format!("\"unknown\":{other}"),
         ];
-        let members: Vec<&str> = shuffled.iter().map(|place: &usize| members[*place].as_str()).collect();
+        let members: Vec<&str> = shuffled.iter().map(|position: &usize| members[*position].as_str()).collect();
         let record = format!("\"record\":{{{}}}", members.join(","));
         let line = Bytes::from(if type_is_first {
             format!("{{\"type\":\"RECORD\",{record}}}")
@@ -214,9 +214,9 @@ proptest! {
         let members: Vec<String> = names.iter().map(|name| format!("\"{name}\":{value}")).collect();
         let mut line = format!("{{\"type\":\"{kind}\",{}}}", members.join(",")).into_bytes();
         parse(&line);
-        for (place, byte) in changed {
-            let place = place.index(line.len());
-            line[place] = byte;
+        for (position, byte) in changed {
+            let position = position.index(line.len());
+            line[position] = byte;
         }
         parse(&line);
         Cut::of(&line);

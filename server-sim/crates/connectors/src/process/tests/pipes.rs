@@ -193,9 +193,9 @@ async fn a_child_that_never_stops_writing_is_not_heard_out() {
 #[tokio::test]
 async fn the_line_of_stderr_that_tells_most_is_kept_without_secrets() {
     let task = Task::new().await;
-    let places = crate::secrets::SecretPaths::default();
+    let secret_paths = crate::secrets::SecretPaths::default();
     let config = serde_json::json!({"password": "hunter2hunter2"});
-    task.log.set_secrets(places.secrets(config.as_object().unwrap()));
+    task.log.set_secrets(secret_paths.secrets(config.as_object().unwrap()));
     let process = task.launch(&python("raise KeyError('hunter2hunter2')"), &[]).await.unwrap();
     assert_eq!(process.group.exit().await.to_string(), "exit code 1");
     assert_eq!(process.group.last_stderr_line().as_deref(), Some("KeyError: '**********'"));

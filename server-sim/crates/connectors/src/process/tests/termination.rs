@@ -93,7 +93,7 @@ async fn a_program_whose_caller_has_given_up_is_killed() {
         arguments: vec![],
         task: task.folder.clone(),
         log: task.log.clone(),
-        launcher: task.launcher.orders(),
+        launcher: task.launcher.requests(),
         stderr,
     };
     let (reply, caller) = oneshot::channel();

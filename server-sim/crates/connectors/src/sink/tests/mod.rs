@@ -142,8 +142,8 @@ impl Node {
     /// Appends records `{"n": N}` in batches of this size, to all shards in turn.
     async fn fill(&self, stream: &Stream, numbers: std::ops::Range<u32>, batch: usize) {
         let payloads: Vec<_> = numbers.map(|n| format!("{{\"n\":{n}}}")).collect();
-        for (place, payloads) in payloads.chunks(batch).enumerate() {
-            self.append(stream, place % stream.shards.len(), payloads).await;
+        for (position, payloads) in payloads.chunks(batch).enumerate() {
+            self.append(stream, position % stream.shards.len(), payloads).await;
         }
     }
 

@@ -20,8 +20,8 @@ async fn a_new_member_arrives_in_a_process_that_was_told_of_it() {
     run.stop().await;
     assert_eq!(node.numbers(), (0..13).collect::<Vec<_>>());
     assert_eq!(node.undeclared(), "");
-    let told: Vec<_> = node.starts().iter().map(properties).collect();
-    assert_eq!(told, [vec!["_hstream_record_id", "n"], vec!["_hstream_record_id", "b", "n"]]);
+    let reported: Vec<_> = node.starts().iter().map(properties).collect();
+    assert_eq!(reported, [vec!["_hstream_record_id", "n"], vec!["_hstream_record_id", "b", "n"]]);
     // The next run already knows the new field.
     node.append(&stream, 0, &["{\"b\":\"y\"}".into()]).await;
     let run = node.run(json!({}), json!({"stream": "s", "state_every": "100ms"}));

@@ -136,8 +136,8 @@ async fn a_record_that_does_not_fit_goes_to_the_error_stream_and_holds_nothing_u
     });
     assert_eq!(node.noted("refused").await, [note]);
     let starts = node.starts();
-    let told = starts.iter().map(|start| start["environment"]["HSTREAM_REJECTED_RECORDS"].as_str());
-    assert_eq!(told.collect::<Vec<_>>(), [None, Some("report"), Some("report")]);
+    let reported = starts.iter().map(|start| start["environment"]["HSTREAM_REJECTED_RECORDS"].as_str());
+    assert_eq!(reported.collect::<Vec<_>>(), [None, Some("report"), Some("report")]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

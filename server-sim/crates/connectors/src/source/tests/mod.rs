@@ -141,16 +141,16 @@ async fn a_stream_without_a_cursor_is_read_from_the_one_that_its_user_names() {
     const TABLE: &str =
         r#"{"name":"plans","json_schema":{},"supported_sync_modes":["full_refresh","incremental"]}"#;
     let mut harness = Harness::new().await;
-    let told =
+    let reported =
         |mode: &str, cursor: &str, at: &str| format!(r#"{{"mode":"{mode}","cursor":{cursor},"at":"{at}"}}"#);
     let each = |name: &str| Cursor::Each([(name.to_owned(), "id".to_owned())].into());
     let mut expected = Vec::new();
     for (cursor, then) in [
-        (Cursor::default(), told("full_refresh", "[]", "")),
+        (Cursor::default(), reported("full_refresh", "[]", "")),
         // The full-refresh state is invalid for this cursor.
-        (Cursor::All("changed".to_owned()), told("incremental", r#"["changed"]"#, "")),
-        (Cursor::All("changed".to_owned()), told("incremental", r#"["changed"]"#, "7")),
-        (each("plans"), told("incremental", r#"["id"]"#, "")),
+        (Cursor::All("changed".to_owned()), reported("incremental", r#"["changed"]"#, "")),
+        (Cursor::All("changed".to_owned()), reported("incremental", r#"["changed"]"#, "7")),
+        (each("plans"), reported("incremental", r#"["id"]"#, "")),
     ] {
         harness.settings.cursor = cursor;
         assert_eq!(harness.run(TABLE, TELL).await, Ok(End::Completed));

@@ -47,7 +47,7 @@ async fn readers_that_catch_up_are_not_cut_off_by_the_servers() {
     });
     assert_eq!(join_all(read).await, vec![BATCHES; SHARDS as usize]);
     let connects = far.engine.jetstream.reads.client().statistics().connects.load(Ordering::Relaxed);
-    assert_eq!(connects, 1, "{}", nats.last_words(0).unwrap());
+    assert_eq!(connects, 1, "{}", nats.log_tail(0).unwrap());
 }
 
 /// The data of a cancelled read still arrives.
@@ -61,5 +61,5 @@ async fn reads_that_are_given_up_take_their_room_until_they_have_come() {
     }
     assert_eq!(far.read(1, FIRST_LSN, limits).await.unwrap().batches.len(), BATCHES);
     let connects = far.engine.jetstream.reads.client().statistics().connects.load(Ordering::Relaxed);
-    assert_eq!(connects, 1, "{}", nats.last_words(0).unwrap());
+    assert_eq!(connects, 1, "{}", nats.log_tail(0).unwrap());
 }

@@ -95,7 +95,10 @@ async fn a_lane_with_too_few_copies_gets_the_others_once_there_are_servers() {
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
     lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(2)).await.unwrap();
     eventually("three copies", SOON, || async {
-        lane.place().await.is_ok_and(|place| place.configured == 3 && place.copies == 3).then_some(())
+        lane.replica_status()
+            .await
+            .is_ok_and(|place| place.configured == 3 && place.copies == 3)
+            .then_some(())
     })
     .await;
 }
@@ -114,7 +117,10 @@ async fn copies_are_back_after_a_dead_server_was_replaced() {
     nats.restart(2).unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
     eventually("three copies", SOON, || async {
-        lane.place().await.is_ok_and(|place| place.copies == 3 && place.missing.is_empty()).then_some(())
+        lane.replica_status()
+            .await
+            .is_ok_and(|place| place.copies == 3 && place.missing.is_empty())
+            .then_some(())
     })
     .await;
     // NATS reports the replica as current before it has fetched the messages. It fetches them from the leader and retries every five

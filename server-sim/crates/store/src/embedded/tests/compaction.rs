@@ -163,9 +163,9 @@ async fn a_flipped_bit_in_a_compacted_log_is_never_served_and_never_passed_over_
                 let (gaps, batches) = read_all(&log, 1).await;
                 assert!(gaps.iter().all(|gap| gap.kind == GapKind::DataLoss));
                 for n in 0..12 {
-                    let told = gaps.iter().any(|gap| (gap.from..=gap.to).contains(&lsn(n)));
+                    let reported = gaps.iter().any(|gap| (gap.from..=gap.to).contains(&lsn(n)));
                     let served = batches.iter().find(|batch| batch.lsn == lsn(n));
-                    assert_eq!(told, served.is_none(), "{name} at {at}: batch {n}");
+                    assert_eq!(reported, served.is_none(), "{name} at {at}: batch {n}");
                     assert!(served.is_none_or(|batch| batch.bytes == kept(n).as_bytes()));
                 }
                 let lost: u64 = gaps.iter().map(|gap| gap.to - gap.from + 1).sum();

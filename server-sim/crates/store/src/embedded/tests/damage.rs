@@ -56,10 +56,10 @@ fn assert_unaltered(shard: ShardId, batches: &[StoredBatch]) {
 fn silently_lost(shard: ShardId, gaps: &[Gap], batches: &[StoredBatch]) -> Vec<u64> {
     (0..expected(shard).len() as u64)
         .filter(|n| {
-            let told = gaps
+            let reported = gaps
                 .iter()
                 .any(|gap| gap.kind == GapKind::DataLoss && (gap.from..=gap.to).contains(&lsn(*n)));
-            !told && batches.iter().all(|batch| batch.lsn != lsn(*n))
+            !reported && batches.iter().all(|batch| batch.lsn != lsn(*n))
         })
         .collect()
 }

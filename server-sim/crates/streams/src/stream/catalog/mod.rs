@@ -56,7 +56,7 @@ pub struct Streams {
     index: Arc<MetaMirror<Index>>,
     ids: Ids,
     /// Locks by name hash, held during creation and deletion. They only avoid conflicts within one node.
-    turns: Vec<tokio::sync::Mutex<()>>,
+    name_locks: Vec<tokio::sync::Mutex<()>>,
     /// Returns milliseconds since the Unix epoch.
     clock: fn() -> u64,
     others: OnceLock<Arc<dyn StreamReaders>>,
@@ -108,8 +108,8 @@ impl Streams {
             log.shards().into_iter().map(|spec| spec.shard).chain(of_streams).max().unwrap_or(0)
         };
         let ids = Ids::above(meta.clone(), clock, last_id.saturating_add(1));
-        let turns = (0..NAME_LOCKS).map(|_| tokio::sync::Mutex::default()).collect();
-        let streams = Streams { log, meta, index, ids, turns, clock, others: OnceLock::new() };
+        let name_locks = (0..NAME_LOCKS).map(|_| tokio::sync::Mutex::default()).collect();
+        let streams = Streams { log, meta, index, ids, name_locks, clock, others: OnceLock::new() };
         let leaving = streams.read().leaving();
         for named in leaving {
             streams.finish(&named).await?;
@@ -248,7 +248,7 @@ impl Streams {
     /// Returns [`Class::StreamExists`] if the name is taken. After any other error, the stream may have been
     /// created.
     pub async fn create(&self, new: NewStream) -> Result<Arc<Stream>> {
-        let _turn = self.turn(&new.name).await;
+        let _guard = self.lock_name(&new.name).await;
         for _ in 0..MAX_ATTEMPTS {
             match self.entry(&new.name).await? {
                 Some(named) if named.stage.is_named() => {
@@ -277,7 +277,7 @@ impl Streams {
 
     async fn prepare(&self, new: &NewStream) -> Result<(Stream, Vec<ShardSpec>)> {
         let replicas = self.log.copies(new.replication_factor);
-        let (id, specs) = self.place(new, replicas).await?;
+        let (id, specs) = self.allocate(new, replicas).await?;
         let shards = (0..new.shard_count)
             .zip(&specs)
             .map(|(position, spec)| {
@@ -301,7 +301,7 @@ impl Streams {
     ///
     /// A shard's id determines its placement in the store. An id that maps to unavailable servers is
     /// replaced.
-    async fn place(&self, new: &NewStream, replicas: u32) -> Result<(StreamId, Vec<ShardSpec>)> {
+    async fn allocate(&self, new: &NewStream, replicas: u32) -> Result<(StreamId, Vec<ShardSpec>)> {
         let count = u64::from(new.shard_count);
         let first = self.ids.take(1 + count + count + SPARE_IDS).await?;
         let specs = |ids: Range<u64>| -> Vec<ShardSpec> {
@@ -338,7 +338,7 @@ impl Streams {
         force: bool,
         is_read: impl Fn(StreamId) -> BoxFuture<'a, Result<bool>> + Send + Sync,
     ) -> Result<StreamId> {
-        let _turn = self.turn(name).await;
+        let _guard = self.lock_name(name).await;
         for _ in 0..MAX_ATTEMPTS {
             let Some(named) = self.entry(name).await? else { return Err(not_found(name)) };
             if !named.stage.is_named() {
@@ -450,9 +450,9 @@ impl Streams {
         self.finish_drop(&archived).await
     }
 
-    async fn turn(&self, name: &str) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+    async fn lock_name(&self, name: &str) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let at = xxhash_rust::xxh3::xxh3_64(name.as_bytes()) as usize % NAME_LOCKS;
-        Some(self.turns.get(at)?.lock().await)
+        Some(self.name_locks.get(at)?.lock().await)
     }
 
     /// Fetches the entry of a name from the store.

@@ -227,7 +227,7 @@ impl AckWindow {
     /// batch.
     ///
     /// `rest` is the first undelivered record of a partly delivered batch.
-    pub(super) fn acked_before_open(&self, rest: Option<Part>, most: usize) -> AckedAhead {
+    pub(super) fn acked_before_open(&self, rest: Option<Part>, max: usize) -> AckedAhead {
         let mut acked = Vec::new();
         // The first record not examined yet.
         let mut next = Part { lsn: 0, first: 0 };
@@ -237,7 +237,7 @@ impl AckWindow {
             if from < open.start {
                 acked.push((lsn, from..open.start));
             }
-            acked.len() < most
+            acked.len() < max
         };
         for slot in self.slots.iter().filter(|slot| slot.open > 0) {
             let end = slot.first + slot.records;

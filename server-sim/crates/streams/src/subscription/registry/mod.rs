@@ -237,7 +237,7 @@ impl Subscriptions {
         let (entry, claim) = self.to_change(id).await?;
         let this = self.clone();
         in_task(async move {
-            let _turn = entry.turn.lock().await;
+            let _guard = entry.operation_lock.lock().await;
             let definition = entry.definition();
             if matches!(*entry.phase(), Phase::Deleting) {
                 return Err(ServerError::new(Class::SubscriptionIsDeleting, definition.id.clone()));
@@ -300,7 +300,7 @@ impl Subscriptions {
 
     /// Returns the running subscription, starting it if necessary.
     async fn start(&self, entry: &Arc<Entry>, claim: Claim) -> Result<Arc<LiveSubscription>> {
-        let _turn = entry.turn.lock().await;
+        let _guard = entry.operation_lock.lock().await;
         if self.is_closed() {
             return Err(stopping());
         }
@@ -361,7 +361,7 @@ impl Subscriptions {
         }
         for entry in entries {
             // Wait for a concurrent start to finish.
-            let _turn = entry.turn.lock().await;
+            let _guard = entry.operation_lock.lock().await;
             let Some(live) = entry.live() else { continue };
             live.end(stopping());
             if let Err(error) = live.flush().await {
@@ -381,7 +381,7 @@ impl Keeper for Subscriptions {
 
     async fn let_go(&self, id: &str) {
         let Ok(entry) = self.entry(id) else { return };
-        let _turn = entry.turn.lock().await;
+        let _guard = entry.operation_lock.lock().await;
         let Some(live) = entry.live().filter(|live| !live.owned()) else { return };
         live.fenced();
         if let Err(error) = live.flush().await {

@@ -53,7 +53,7 @@ pub(super) enum Job {
     /// Reread a batch and pass a part's unacknowledged records to [`State::again`].
     Redeliver { shard: ShardId, part: Part, open: Vec<Range<u32>> },
     /// Reread a batch, dead-letter a part's unacknowledged records, and call [`State::gone`].
-    Bury { shard: ShardId, part: Part, open: Vec<Range<u32>>, deliveries: u32 },
+    DeadLetter { shard: ShardId, part: Part, open: Vec<Range<u32>>, deliveries: u32 },
     /// Wait for a wake-up, or until this time.
     Wait(Option<Instant>),
 }
@@ -122,7 +122,7 @@ impl Full {
         consumer.is_some_and(|consumer| self.found.contains(&consumer))
     }
 
-    fn is_everybody(&self) -> bool {
+    fn has_all_owners(&self) -> bool {
         self.found.len() >= self.owners
     }
 }
@@ -288,14 +288,14 @@ impl State {
         }
         loop {
             self.sent = false;
-            let job = self.look_around(now);
+            let job = self.find_job(now);
             if !self.sent || !matches!(job, Job::Wait(_)) {
                 return job;
             }
         }
     }
 
-    fn look_around(&mut self, now: Instant) -> Job {
+    fn find_job(&mut self, now: Instant) -> Job {
         let mut round = self.ready_shards.round(now);
         // An upper bound on the number of consumers that own shards.
         let mut full = Full::among(self.consumers.len().min(self.shards.len()));
@@ -313,9 +313,9 @@ impl State {
                 full.add(owner);
                 // The waiting shard blocks its consumer's other shards, so it must be visited.
                 if let Some((first, _)) = self.consumers.get(&owner).and_then(|consumer| consumer.waiting) {
-                    round.insist_on(first);
+                    round.mark_due(first);
                 }
-                if full.is_everybody() {
+                if full.has_all_owners() {
                     round.only_due();
                 }
             }
@@ -324,10 +324,10 @@ impl State {
                 return job;
             }
         }
-        let patience = self.window_wait_deadline(now);
+        let window_deadline = self.window_wait_deadline(now);
         let short = self.consumers.values().any(|consumer| consumer.outbox.short_of_memory());
         let again = short.then(|| now + MEMORY_RETRY_DELAY);
-        Job::Wait(self.ready_shards.next_timer(now).into_iter().chain(patience).chain(again).min())
+        Job::Wait(self.ready_shards.next_timer(now).into_iter().chain(window_deadline).chain(again).min())
     }
 
     fn job_of(&mut self, id: ShardId, now: Instant) -> Option<Job> {
@@ -355,7 +355,7 @@ impl State {
             }
             if self.rules.max_deliveries > 0 && attempts.count >= self.rules.max_deliveries {
                 let open = shard.window.open(part)?;
-                return Some(Job::Bury { shard: id, part, open, deliveries: attempts.count });
+                return Some(Job::DeadLetter { shard: id, part, open, deliveries: attempts.count });
             }
             // Redeliveries precede new batches, so a full outbox holds back both.
             owner.outbox.room()?;
@@ -425,7 +425,7 @@ impl State {
     }
 
     /// Postpones a part that could not be reread. New records can overtake it meanwhile.
-    pub(super) fn not_again(&mut self, id: ShardId, part: Part, now: Instant) {
+    pub(super) fn postpone_redelivery(&mut self, id: ShardId, part: Part, now: Instant) {
         if let Some(shard) = self.shards.get_mut(&id) {
             shard.window.postpone(part, now + READ_RETRY_DELAY);
             self.note(id);

@@ -46,14 +46,14 @@ impl State {
         // A window that opens by one record at a time should not mean one read per record.
         let least = if self.ahead_bytes < MAX_READ_AHEAD_BYTES / 2 { MIN_READ_BATCHES } else { 1 };
         let limits = ReadLimits {
-            max_batches: self.turn(id, messages).min(MAX_READ_BATCHES).min(window.max(least)),
+            max_batches: self.share_of(id, messages).min(MAX_READ_BATCHES).min(window.max(least)),
             max_bytes: bytes.min(MAX_READ_BYTES),
         };
         Some(Job::Read { shard: id, from: shard.next, limits })
     }
 
     /// Returns a shard's share of the `messages` that its owner can accept, for one turn.
-    fn turn(&self, id: ShardId, messages: usize) -> usize {
+    fn share_of(&self, id: ShardId, messages: usize) -> usize {
         let owner = self.assignment.owner(id);
         let rivals = self.ready_shards.with_data().take(MAX_COMPETING_SHARDS);
         let rivals = match self.consumers.len() {
@@ -128,7 +128,7 @@ impl State {
     fn send_whole(&mut self, id: ShardId, now: Instant) -> bool {
         let (mut messages, mut records) = (None, self.shares.step());
         while let Some((room, _)) = self.may_send(id, now) {
-            let left = messages.get_or_insert_with(|| self.turn(id, room));
+            let left = messages.get_or_insert_with(|| self.share_of(id, room));
             if *left == 0 || records == 0 {
                 return false;
             }

@@ -121,7 +121,7 @@ impl Nodes {
         }
         for stream in &archived {
             let read = definitions.iter().any(|definition| definition.stream == stream.id);
-            assert!(read, "nobody reads the archived {stream:?}");
+            assert!(read, "no subscription reads the archived {stream:?}");
         }
         let all = named.iter().chain(&archived);
         let owned: HashSet<ShardId> =

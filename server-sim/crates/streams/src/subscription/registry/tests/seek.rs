@@ -142,10 +142,10 @@ async fn a_checkpoint_is_told_as_soon_as_the_store_has_it() {
     let (_, lsn) = side.acknowledge_next(&store, shards[0]).await;
     written.reached().await;
     let expected: BTreeMap<ShardId, Lsn> = [(shards[0], lsn), (shards[1], 0)].into();
-    let told = async || BTreeMap::from_iter(side.subscriptions.checkpoints("sub").await.unwrap());
-    assert_eq!(told().await, expected, "while the answer is on its way");
+    let reported = async || BTreeMap::from_iter(side.subscriptions.checkpoints("sub").await.unwrap());
+    assert_eq!(reported().await, expected, "while the answer is on its way");
     written.lose();
-    assert_eq!(told().await, expected, "without an answer");
+    assert_eq!(reported().await, expected, "without an answer");
 }
 
 #[tokio::test]
@@ -158,11 +158,11 @@ async fn a_store_that_is_silent_does_not_make_the_owner_silent() {
     side.acknowledge_next(&store, shard).await;
     written.reached().await;
     let mut look = side.staged.stop(When::Before, Call::List, CHECKPOINTS);
-    let told = side.subscriptions.clone();
-    let told = tokio::spawn(async move { told.checkpoints("sub").await });
+    let reported = side.subscriptions.clone();
+    let reported = tokio::spawn(async move { reported.checkpoints("sub").await });
     look.reached().await;
     tokio::time::pause();
-    assert_eq!(class(told.await.unwrap()), Class::ServerNotAvailable);
+    assert_eq!(class(reported.await.unwrap()), Class::ServerNotAvailable);
 }
 
 #[tokio::test]

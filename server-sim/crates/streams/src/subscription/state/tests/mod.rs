@@ -25,7 +25,7 @@ struct Sim {
     now: Instant,
     outboxes: HashMap<ConsumerId, Arc<Outbox>>,
     /// The shard, LSN, indexes and delivery count of each dead-lettered batch.
-    buried: Vec<(ShardId, Lsn, Vec<u32>, u32)>,
+    dead_lettered: Vec<(ShardId, Lsn, Vec<u32>, u32)>,
 }
 
 /// The shard, LSN and indexes of a delivered batch.
@@ -58,7 +58,7 @@ impl Sim {
             log: (1..=shards).map(|shard| (shard, Vec::new())).collect(),
             now,
             outboxes: HashMap::new(),
-            buried: Vec::new(),
+            dead_lettered: Vec::new(),
         }
     }
 
@@ -103,8 +103,13 @@ impl Sim {
                     }
                     self.state.arrived(shard, chunk, self.now);
                 }
-                Job::Bury { shard, part, open, deliveries } => {
-                    self.buried.push((shard, part.lsn, open.into_iter().flatten().collect(), deliveries));
+                Job::DeadLetter { shard, part, open, deliveries } => {
+                    self.dead_lettered.push((
+                        shard,
+                        part.lsn,
+                        open.into_iter().flatten().collect(),
+                        deliveries,
+                    ));
                     self.state.gone(shard, part);
                 }
                 Job::Redeliver { shard, part, open } => match self.cut(shard, part.lsn, &open) {
@@ -292,7 +297,7 @@ fn a_departed_consumers_batches_go_to_the_next_one() {
     sim.run();
     assert_eq!((sim.take(a).unwrap().1, sim.take(a).unwrap().1), (1, 2));
     sim.detach(a);
-    assert_eq!(sim.run(), None, "with nobody there no deadline matters");
+    assert_eq!(sim.run(), None, "deadlines do not matter without consumers");
     let b = sim.attach("b");
     let lsns = |seen: Vec<WatchEvent>| seen.into_iter().map(|seen| seen.1).collect::<Vec<_>>();
     assert_eq!(lsns(sim.drain(b)), [3, 4], "what never left comes at once");
@@ -359,7 +364,7 @@ fn restarts_of_consumers_do_not_bury_what_nobody_has_looked_at() {
         sim.drain(id);
         sim.state.leave(id, sim.now);
     }
-    assert!(sim.buried.is_empty());
+    assert!(sim.dead_lettered.is_empty());
 }
 
 #[test]
@@ -489,7 +494,11 @@ fn a_consumer_that_calls_again_takes_the_place_of_its_first_call() {
     sim.append(1, 1);
     sim.outboxes.insert(first, dead.clone());
     sim.run();
-    assert_eq!(sim.take(first).map(|seen| seen.1), Some(1), "it left, and nobody got it");
+    assert_eq!(
+        sim.take(first).map(|seen| seen.1),
+        Some(1),
+        "the consumer left, and no other consumer received the record"
+    );
     for other in [settings("a"), called("two")] {
         assert!(sim.state.attach(other, sim.now).is_none(), "a name is one consumer's");
     }
@@ -672,11 +681,11 @@ fn what_was_delivered_often_enough_is_buried_instead() {
         if delivery == 2 {
             sim.ack(1, 1, [1]);
         }
-        assert!(sim.buried.is_empty());
+        assert!(sim.dead_lettered.is_empty());
         sim.now += TIMEOUT;
     }
     assert_eq!(sim.drain(consumer), []);
-    assert_eq!(sim.buried, [(1, 1, vec![0, 2], 3)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, vec![0, 2], 3)]);
     assert_eq!((sim.state.shares.unacked(), sim.state.unsaved()), (0, vec![(1, 2)]));
 }
 
@@ -739,7 +748,7 @@ fn early_acknowledgements_cost_no_delivery_where_those_are_limited() {
     sim.ack(1, 1, [1]);
     let consumer = sim.attach("a");
     assert_eq!(sim.drain(consumer), [(1, 1, vec![0, 2])]);
-    assert!(sim.buried.is_empty());
+    assert!(sim.dead_lettered.is_empty());
     assert_eq!(sim.state.shards[&1].window.unacked(), 2);
 }
 
@@ -780,7 +789,7 @@ fn every_part_of_a_batch_has_its_own_timeout_and_its_own_deliveries() {
     assert_eq!(sim.drain(consumer), single(5..6));
     sim.now += TIMEOUT / 2;
     assert_eq!(sim.drain(consumer), []);
-    assert_eq!(sim.buried, [(1, 1, vec![2], 2), (1, 1, vec![3], 2)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, vec![2], 2), (1, 1, vec![3], 2)]);
     sim.ack(1, 1, [5]);
     assert_eq!(sim.state.unsaved(), [(1, 1)]);
 }

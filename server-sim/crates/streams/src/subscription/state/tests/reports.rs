@@ -76,10 +76,10 @@ fn prefetched_records_neither_time_out_nor_count() {
     sim.start(consumer, &batch);
     sim.now += TIMEOUT - Duration::from_millis(1);
     sim.run();
-    assert_eq!(sim.buried, []);
+    assert_eq!(sim.dead_lettered, []);
     sim.now += Duration::from_millis(1);
     sim.run();
-    assert_eq!(sim.buried, [(1, 1, vec![0, 1, 2], 1)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, vec![0, 1, 2], 1)]);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn each_record_of_a_batch_has_its_own_timeout_from_its_start() {
             sim.ack(1, 1, [index]);
         }
     }
-    assert_eq!(sim.buried, [(1, 1, vec![7], 1)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, vec![7], 1)]);
     assert_eq!((sim.state.in_flight, sim.state.unsaved()), (0, vec![(1, 1)]));
 }
 
@@ -113,7 +113,7 @@ fn an_orderly_stop_returns_records_at_once_in_order_and_uncounted() {
         sim.ack(1, lsn, [0, 1]);
         sim.state.leave(consumer, sim.now);
     }
-    assert_eq!(sim.buried, []);
+    assert_eq!(sim.dead_lettered, []);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn a_returned_record_comes_at_once_and_its_start_is_taken_back() {
     assert_eq!(sim.receive(consumer), [(1, 1, vec![1]), (1, 1, vec![2, 3])]);
     sim.now += TIMEOUT;
     sim.run();
-    assert_eq!(sim.buried, [(1, 1, vec![0], 1)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, vec![0], 1)]);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_batch_that_keeps_failing_is_divided_until_the_bad_record_is_alone() {
         sim.now += TIMEOUT;
     }
     assert_eq!(sizes, [100, 13, 1]);
-    assert_eq!(sim.buried, [(1, 1, vec![42], 3)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, vec![42], 3)]);
     assert_eq!((sim.state.in_flight, sim.state.unsaved()), (0, vec![(1, 1)]));
 }
 
@@ -190,7 +190,7 @@ fn a_record_that_kills_its_consumer_goes_to_the_dead_letter_stream_alone() {
             sim.detach(consumer);
             sim.now += TIMEOUT;
         }
-        assert_eq!(sim.buried, [(2, 1, vec![20], limit)]);
+        assert_eq!(sim.dead_lettered, [(2, 1, vec![20], limit)]);
         assert_eq!(sim.state.unsaved(), [(1, 2), (2, 2)]);
     }
 }
@@ -212,7 +212,7 @@ fn lost_connections_count_nothing_and_keep_the_order() {
         sim.now += TIMEOUT;
         assert_eq!(sim.receive(consumer), [(1, 1, vec![0]), (1, 2, vec![0]), (1, 3, vec![0])]);
     }
-    assert_eq!(sim.buried, []);
+    assert_eq!(sim.dead_lettered, []);
 }
 
 #[test]
@@ -225,10 +225,10 @@ fn records_of_an_earlier_call_can_be_started_in_the_next_one() {
     sim.now += TIMEOUT / 2;
     sim.start(second, &batch);
     sim.now += TIMEOUT / 2;
-    assert_eq!((sim.receive(second), sim.buried.len()), (vec![], 0));
+    assert_eq!((sim.receive(second), sim.dead_lettered.len()), (vec![], 0));
     sim.now += TIMEOUT / 2;
     sim.run();
-    assert_eq!(sim.buried, [(1, 1, vec![0], 1)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, vec![0], 1)]);
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn a_stalled_consumer_loses_its_shards_after_the_ack_timeout_until_it_is_ready()
     sim.say(stalled, Directive::Ready, &(0, 0, vec![]));
     sim.append(2, 1);
     assert_eq!(sim.receive(stalled), [(2, 1, vec![0])]);
-    assert_eq!(sim.buried, []);
+    assert_eq!(sim.dead_lettered, []);
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn a_consumer_without_reports_gets_neither_portions_nor_directives() {
     }
     sim.now += TIMEOUT;
     sim.run();
-    assert_eq!(sim.buried, [(1, 1, (0..20).collect(), 2)]);
+    assert_eq!(sim.dead_lettered, [(1, 1, (0..20).collect(), 2)]);
 }
 
 #[test]
@@ -360,7 +360,7 @@ proptest::proptest! {
             done.extend(indexes.iter().map(|index| (shard, lsn, *index)));
             sim.ack(shard, lsn, indexes);
         }
-        for (shard, lsn, indexes, _) in &sim.buried {
+        for (shard, lsn, indexes, _) in &sim.dead_lettered {
             for key in indexes.iter().map(|index| (*shard, *lsn, *index)) {
                 proptest::prop_assert!(started.contains(&key), "{:?} was never started", key);
                 done.insert(key);
