@@ -5,19 +5,19 @@
 #[doc(hidden)]
 pub use crate::deprecated::*;
 pub use crate::{
-    admin::plain_row,
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
     cancel_safe::{CancelSafe, PendingDelivery},
     consumer::ConsumerSink,
     field_path::FieldPath,
     options::{OptionKind, OptionScope, OptionSpec, option_table},
     producer::AppendOptions,
-    push_query::{PushQuery, rows_of},
-    record::{BatchContent, RecordLocation, RecordView},
+    push_query::{PushQuery, rows_of, typed_rows_of},
+    record::{BatchContent, RecordLocation, RecordView, plain_payload, typed_payload},
     runtime::{CancelToken, LogLevel, LogLine, LogQueue, Runtime, RuntimeOptions},
     spelling::{Spelling, spell_options},
     value::{FieldSpec, Shape, StructSpec, Value},
 };
+pub use hstreamdb_proto::label::{self, chrono, plain_row};
 pub use hstreamdb_proto::parse::number::key as number_key;
 
 use crate::{

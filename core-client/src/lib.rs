@@ -24,6 +24,7 @@ mod retry;
 mod routing;
 mod runtime;
 mod spelling;
+mod sql_text;
 mod stall;
 pub mod testing;
 mod value;
@@ -42,16 +43,17 @@ pub use consumer::{
     FailureAction, FailureReason, HandlerContext, OnFailure, RunOptions, StopReport,
 };
 pub use error::{Error, ErrorKind, Result};
+pub use hstreamdb_proto::label::{Interval, SqlValue, TypedRow};
 pub use metrics::{DurationSummary, MetricKind, MetricSpec, MetricsRecorder, MetricsSnapshot, metric_table};
 pub use options::OptionValue;
 pub use producer::{
     AppendOutcome, BatchPart, BatchReport, CloseReport, Completion, Compression, ManyReceipt, Pending,
     Posted, Producer, ProducerBuilder, Receipt, UnresolvedShard, WhenFull,
 };
-pub use push_query::Rows;
+pub use push_query::{Parameters, Rows};
 pub use reader::{
-    GapKind, PolledReader, PolledReaderBuilder, ReadFrom, ReadGap, Reader, ReaderBatches, ReaderBuilder,
-    StreamPosition,
+    GapKind, PolledReader, PolledReaderBuilder, QueryWarning, ReadFrom, ReadGap, Reader, ReaderBatches,
+    ReaderBuilder, StreamPosition,
 };
 pub use record::{
     HRecord, Offset, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,

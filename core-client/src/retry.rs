@@ -99,6 +99,11 @@ impl Operation {
         Operation { name, effect: Effect::Read, min_timeout: Duration::ZERO }
     }
 
+    /// A SQL statement without side effects. A server waits up to 20 s for a view to fail over and catch up.
+    pub(crate) const fn sql_read(name: &'static str) -> Self {
+        Operation::read(name).with_min_timeout(Duration::from_secs(25))
+    }
+
     pub(crate) const fn repeatable(name: &'static str) -> Self {
         Operation { name, effect: Effect::Repeatable, min_timeout: Duration::ZERO }
     }

@@ -20,8 +20,7 @@ pub use cluster::ClusterDescription;
 pub use connectors::{ConnectorInfo, ConnectorKind, ConnectorState};
 pub use lookups::ResourceKind;
 pub use queries::{ParsedSql, QueryInfo, QueryKind, TaskState};
-pub(crate) use row::row_of;
-pub use row::{Row, plain_row};
+pub use row::Row;
 pub use schemas::{Column, Schema};
 pub use stats::{
     ClusterRates, ClusterStats, NodeFailure, NodeStats, Stat, StatRefusal, StatSubject, StatUnit, StatValues,

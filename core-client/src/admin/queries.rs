@@ -9,6 +9,7 @@ use crate::{
     cluster::{Target, unary},
     error::Result,
     retry::Operation,
+    sql_text,
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
@@ -273,20 +274,20 @@ impl Client {
         unary!(self.cluster, delete_query(request), operation, Some(id), owner(id)).await
     }
 
-    /// Runs a statement once and returns its rows.
+    /// Runs a statement and returns its rows, with type labels. For a `SELECT`, prefer [`query`](Self::query).
     ///
     /// Upstream servers accept only `EXPLAIN` and statements that pause or resume connectors. For other statements,
     /// their error names the call to use.
     ///
     /// # Errors
     /// `InvalidArgument` if the text is not valid SQL (402) or is an unbounded `SELECT`, `Internal` with the call to
-    /// use instead, `Unimplemented`, `OutcomeUnknown` as for [`create_query`](Self::create_query). The client cannot
-    /// tell whether a statement has side effects, so it never retries one whose outcome is unknown.
+    /// use instead, `Unimplemented`, `OutcomeUnknown` as for [`create_query`](Self::create_query). A `SELECT`,
+    /// `SHOW`, `DESCRIBE` or `EXPLAIN` has no side effects, so the client retries it instead.
     pub async fn execute_query(&self, sql: &str) -> Result<Vec<Row>> {
         let request = api::CommandQuery { stmt_text: sql.to_owned() };
+        let operation = if sql_text::is_read(sql) { Operation::sql_read } else { Operation::once };
         // Statements may contain secrets, so they are left out of errors and spans.
-        let response =
-            unary!(self.cluster, execute_query(request), Operation::once("execute query"), None).await?;
+        let response = unary!(self.cluster, execute_query(request), operation("execute query"), None).await?;
         Ok(response.result_set.into_iter().map(row::from_wire).collect())
     }
 

@@ -13,6 +13,7 @@ use crate::{
     value::described,
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
+use prost_types::Struct;
 
 described! {
     /// The definition and the state of a view.
@@ -93,22 +94,34 @@ impl Client {
         unary!(self.cluster, delete_view(request), operation, Some(id)).await
     }
 
-    /// Runs a `SELECT` on a view and returns one row for each matching group.
+    /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels, in one response of
+    /// at most 30 MiB. Prefer [`query`](Self::query), which returns plain values and results of any size.
     ///
     /// The client asks the server which view the statement reads, looks up the view's owner, and sends the statement
     /// to that node.
     ///
     /// # Errors
-    /// `InvalidArgument` if the statement is not a `SELECT` from a view, `NotFound` if the view does not exist or
-    /// its query is not running, `Internal` if execution fails, `Unimplemented`, `Unavailable`, `Timeout`, `Closed`.
+    /// `InvalidArgument` if the statement is not a `SELECT` from a view, `NotFound` if the view does not exist,
+    /// `Overloaded` if the result is too large, `Internal` if execution fails, `Unimplemented`, `Unavailable`,
+    /// `Timeout`, `Closed`. Upstream servers also return `NotFound` if the view's query is not running.
     pub async fn execute_view_query(&self, sql: &str) -> Result<Vec<Row>> {
-        let operation = Operation::read("execute view query");
+        Ok(self.view_rows(sql).await?.into_iter().map(row::from_wire).collect())
+    }
+
+    pub(crate) async fn view_rows(&self, sql: &str) -> Result<Vec<Struct>> {
+        let operation = Operation::sql_read("execute view query");
         let view = self.view_of(operation, sql).await?;
         let request = api::ExecuteViewQueryRequest { sql: sql.to_owned() };
-        let target = self.node_of_view(&view);
-        let response =
-            unary!(self.cluster, execute_view_query(request), operation, Some(&view), target).await?;
-        Ok(response.results.into_iter().map(row::from_wire).collect())
+        let (resource, target) = self.route_to_view(view.as_deref());
+        Ok(unary!(self.cluster, execute_view_query(request), operation, resource, target).await?.results)
+    }
+
+    /// Whether the statement is a `SELECT` from a view that exists.
+    pub(crate) async fn reads_view(&self, sql: &str) -> bool {
+        match self.parse_sql(sql).await {
+            Ok(ParsedSql::ViewSelect { view }) => self.get_view(&view).await.is_ok(),
+            _ => false,
+        }
     }
 
     /// Like [`execute_view_query`](Self::execute_view_query), but prefixes the names in the statement with
@@ -117,31 +130,33 @@ impl Client {
     /// # Errors
     /// As [`execute_view_query`](Self::execute_view_query).
     pub async fn execute_view_query_with_namespace(&self, sql: &str, namespace: &str) -> Result<Vec<Row>> {
-        let operation = Operation::read("execute view query");
-        let view = format!("{namespace}{}", self.view_of(operation, sql).await?);
+        let operation = Operation::sql_read("execute view query");
+        let view = self.view_of(operation, sql).await?.map(|view| format!("{namespace}{view}"));
         let request = api::ExecuteViewQueryWithNamespaceRequest {
             sql: sql.to_owned(),
             namespace: namespace.to_owned(),
         };
-        let target = self.node_of_view(&view);
+        let (resource, target) = self.route_to_view(view.as_deref());
         let response =
-            unary!(self.cluster, execute_view_query_with_namespace(request), operation, Some(&view), target)
+            unary!(self.cluster, execute_view_query_with_namespace(request), operation, resource, target)
                 .await?;
         Ok(response.results.into_iter().map(row::from_wire).collect())
     }
 
-    async fn view_of(&self, operation: Operation, sql: &str) -> Result<String> {
+    /// Returns the view that a statement reads, or `None` for a `SELECT` without `FROM`.
+    async fn view_of(&self, operation: Operation, sql: &str) -> Result<Option<String>> {
         match self.parse_sql(sql).await.map_err(|error| error.with_operation(operation.name))? {
-            ParsedSql::ViewSelect { view } => Ok(view),
+            ParsedSql::ViewSelect { view } => Ok(Some(view).filter(|view| !view.is_empty())),
             ParsedSql::Unknown => Err(Error::new(ErrorKind::InvalidArgument, operation.name)
                 .with_message("the statement is not a SELECT from a view")),
         }
     }
 
-    /// Targets the view's owner, bypassing the cache. A former owner would report that the view does not exist,
-    /// which the client cannot tell from a deleted view.
-    fn node_of_view<'a>(&self, view: &'a str) -> Target<'a> {
+    /// Returns the resource and the target of a read. It targets the view's owner, bypassing the cache. A former owner
+    /// would report that the view does not exist, which the client cannot tell from a deleted view.
+    fn route_to_view<'a>(&self, view: Option<&'a str>) -> (Option<&'a str>, Target<'a>) {
+        let Some(view) = view else { return (None, Target::Any) };
         self.cluster.forget_owner(&Resource::Named(ResourceType::ResView, view.to_owned()));
-        Target::Named(ResourceType::ResView, view)
+        (Some(view), Target::Named(ResourceType::ResView, view))
     }
 }

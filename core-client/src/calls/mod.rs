@@ -403,9 +403,8 @@ calls! {
         [NotFound, FailedPrecondition, Unimplemented, OutcomeUnknown],
         |client| client.delete_query(&query);
 
-        /// Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
-        /// without schema support encode SQL numbers and times as single-field objects, such as `{"$numberLong":
-        /// "22"}`.
+        /// Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
+        /// `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
         execute_query(sql: String) -> Vec<Row>,
         [InvalidArgument "if the server rejects the statement", Internal "if execution fails", Unimplemented, OutcomeUnknown],
         |client| client.execute_query(&sql);
@@ -439,12 +438,12 @@ calls! {
         [NotFound, FailedPrecondition "if the view's query has not been terminated", Unimplemented, OutcomeUnknown],
         |client| client.delete_view(&view, ignore_missing);
 
-        /// Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for the
-        /// names in the statement.
+        /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels. `namespace` is a
+        /// prefix for the names in the statement. Prefer `query`, which returns plain values and results of any size.
         execute_view_query(sql: String; namespace: Option<String>) -> Vec<Row>,
         [
             InvalidArgument "if the statement is not a `SELECT` from a view",
-            NotFound "if the view does not exist or its query is not running", Internal "if execution fails",
+            NotFound "if the view does not exist", Internal "if execution fails",
             Unimplemented
         ],
         |client| async {

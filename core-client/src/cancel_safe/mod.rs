@@ -26,8 +26,8 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// [`PushQuery`](crate::bindings::PushQuery).
 ///
 /// A caller can time out or exit after the source has returned a batch but before the batch reaches the caller. The
-/// next call then returns that batch, in order. The same applies to a terminal error, which the source reports only
-/// once.
+/// next call then returns that batch, in order. The same applies to a terminal error of a consumer, which reports it
+/// only once.
 ///
 /// Cloning is cheap. Calls on all clones are served one at a time.
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 
 use crate::{
     consumer::{Consumer, is_late},
-    error::{Error, ErrorKind, Result},
+    error::{Error, Result},
     push_query::PushQuery,
     reader::{PolledReader, Reader, StreamPosition},
     record::ReceivedBatch,
@@ -17,7 +17,9 @@ pub trait Source: Send + Sync {
     fn pull(&self, max_batches: u32) -> impl Future<Output = Result<Vec<ReceivedBatch>>> + Send;
 
     /// Whether the source reports this error only once.
-    fn is_reported_once(error: &Error) -> bool;
+    fn is_reported_once(_error: &Error) -> bool {
+        false
+    }
 
     /// The current position, if the source has positions.
     fn position(&self) -> Option<StreamPosition>;
@@ -58,11 +60,6 @@ impl Source for Reader {
         Ok(first.into_iter().chain(std::iter::from_fn(|| self.try_next_batch()).take(more)).collect())
     }
 
-    fn is_reported_once(error: &Error) -> bool {
-        // A timeout affects only the call that timed out.
-        error.kind() != ErrorKind::Timeout
-    }
-
     fn position(&self) -> Option<StreamPosition> {
         Some(Reader::position(self))
     }
@@ -76,10 +73,6 @@ impl Source for PolledReader {
         self.read(max_batches).await
     }
 
-    fn is_reported_once(_: &Error) -> bool {
-        false
-    }
-
     fn position(&self) -> Option<StreamPosition> {
         Some(PolledReader::position(self))
     }
@@ -88,11 +81,6 @@ impl Source for PolledReader {
 impl Source for PushQuery {
     async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
         self.next_batches(usize::try_from(max_batches).unwrap_or(usize::MAX)).await
-    }
-
-    fn is_reported_once(error: &Error) -> bool {
-        // A timeout affects only the call that timed out.
-        error.kind() != ErrorKind::Timeout
     }
 
     fn position(&self) -> Option<StreamPosition> {

@@ -316,6 +316,15 @@ impl ClientBuilder {
         self.set("connect_timeout_ms", millis(timeout))
     }
 
+    /// Sets how long a reader or a push query tries to reach a server before it fails. Default: 60 s; zero means no
+    /// limit. The server removes a push query after four to five minutes without its client.
+    ///
+    /// # Errors
+    /// `InvalidArgument` when out of range.
+    pub fn max_outage(self, outage: Duration) -> Result<Self> {
+        self.set("max_outage_ms", millis(outage))
+    }
+
     /// Sets how long a node with an outstanding request may send no data. Default: 500 ms.
     ///
     /// The client waits at least four round trips and sends a liveness probe in the meantime. After the timeout,

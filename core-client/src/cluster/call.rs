@@ -218,7 +218,7 @@ impl Cluster {
                 (false, repeatable) => SilencePolicy::LongRunning { repeatable },
             };
             let limit = self.try_timeout(operation, total).min(total.saturating_sub(started.elapsed()));
-            let progress = Progress::default();
+            let (progress, attempt_started) = (Progress::default(), Instant::now());
             let attempt = self.try_once(operation, target, &tried, &progress, f, (limit, policy));
             let mut has_finished = false;
             let result = tokio::select! {
@@ -246,7 +246,12 @@ impl Cluster {
                 self.mark_suspect(node, &error);
             }
             let left = || total.saturating_sub(started.elapsed());
+            // If the server's wait does not fit into the remaining time, a retry would replace its reason with a timeout.
+            let is_too_slow = !operation.min_timeout.is_zero()
+                && !error.is_transport()
+                && attempt_started.elapsed() > left();
             let again = retry::decide(operation.effect, &error) != Decision::Fail
+                && !is_too_slow
                 && match node {
                     // This does not count as an attempt: the call waits for the cluster to fail over.
                     Some(owner) if stage == Stage::Silent && target.has_owner() => {

@@ -66,7 +66,7 @@ use dialer::Dialer;
 use futures::future::{BoxFuture, join_all, pending};
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_APPEND_BATCHES, CAPABILITY_BATCH_CREDIT,
-    CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS,
+    CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT,
     CAPABILITY_SUBSCRIPTION_POLICY,
 };
 use identity::Identity;
@@ -109,6 +109,8 @@ pub(crate) struct Capabilities {
     pub read_shards: bool,
     /// Supports the `PushQuery` call.
     pub push_query: bool,
+    /// Supports the `Select` call.
+    pub select: bool,
 }
 
 impl Capabilities {
@@ -124,6 +126,7 @@ impl Capabilities {
             append_batches: has(CAPABILITY_APPEND_BATCHES),
             read_shards: has(CAPABILITY_READ_SHARDS),
             push_query: has(CAPABILITY_PUSH_QUERY),
+            select: has(CAPABILITY_SELECT),
         })
     }
 }

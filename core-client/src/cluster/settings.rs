@@ -35,6 +35,7 @@ pub(crate) struct RawSettings {
     /// `None` unless the user has set it.
     total_timeout: Option<Duration>,
     connect_timeout: Duration,
+    max_outage: Duration,
     retry: RetryPolicy,
     silence_timeout: Duration,
     node_check_interval: Duration,
@@ -60,6 +61,7 @@ impl Default for RawSettings {
             request_timeout: Duration::from_secs(5),
             total_timeout: None,
             connect_timeout: Duration::from_secs(5),
+            max_outage: Duration::from_secs(60),
             retry: RetryPolicy::default(),
             silence_timeout: Duration::from_millis(500),
             node_check_interval: Duration::from_secs(2),
@@ -97,6 +99,7 @@ impl RawSettings {
             "request_timeout_ms" => self.request_timeout = setting.millis()?,
             "total_timeout_ms" => self.total_timeout = Some(setting.millis()?),
             "connect_timeout_ms" => self.connect_timeout = setting.millis()?,
+            "max_outage_ms" => self.max_outage = setting.millis()?,
             "retry_max_attempts" => self.retry.max_attempts = setting.integer()?,
             "retry_base_ms" => self.retry.base = setting.millis()?,
             "retry_max_ms" => self.retry.max = setting.millis()?,
@@ -133,6 +136,7 @@ impl RawSettings {
             request_timeout: self.request_timeout,
             total_timeout: TotalTimeout(self.total_timeout),
             connect_timeout: self.connect_timeout,
+            max_outage: Some(self.max_outage).filter(|max| !max.is_zero()),
             retry: self.retry,
             silence_timeout: self.silence_timeout,
             node_check_interval: self.node_check_interval,
@@ -189,6 +193,7 @@ impl fmt::Debug for RawSettings {
             .field("request_timeout", &self.request_timeout)
             .field("total_timeout", &TotalTimeout(self.total_timeout).of(Duration::ZERO))
             .field("connect_timeout", &self.connect_timeout)
+            .field("max_outage", &self.max_outage)
             .field("retry", &self.retry)
             .field("silence_timeout", &self.silence_timeout)
             .field("node_check_interval", &self.node_check_interval)
@@ -224,6 +229,8 @@ pub(crate) struct Settings {
     /// Timeout of a unary call, including retries and back-off.
     pub total_timeout: TotalTimeout,
     pub connect_timeout: Duration,
+    /// Time without a server after which a reader or a push query fails. `None` means no limit.
+    pub max_outage: Option<Duration>,
     pub retry: RetryPolicy,
     /// If a node sends no data for this long, retryable calls move to another node. Zero disables this.
     pub silence_timeout: Duration,

@@ -30,6 +30,8 @@ struct PrefetchState {
     /// Lanes that may still push.
     open: usize,
     error: Option<Error>,
+    /// Whether every later call returns the error again.
+    repeats_error: bool,
     closed: bool,
     /// Number of batches that may still be taken.
     budget: Option<u64>,
@@ -56,6 +58,7 @@ impl Prefetch {
                 ready: VecDeque::new(),
                 open: space_available,
                 error: None,
+                repeats_error: false,
                 closed: budget == Some(0),
                 budget,
                 limit_factor: 1,
@@ -65,6 +68,11 @@ impl Prefetch {
             max_queue_batches: (max_batches / count).max(1),
             max_queue_bytes: (max_bytes / count).max(1),
         }
+    }
+
+    /// Makes the buffer return its error until it is closed, instead of once.
+    pub fn repeat_error(&self) {
+        self.state.lock().repeats_error = true;
     }
 
     /// Whether the buffer is closed.
@@ -357,6 +365,9 @@ impl Prefetch {
             return None;
         }
         if state.open == 0 {
+            if state.repeats_error {
+                return Some(state.error.clone().map_or(Ok(None), Err));
+            }
             return Some(match state.error.take() {
                 Some(error) => {
                     state.closed = true;

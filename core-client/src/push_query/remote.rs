@@ -3,6 +3,7 @@
 //! Creation runs in its own task and holds a lock, so a removal never overtakes it, even if the caller
 //! cancels. The client's `close` waits for both.
 
+use super::parameters::Parameters;
 use super::statement::Statement;
 use super::temporary::{self, Names};
 use crate::{
@@ -27,8 +28,8 @@ pub(super) const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The server-side representation of a push query.
 #[derive(Clone)]
 pub(super) enum Form {
-    /// A hidden query, on a server that supports the `PushQuery` call.
-    Hidden(PushCalls),
+    /// A hidden query, on a server that supports the `PushQuery` call. It has the column names.
+    Hidden(PushCalls, Vec<String>),
     /// A query, a stream and a subscription.
     Temporary(Names),
 }
@@ -49,15 +50,20 @@ impl Remote {
     ///
     /// # Errors
     /// The server's error for an invalid statement, with its position, or the error of a call.
-    pub async fn create(cluster: &Cluster, statement: Statement) -> Result<(Remote, Form)> {
+    pub async fn create(
+        cluster: &Cluster,
+        statement: Statement,
+        parameters: Parameters,
+    ) -> Result<(Remote, Form)> {
         let cleanup = Cleanup { cluster: cluster.clone(), form: Arc::default(), is_dropped: Arc::default() };
         let mut form = cleanup.form.clone().lock_owned().await;
         let remote = Remote(Arc::new(cleanup));
         let closable: Weak<Cleanup> = Arc::downgrade(&remote.0);
         cluster.register(closable)?;
         let creator = cluster.clone();
-        let creation =
-            cluster.background().spawn(async move { create(&creator, &statement, &mut form).await });
+        let creation = cluster
+            .background()
+            .spawn(async move { create(&creator, &statement, &parameters, &mut form).await });
         let created = async { creation.await.unwrap_or_else(|_| Err(cluster.closed_error("query"))) };
         let late = || cluster.outage_cause().explain(Error::new(ErrorKind::Timeout, "query"));
         Ok((remote, CallLimit::keep(created, late).await?))
@@ -67,41 +73,62 @@ impl Remote {
     pub fn remove(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
         self.0.close(timeout)
     }
-}
 
-impl Drop for Remote {
-    fn drop(&mut self) {
+    /// Starts to remove the query. A failure is logged.
+    pub fn remove_in_background(&self) {
         let cleanup = self.0.clone();
         let is_removed = cleanup.form.try_lock().is_ok_and(|form| form.is_none());
         if is_removed || cleanup.cluster.is_closed() {
             return;
         }
-        cleanup.is_dropped.store(true, Ordering::Relaxed);
         // The task keeps `cleanup` registered with the client.
-        self.0.cluster.background().spawn(async move { cleanup.close(REMOVAL_TIMEOUT).await });
+        self.0.cluster.background().spawn(async move {
+            if let Err(error) = cleanup.remove(REMOVAL_TIMEOUT).await {
+                warn_left(&error);
+            }
+        });
     }
 }
 
+impl Drop for Remote {
+    fn drop(&mut self) {
+        self.0.is_dropped.store(true, Ordering::Relaxed);
+        self.remove_in_background();
+    }
+}
+
+fn warn_left(error: &Error) {
+    tracing::warn!(%error, "a push query is no longer in use and is left on the server");
+}
+
 /// Creates the query, and records in `form` the resources that may now exist.
-async fn create(cluster: &Cluster, statement: &Statement, form: &mut Option<Form>) -> Result<Form> {
-    let may_exist = |created: &Result<()>| created.as_ref().err().is_none_or(Error::may_have_been_applied);
+async fn create(
+    cluster: &Cluster,
+    statement: &Statement,
+    parameters: &Parameters,
+    form: &mut Option<Form>,
+) -> Result<Form> {
     if cluster.any_node_has(|capabilities| capabilities.push_query).await? {
         let calls = PushCalls::new(cluster.clone());
-        let started = calls.start(statement.select()).await;
-        let hidden = Form::Hidden(calls);
-        *form = may_exist(&started).then(|| hidden.clone());
+        let started = calls.start(statement.select(), parameters.json()).await;
+        *form = may_exist(&started).then(|| Form::Hidden(calls.clone(), Vec::new()));
         match started {
             // The cluster has nodes of an earlier release, or this node does not support SQL.
             Err(error) if error.kind() == ErrorKind::Unimplemented => {}
-            started => return started.map(|()| hidden),
+            started => return started.map(|columns| Form::Hidden(calls, columns)),
         }
     }
+    parameters.refuse_unless_empty()?;
     let names = Names::new();
     let created = temporary::create_query(cluster, &names, statement).await;
     *form = may_exist(&created).then(|| Form::Temporary(names.clone()));
     created?;
     temporary::create_subscription(cluster, &names).await?;
     Ok(Form::Temporary(names))
+}
+
+fn may_exist<T>(created: &Result<T>) -> bool {
+    created.as_ref().err().is_none_or(Error::may_have_been_applied)
 }
 
 impl Cleanup {
@@ -111,7 +138,7 @@ impl Cleanup {
             let mut form = self.form.lock().await;
             match &*form {
                 None => {}
-                Some(Form::Hidden(calls)) => {
+                Some(Form::Hidden(calls, _)) => {
                     left = "the server removes the query within five minutes".to_owned();
                     calls.close().await?;
                 }
@@ -140,7 +167,7 @@ impl Closable for Cleanup {
             match cleanup.remove(timeout).await {
                 // The application has dropped the query, so log the failure instead of returning it.
                 Err(error) if cleanup.is_dropped.load(Ordering::Relaxed) => {
-                    tracing::warn!(%error, "a push query was dropped and is left on the server");
+                    warn_left(&error);
                     Ok(())
                 }
                 removed => removed,

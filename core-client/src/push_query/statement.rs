@@ -3,17 +3,18 @@
 use crate::{
     error::{Error, ErrorKind, Result},
     spelling,
+    sql_text::without_comments,
 };
-use std::ops::Range;
 
 /// The prefix of a server's error position in the first line.
 const FIRST_LINE: &str = "<line 1, column ";
 
 /// A `SELECT` that can follow `CREATE STREAM … AS`. Every remaining character keeps its original line and
 /// column.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Statement {
     select: String,
+    emits_changes: bool,
 }
 
 impl Statement {
@@ -26,14 +27,15 @@ impl Statement {
         let (mut select, tokens) = without_comments(sql);
         let words: Vec<&str> = tokens.iter().filter_map(|token| select.get(token.clone())).collect();
         let is = |word: Option<&&str>, keyword| word.is_some_and(|word| word.eq_ignore_ascii_case(keyword));
-        if !is(words.first(), "SELECT") {
+        // The server refuses the forms of `SELECT` that it lacks by name.
+        if !["SELECT", "WITH", "("].into_iter().any(|first| is(words.first(), first)) {
             return Err(no_select(words.first().copied()));
         }
-        // Only options and the semicolon can follow `EMIT CHANGES`.
+        // Only a limit, options and the semicolon can follow `EMIT CHANGES`.
         let emit = words.windows(2).rposition(|pair| is(pair.first(), "EMIT") && is(pair.last(), "CHANGES"));
         let emit = emit.filter(|emit| {
             let next = words.get(emit + 2);
-            next.is_none() || is(next, ";") || is(next, "WITH")
+            next.is_none() || is(next, ";") || is(next, "WITH") || is(next, "LIMIT")
         });
         let has_end = words.last() == Some(&";");
         if let Some(emit) = emit
@@ -45,7 +47,12 @@ impl Statement {
             select.truncate(select.trim_end().len());
             select.push(';');
         }
-        Ok(Statement { select })
+        Ok(Statement { select, emits_changes: emit.is_some() })
+    }
+
+    /// Whether the user's text has `EMIT CHANGES`.
+    pub fn emits_changes(&self) -> bool {
+        self.emits_changes
     }
 
     /// The `SELECT` alone.
@@ -77,46 +84,7 @@ fn no_select(first: Option<&str>) -> Error {
     };
     let advice = spelling::advice("[; {execute_query} runs other statements]");
     Error::new(ErrorKind::InvalidArgument, "query")
-        .with_message(format!("{found}, and a push query is a SELECT{advice}"))
-}
-
-/// Replaces comments with spaces, because servers parse them differently. Also returns the ranges of the
-/// words, quoted strings and symbols. Unterminated strings and comments are left to the server.
-fn without_comments(sql: &str) -> (String, Vec<Range<usize>>) {
-    let mut text = String::with_capacity(sql.len() + 1);
-    let mut tokens = Vec::new();
-    let mut rest = sql;
-    while let Some(first) = rest.chars().next() {
-        let (length, is_comment) = if rest.starts_with("//") || rest.starts_with("--") {
-            (rest.find('\n').unwrap_or(rest.len()), true)
-        } else if let Some(comment) = rest.strip_prefix("/*") {
-            comment.find("*/").map_or((rest.len(), false), |end| (end + 4, true))
-        } else if first == '\'' || first == '"' {
-            // A doubled quote ends one string and starts another.
-            let end = rest.char_indices().skip(1).find(|(_, other)| *other == first);
-            (end.map_or(rest.len(), |(end, _)| end + 1), false)
-        } else if is_of_word(first) {
-            (rest.find(|other| !is_of_word(other)).unwrap_or(rest.len()), false)
-        } else {
-            (first.len_utf8(), false)
-        };
-        let (part, behind) = rest.split_at(length);
-        let start = text.len();
-        if is_comment {
-            text.extend(part.chars().map(|letter| if letter == '\n' { '\n' } else { ' ' }));
-        } else {
-            text.push_str(part);
-            if !first.is_whitespace() {
-                tokens.push(start..text.len());
-            }
-        }
-        rest = behind;
-    }
-    (text, tokens)
-}
-
-fn is_of_word(letter: char) -> bool {
-    letter.is_alphanumeric() || letter == '_'
+        .with_message(format!("{found}, and a query must be a SELECT{advice}"))
 }
 
 /// Shifts a first-line position in a server message left by `columns`.
@@ -151,6 +119,7 @@ mod tests {
                 "SELECT a FROM s EMIT CHANGES WITH (START = EARLIEST)",
                 "SELECT a FROM s              WITH (START = EARLIEST);",
             ),
+            ("SELECT `a--b` FROM s EMIT CHANGES LIMIT 3", "SELECT `a--b` FROM s              LIMIT 3;"),
             // The same words elsewhere in the statement are kept.
             ("SELECT 'EMIT CHANGES' FROM s", "SELECT 'EMIT CHANGES' FROM s;"),
             ("SELECT emit, changes FROM s", "SELECT emit, changes FROM s;"),
@@ -189,7 +158,7 @@ mod tests {
             let error = Statement::read(sql).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidArgument);
             let expected =
-                format!("{found}, and a push query is a SELECT; execute_query runs other statements");
+                format!("{found}, and a query must be a SELECT; execute_query runs other statements");
             assert_eq!(error.message(), expected);
         }
     }

@@ -1,7 +1,7 @@
 //! [`ReaderBatches`]: a reader as a `Stream`.
 
 use super::Reader;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::record::ReceivedBatch;
 use futures::Stream;
 use futures::stream::{BoxStream, StreamExt as _};
@@ -19,11 +19,13 @@ pub struct ReaderBatches(BoxStream<'static, Result<ReceivedBatch>>);
 
 impl ReaderBatches {
     pub(super) fn new(reader: Reader) -> Self {
-        let next = |reader: Reader| async move {
-            let item = reader.next_batch().await.transpose()?;
-            Some((item, reader))
+        let next = |reader: Option<Reader>| async move {
+            let item = reader.as_ref()?.next_batch().await.transpose()?;
+            // The reader would repeat an error that has ended it.
+            let continues = item.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Timeout);
+            Some((item, reader.filter(|_| continues)))
         };
-        ReaderBatches(futures::stream::unfold(reader, next).boxed())
+        ReaderBatches(futures::stream::unfold(Some(reader), next).boxed())
     }
 }
 

@@ -1,13 +1,18 @@
 //! The response stream of one read call.
 
 use super::connections::ReadConnection;
+use crate::cluster::{Cluster, NodeClient};
 use crate::error::{Error, Result};
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use hstreamdb_proto::api::ReceivedRecord;
 use hstreamdb_proto::metadata::{GAP_TRIMMED, ID_RUNS, READ_GAPS};
+use http::uri::PathAndQuery;
+use prost::Message;
 use std::sync::Arc;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
 
 /// A call whose response side some servers open only with the first message.
 pub(super) struct Incoming<T> {
@@ -84,6 +89,22 @@ pub(super) fn request_with_extensions<T>(message: T) -> Request<T> {
     request.metadata_mut().insert(READ_GAPS, MetadataValue::from_static("1"));
     request.metadata_mut().insert(ID_RUNS, MetadataValue::from_static("1"));
     request
+}
+
+/// Starts a bidirectional call that the generated client does not have.
+pub(super) fn streaming_call<Q: Message + 'static, R: Message + Default + 'static>(
+    cluster: &Cluster,
+    node_client: &NodeClient,
+    path: &'static str,
+    requests: BoxStream<'static, Q>,
+) -> BoxFuture<'static, Result<Response<Streaming<R>>, Status>> {
+    let max_bytes = cluster.settings().connection.max_receive_bytes;
+    let mut grpc = tonic::client::Grpc::new(node_client.channel.clone()).max_decoding_message_size(max_bytes);
+    Box::pin(async move {
+        grpc.ready().await.map_err(Status::from_error)?;
+        let path = PathAndQuery::from_static(path);
+        grpc.streaming(request_with_extensions(requests), path, ProstCodec::default()).await
+    })
 }
 
 /// Parses a gap report, which has ids but no batch, into its kind and its first and last batch id.

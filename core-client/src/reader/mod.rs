@@ -19,6 +19,8 @@ pub(crate) mod polled;
 mod position;
 mod progress;
 pub(crate) mod push;
+mod result_info;
+pub(crate) mod select;
 mod shard;
 mod source;
 
@@ -28,6 +30,8 @@ pub use gap::{GapKind, ReadGap};
 pub(crate) use polled::PolledReaderOptions;
 pub use polled::{PolledReader, PolledReaderBuilder};
 pub use position::{ReadFrom, StreamPosition};
+pub use result_info::QueryWarning;
+pub(crate) use result_info::ResultInfo;
 
 use crate::cluster::{Closable, Cluster, OutageCause, with_timers};
 use crate::consumer::prefetch::Prefetch;
@@ -147,6 +151,7 @@ impl Reader {
         tasks: Vec<AbortHandle>,
         timeout: Option<Duration>,
     ) -> Result<Self> {
+        queue.repeat_error();
         let position = Mutex::new(position);
         let (runtime, outage_cause) = (cluster.background().runtime().clone(), cluster.outage_cause());
         let inner =
@@ -165,9 +170,10 @@ impl Reader {
     /// This method is cancel safe: dropping the future loses no batch.
     ///
     /// # Errors
-    /// These errors end the reader and are returned once, after all buffered batches: `NotFound`,
-    /// `InvalidArgument` if the bounds conflict, and `Unavailable` if the cluster is unreachable for a
-    /// minute.
+    /// These errors end the reader, after all buffered batches: `NotFound`, `InvalidArgument` if the bounds
+    /// conflict, and `Unavailable` if the cluster is unreachable for
+    /// [`max_outage`](crate::ClientBuilder::max_outage). Every later call returns the error again, until the reader is
+    /// closed.
     ///
     /// `Timeout` if `timeout_ms` is set and no batch arrives in time. The reader remains usable.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
@@ -211,6 +217,12 @@ impl Reader {
     /// Returns the total number of gaps so far.
     pub fn gap_count(&self) -> u64 {
         self.0.gaps.count()
+    }
+
+    /// Ends the reader with an error, after its buffered batches.
+    pub(crate) fn fail(&self, error: Error) {
+        self.0.queue.fail(error);
+        self.0.tasks.iter().for_each(AbortHandle::abort);
     }
 
     /// Closes the reader and drops its buffered batches. Idempotent.

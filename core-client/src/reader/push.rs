@@ -3,7 +3,8 @@
 use super::builder::{PREFETCH_BATCHES, PREFETCH_BYTES, PROBE_INTERVAL};
 use super::connections::{Connections, ReadConnection};
 use super::gap::{Gaps, ReadGap};
-use super::incoming::{Incoming, reported_gap, request_with_extensions};
+use super::incoming::{Incoming, reported_gap, streaming_call};
+use super::result_info::ResultInfo;
 use super::source::{self, Source, Step};
 use super::{Reader, StreamPosition};
 use crate::cluster::{Cluster, NodeClient, Target};
@@ -14,17 +15,15 @@ use crate::retry::Operation;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use hstreamdb_proto::api::{ReadStreamResponse, ReceivedRecord};
-use hstreamdb_proto::extension::{PUSH_QUERY, PushQueryRequest};
+use hstreamdb_proto::api::ReceivedRecord;
+use hstreamdb_proto::extension::{PUSH_QUERY, PushQueryRequest, PushQueryResponse};
 use hstreamdb_proto::id_runs;
-use http::uri::PathAndQuery;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tonic::{Response, Status, Streaming};
-use tonic_prost::ProstCodec;
 
 /// Interval between renewals while the application is not reading. The client cannot detect a lost connection
 /// then, and the server would let the query expire.
@@ -45,13 +44,21 @@ impl PushCalls {
         PushCalls { cluster, resume_token: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()) }
     }
 
-    /// Starts the query. The token makes the call idempotent.
+    /// Starts the query and returns its column names. The token makes the call idempotent.
     ///
     /// # Errors
     /// The server's error for an invalid statement; `Unimplemented` if the cluster has nodes of an earlier
     /// release.
-    pub async fn start(&self, select: &str) -> Result<()> {
-        self.unary_call("query", PushQueryRequest { select: select.to_owned(), ..self.request() }).await
+    pub async fn start(&self, select: &str, parameters: &str) -> Result<Vec<String>> {
+        let (select, parameters) = (select.to_owned(), parameters.to_owned());
+        let request = PushQueryRequest { select, parameters, ..self.request() };
+        let attempt = |node_client: &NodeClient| {
+            let call = self.call(node_client, stream::iter([request.clone()]).boxed());
+            async move { call.await?.into_inner().message().await.map(Response::new) }
+        };
+        let (_, first) =
+            self.cluster.call_contact(Operation::repeatable("query"), None, Target::Any, attempt).await?;
+        Ok(first.into_inner().map(|first| first.columns).unwrap_or_default())
     }
 
     /// Removes the query if it exists.
@@ -66,7 +73,7 @@ impl PushCalls {
     ///
     /// # Errors
     /// `Closed`.
-    pub fn read(&self) -> Result<Reader> {
+    pub fn read(&self, info: Arc<ResultInfo>) -> Result<Reader> {
         let cluster = &self.cluster;
         let queue = Arc::new(Prefetch::new(1, PREFETCH_BATCHES, PREFETCH_BYTES, None));
         let gaps = Arc::new(Gaps::new(RESOURCE.to_owned(), cluster.shared_metrics()));
@@ -74,6 +81,7 @@ impl PushCalls {
             calls: self.clone(),
             connections: Connections::new(cluster.clone(), PROBE_INTERVAL, gaps.clone()),
             queue: queue.clone(),
+            info,
             route: u64::from(rand::random::<u8>()) + 1,
             received: watch::Sender::new(0),
         };
@@ -98,19 +106,8 @@ impl PushCalls {
         &self,
         node_client: &NodeClient,
         requests: BoxStream<'static, PushQueryRequest>,
-    ) -> BoxFuture<'static, Result<Response<Streaming<ReadStreamResponse>>, Status>> {
-        let max_bytes = self.cluster.settings().connection.max_receive_bytes;
-        let mut grpc =
-            tonic::client::Grpc::new(node_client.channel.clone()).max_decoding_message_size(max_bytes);
-        Box::pin(async move {
-            grpc.ready().await.map_err(Status::from_error)?;
-            grpc.streaming(
-                request_with_extensions(requests),
-                PathAndQuery::from_static(PUSH_QUERY),
-                ProstCodec::default(),
-            )
-            .await
-        })
+    ) -> BoxFuture<'static, Result<Response<Streaming<PushQueryResponse>>, Status>> {
+        streaming_call(&self.cluster, node_client, PUSH_QUERY, requests)
     }
 }
 
@@ -119,6 +116,7 @@ struct PushSource {
     calls: PushCalls,
     connections: Connections,
     queue: Arc<Prefetch>,
+    info: Arc<ResultInfo>,
     /// A stand-in shard id for the lookup that spreads readers across nodes.
     route: u64,
     /// The last batch that was buffered or delivered. The server deletes the rows up to it.
@@ -194,10 +192,14 @@ impl Source for PushSource {
             match next {
                 Ok(Some(response)) => {
                     *progress = true;
+                    self.info.update(response.warnings);
                     if let Err(error) =
                         response.received_records.into_iter().try_for_each(|batch| self.deliver(batch))
                     {
                         return Step::Lost(error.with_node(&connection.node));
+                    }
+                    if response.end {
+                        return Step::Done;
                     }
                 }
                 Ok(None) => {

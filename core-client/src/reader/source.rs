@@ -5,12 +5,9 @@ use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use hstreamdb_proto::api::ErrorCode;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-/// Maximum time without progress before a reader fails.
-const MAX_OUTAGE: Duration = Duration::from_secs(60);
 /// Maximum number of attempts without progress for errors that may not be transient, such as internal errors.
 const MAX_UNEXPECTED_ERRORS: u32 = 3;
 /// The error class, in a NOT_FOUND status, of a lookup in a cluster without available nodes.
@@ -39,9 +36,8 @@ pub(super) trait Source: Send {
 
 /// Runs a source to its end in lane `queue_index` of `queue`.
 pub(super) async fn run(mut source: impl Source, cluster: Cluster, queue: Arc<Prefetch>, queue_index: usize) {
-    // A task dropped with its runtime must not leave a reader waiting.
-    let mut ending = Ending { queue, queue_index, resource: source.resource(), outcome: None };
-    ending.outcome = Some(drive(&mut source, &cluster).await);
+    let ending = Ending::new(queue, queue_index, source.resource());
+    ending.with(drive(&mut source, &cluster).await);
 }
 
 async fn drive(source: &mut impl Source, cluster: &Cluster) -> Result<()> {
@@ -70,7 +66,7 @@ async fn drive(source: &mut impl Source, cluster: &Cluster) -> Result<()> {
         let hopeless = match RetryClass::of(&error) {
             RetryClass::Final => true,
             RetryClass::Unexpected => tries >= MAX_UNEXPECTED_ERRORS,
-            RetryClass::Transient => since.elapsed() >= MAX_OUTAGE,
+            RetryClass::Transient => cluster.settings().max_outage.is_some_and(|max| since.elapsed() >= max),
         };
         if hopeless {
             return Err(error.with_resource(source.resource()).with_tries(tries, since.elapsed()));
@@ -112,11 +108,23 @@ impl RetryClass {
     }
 }
 
-struct Ending {
+/// Ends a lane when it is dropped. A task that is dropped with its runtime must not leave a reader waiting.
+pub(super) struct Ending {
     queue: Arc<Prefetch>,
     queue_index: usize,
     resource: String,
     outcome: Option<Result<()>>,
+}
+
+impl Ending {
+    pub(super) fn new(queue: Arc<Prefetch>, queue_index: usize, resource: String) -> Self {
+        Ending { queue, queue_index, resource, outcome: None }
+    }
+
+    /// Ends the lane with the outcome of its source.
+    pub(super) fn with(mut self, outcome: Result<()>) {
+        self.outcome = Some(outcome);
+    }
 }
 
 impl Drop for Ending {

@@ -7,6 +7,7 @@ mod hrecord;
 mod id;
 mod offset;
 mod received;
+mod row;
 
 pub(crate) use batch::Records;
 pub use batch::{RecordBatch, RecordView};
@@ -16,6 +17,7 @@ pub use id::RecordId;
 pub use offset::Offset;
 pub(crate) use received::DecodeWatch;
 pub use received::{ReceivedBatch, ReceivedRecord};
+pub use row::{plain_payload, typed_payload};
 
 use crate::error::Result;
 use bytes::Bytes;

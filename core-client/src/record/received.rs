@@ -1,10 +1,11 @@
 //! Received batches and records. A batch is decoded lazily, once, without copying payloads.
 
-use super::{BatchContent, HRecord, PayloadKind, RecordId, codec};
+use super::{BatchContent, HRecord, PayloadKind, RecordId, codec, row};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
-use hstreamdb_proto::{api, directives::Directive};
+use hstreamdb_proto::{api, directives::Directive, label::TypedRow};
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value as Json};
 use std::{
     fmt,
     sync::{Arc, OnceLock, Weak},
@@ -123,6 +124,25 @@ impl ReceivedRecord {
                 .with_message("the record is raw bytes; read its payload instead")),
         };
         result.map_err(|error| error.with_resource(format!("record {}", self.id)))
+    }
+
+    /// Returns the payload as a [`Row`](crate::Row) of plain JSON. Use it for the results of a query, whose numbers,
+    /// times and bytes have type labels such as `{"$numberLong":"7"}`.
+    ///
+    /// # Errors
+    /// `Codec` unless the payload is an HRecord, or raw bytes that are a JSON object.
+    pub fn to_plain(&self) -> Result<Map<String, Json>> {
+        row::plain_payload(self.kind, &self.payload)
+            .map_err(|error| error.with_resource(format!("record {}", self.id)))
+    }
+
+    /// Like [`to_plain`](Self::to_plain), with typed values. The fields of a query's result are in column order.
+    ///
+    /// # Errors
+    /// Those of [`to_plain`](Self::to_plain).
+    pub fn to_typed(&self) -> Result<TypedRow> {
+        row::typed_payload(self.kind, &self.payload)
+            .map_err(|error| error.with_resource(format!("record {}", self.id)))
     }
 
     /// Deserialises an HRecord payload into `T`.

@@ -138,7 +138,11 @@ async fn a_query_that_ends_on_the_server_says_so_behind_its_last_row() {
     let error = soon(rows.next()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::FailedPrecondition);
     assert!(error.message().ends_with("it is aborted"), "{error}");
-    assert_eq!(soon(rows.next()).await.unwrap(), None);
+    assert_eq!(
+        soon(rows.next()).await.unwrap_err().to_string(),
+        error.to_string(),
+        "a second loop fails, too"
+    );
     soon(rows.close()).await.unwrap();
 }
 

@@ -1,0 +1,306 @@
+//! [`PushQuery`]: the handle of a running query of any kind.
+
+use super::parameters::Parameters;
+use super::remote::{Form, REMOVAL_TIMEOUT, Remote};
+use super::statement::Statement;
+use super::temporary;
+use crate::{
+    admin::{Row, TaskState},
+    client::Client,
+    cluster::{BoundCall, Closable, with_timers},
+    error::{Error, ErrorKind, Result},
+    lock::Mutex,
+    reader::{QueryWarning, Reader, ResultInfo, select},
+    record::{ReceivedBatch, ReceivedRecord},
+};
+use futures::future::BoxFuture;
+use hstreamdb_proto::{extension::SelectRequest, label::TypedRow};
+use prost::Message as _;
+use std::{
+    fmt,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// Idle time after which the client checks that the query is still running.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of rows returned at once. A larger stored batch is not split.
+const MAX_ROWS_PER_BATCH: usize = 1000;
+
+/// The handle behind [`Rows`](crate::Rows), for push queries and finite results. Cheap to clone; each batch goes to
+/// one of the clones. Dropping the last clone ends the query.
+#[derive(Clone)]
+pub struct PushQuery(Arc<Running>);
+
+/// The treatment of a `SELECT` that reads a stream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Streams {
+    /// Start a push query.
+    Follow,
+    /// Fail.
+    Refuse,
+}
+
+struct Running {
+    client: Client,
+    results: Reader,
+    info: Arc<ResultInfo>,
+    /// The server's side of a push query. A finite result ends with its call.
+    remote: Option<Remote>,
+    /// The name of a temporary query whose state the client polls. The `PushQuery` call reports its own end.
+    watched: Option<String>,
+    /// When the query's state was last polled.
+    last_polled: Mutex<Instant>,
+    /// Cancelling this detaches the temporary query's consumer.
+    keep_attached: CancellationToken,
+    _ends: DropGuard,
+}
+
+impl PushQuery {
+    /// Starts a query, like [`Client::query`].
+    ///
+    /// # Errors
+    /// As for [`Client::query`].
+    pub async fn start(client: &Client, sql: &str) -> Result<Self> {
+        Self::start_with(client, sql, &Parameters::default()).await
+    }
+
+    /// Starts a query with parameters, like [`Client::query_with`].
+    ///
+    /// # Errors
+    /// As for [`Client::query_with`].
+    pub async fn start_with(client: &Client, sql: &str, parameters: &Parameters) -> Result<Self> {
+        Self::open(client, sql, parameters, Streams::Follow).await
+    }
+
+    pub(super) async fn open(
+        client: &Client,
+        sql: &str,
+        parameters: &Parameters,
+        streams: Streams,
+    ) -> Result<Self> {
+        let statement = Statement::read(sql)?;
+        let started = Running::starting(client, sql, statement, parameters, streams).await;
+        let running =
+            started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))?;
+        let running = Arc::new(running);
+        let closable: Weak<Running> = Arc::downgrade(&running);
+        client.cluster.register(closable)?;
+        Ok(PushQuery(running))
+    }
+
+    /// Waits for results and returns up to `max_batches` undecoded batches. The vector is empty at the end.
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// As for [`Rows::next`](crate::Rows::next).
+    pub async fn next_batches(&self, max_batches: usize) -> Result<Vec<ReceivedBatch>> {
+        let running = &self.0;
+        let next = async {
+            tokio::select! {
+                biased;
+                first = running.results.next_batch() => first,
+                error = running.end_on_server() => {
+                    running.results.fail(error);
+                    running.results.next_batch().await
+                }
+            }
+        };
+        let Some(first) = with_timers(running.client.cluster.background().runtime(), next).await? else {
+            // A query that has reached its `LIMIT` is of no further use, even if the application keeps the handle.
+            running.remote.iter().for_each(Remote::remove_in_background);
+            return Ok(Vec::new());
+        };
+        let mut rows = first.len();
+        let mut batches = vec![first];
+        while rows < MAX_ROWS_PER_BATCH
+            && batches.len() < max_batches
+            && let Some(batch) = running.results.try_next_batch()
+        {
+            rows += batch.len();
+            batches.push(batch);
+        }
+        Ok(batches)
+    }
+
+    /// See [`Rows::columns`](crate::Rows::columns).
+    pub fn columns(&self) -> Vec<String> {
+        self.0.info.columns.clone()
+    }
+
+    /// See [`Rows::warnings`](crate::Rows::warnings).
+    pub fn warnings(&self) -> Vec<QueryWarning> {
+        self.0.info.warnings()
+    }
+
+    /// See [`Rows::is_push`](crate::Rows::is_push).
+    pub fn is_push(&self) -> bool {
+        self.0.remote.is_some()
+    }
+
+    /// Closes the query, ends any wait for rows and removes the server's resources. Can be retried after an
+    /// error.
+    ///
+    /// # Errors
+    /// As for [`Rows::close`](crate::Rows::close).
+    pub async fn close(&self) -> Result<()> {
+        self.closing().await
+    }
+
+    fn closing(&self) -> BoundCall<'_, Result<()>> {
+        self.0.client.cluster.on_client_runtime(Closable::close(&*self.0, REMOVAL_TIMEOUT))
+    }
+}
+
+/// Decodes the batches from [`PushQuery::next_batches`] into rows of plain JSON.
+///
+/// # Errors
+/// `Codec` if a row cannot be decoded.
+pub fn rows_of(batches: &[ReceivedBatch]) -> Result<Vec<Row>> {
+    decode_all(batches, ReceivedRecord::to_plain)
+}
+
+/// Like [`rows_of`], with typed values in column order.
+///
+/// # Errors
+/// As for [`rows_of`].
+pub fn typed_rows_of(batches: &[ReceivedBatch]) -> Result<Vec<TypedRow>> {
+    decode_all(batches, ReceivedRecord::to_typed)
+}
+
+fn decode_all<T>(batches: &[ReceivedBatch], decode: fn(&ReceivedRecord) -> Result<T>) -> Result<Vec<T>> {
+    let mut rows = Vec::with_capacity(batches.iter().map(ReceivedBatch::len).sum());
+    for batch in batches {
+        for record in batch.decoded()? {
+            rows.push(decode(record)?);
+        }
+    }
+    Ok(rows)
+}
+
+impl Running {
+    fn new(client: &Client, results: Reader, info: Arc<ResultInfo>) -> Self {
+        let keep_attached = CancellationToken::new();
+        Running {
+            client: client.clone(),
+            results,
+            info,
+            remote: None,
+            watched: None,
+            last_polled: Mutex::new(Instant::now()),
+            _ends: keep_attached.clone().drop_guard(),
+            keep_attached,
+        }
+    }
+
+    fn starting<'a>(
+        client: &'a Client,
+        sql: &'a str,
+        statement: Statement,
+        parameters: &'a Parameters,
+        streams: Streams,
+    ) -> BoundCall<'a, Result<Self>> {
+        client.cluster.on_client_runtime(async move {
+            let follows = streams == Streams::Follow;
+            if follows && statement.emits_changes() {
+                return Running::push(client, &statement, parameters).await;
+            }
+            // Only the server knows whether the source is a view.
+            if client.cluster.any_node_has(|capabilities| capabilities.select).await? {
+                let (sql, json) = (sql.to_owned(), parameters.json().to_owned());
+                let request = SelectRequest { sql, parameters: json, credit: 0, detect_push_query: follows };
+                match select::open(&client.cluster, request).await {
+                    Ok(Some((results, info))) => return Ok(Running::new(client, results, info)),
+                    Ok(None) => return Running::push(client, &statement, parameters).await,
+                    // The node runs an earlier release, or does not support SQL.
+                    Err(error) if error.kind() == ErrorKind::Unimplemented => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            if follows {
+                let refused = match Running::push(client, &statement, parameters).await {
+                    Err(error) if may_be_view(&error) => error,
+                    started => return started,
+                };
+                if !client.reads_view(statement.select()).await {
+                    return Err(refused);
+                }
+            }
+            parameters.refuse_unless_empty()?;
+            let rows = client.view_rows(statement.select()).await?;
+            let rows = rows.into_iter().map(|row| row.encode_to_vec().into()).collect();
+            Ok(Running::new(client, select::of_rows(&client.cluster, rows)?, Arc::default()))
+        })
+    }
+
+    async fn push(client: &Client, statement: &Statement, parameters: &Parameters) -> Result<Self> {
+        let (remote, form) = Remote::create(&client.cluster, statement.clone(), parameters.clone()).await?;
+        let mut running = match form {
+            Form::Hidden(calls, columns) => {
+                let info = Arc::new(ResultInfo::new(columns));
+                Running::new(client, calls.read(info.clone())?, info)
+            }
+            Form::Temporary(names) => {
+                let results = client.stream_reader(&names.stream).open().await?;
+                let running =
+                    Running { watched: Some(names.query), ..Running::new(client, results, Arc::default()) };
+                let until = running.keep_attached.clone();
+                client.cluster.background().spawn(temporary::keep_attached(
+                    client.clone(),
+                    names.subscription,
+                    until,
+                ));
+                running
+            }
+        };
+        running.remote = Some(remote);
+        Ok(running)
+    }
+
+    /// Waits until the query has ended on the server without being closed.
+    async fn end_on_server(&self) -> Error {
+        let Some(query) = &self.watched else { return std::future::pending().await };
+        loop {
+            let due = *self.last_polled.lock() + IDLE_CHECK_INTERVAL;
+            sleep_until(due).await;
+            *self.last_polled.lock() = Instant::now();
+            match self.client.get_query(query).await {
+                Ok(query) if matches!(query.state, TaskState::Aborted | TaskState::Terminated) => {
+                    return Error::new(ErrorKind::FailedPrecondition, "query").with_message(format!(
+                        "the query has ended on the server: it is {}",
+                        query.state.name()
+                    ));
+                }
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    return error.with_operation("query");
+                }
+                // The query is running, or the reader will report the problem.
+                Ok(_) | Err(_) => {}
+            }
+        }
+    }
+}
+
+/// Whether a server could refuse a push query with this error because its source is a view.
+fn may_be_view(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidArgument | ErrorKind::PermissionDenied)
+}
+
+impl Closable for Running {
+    fn close(&self, timeout: Duration) -> BoxFuture<'static, Result<()>> {
+        self.results.close();
+        self.keep_attached.cancel();
+        match &self.remote {
+            Some(remote) => remote.remove(timeout),
+            None => Box::pin(std::future::ready(Ok(()))),
+        }
+    }
+}
+
+impl fmt::Debug for PushQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PushQuery").field("query", &self.0.watched).finish_non_exhaustive()
+    }
+}

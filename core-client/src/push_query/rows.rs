@@ -1,0 +1,199 @@
+//! [`Client::query`] and the [`Rows`] that it returns.
+
+use super::handle::{PushQuery, Streams};
+use super::parameters::Parameters;
+use crate::{admin::Row, client::Client, error::Result, reader::QueryWarning, record::ReceivedRecord};
+use hstreamdb_proto::label::TypedRow;
+use std::collections::VecDeque;
+
+impl Client {
+    /// Runs a `SELECT` and returns its rows.
+    ///
+    /// A `SELECT` from a view, or without `FROM`, has a finite result of any size. It reflects all earlier appends.
+    ///
+    /// A `SELECT` from a stream is a push query, with or without `EMIT CHANGES`. It yields rows until it is closed or
+    /// reaches its `LIMIT`. It reads the records appended after this call; end the statement with
+    /// `WITH (START = EARLIEST)` to include existing records.
+    ///
+    /// ```no_run
+    /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
+    /// let mut rows = client.query("SELECT line, delay FROM rides WHERE delay > 300 EMIT CHANGES").await?;
+    /// while let Some(row) = rows.next().await? {
+    ///     println!("{:?} is {:?} s late", row.get("line"), row.get("delay"));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The client needs only permission to read the source streams. The server stops the query when the rows are
+    /// closed or dropped, or within five minutes if the process is killed. For a push query on upstream servers and
+    /// earlier releases, the client creates a query, a stream and a subscription whose names start with `cli_`.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the statement is not a `SELECT`, or if the server rejects it (code 402, with the
+    /// position). `NotFound` if no stream or view has the name. `Unimplemented` if the server does not support
+    /// queries. Also `Unavailable`, `Timeout` and `Closed`.
+    pub async fn query(&self, sql: &str) -> Result<Rows> {
+        self.query_with(sql, &Parameters::default()).await
+    }
+
+    /// Like [`query`](Self::query), with values for the placeholders `$1`, `?`, `$name` or `:name`.
+    ///
+    /// ```no_run
+    /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
+    /// let line = hstreamdb::Parameters::positional(["U1"]);
+    /// let row = client.query_with("SELECT * FROM delays WHERE line = $1", &line).await?.next().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`query`](Self::query). `InvalidArgument` if the values do not match the placeholders. `Unimplemented` if
+    /// the server cannot bind parameters.
+    pub async fn query_with(&self, sql: &str, parameters: &Parameters) -> Result<Rows> {
+        PushQuery::open(self, sql, parameters, Streams::Follow).await.map(Rows::new)
+    }
+
+    /// Like [`query_with`](Self::query_with), but never starts a push query, so the rows always end.
+    ///
+    /// # Errors
+    /// As [`query_with`](Self::query_with). `InvalidArgument` if the statement reads a stream.
+    pub async fn select(&self, sql: &str, parameters: &Parameters) -> Result<Rows> {
+        PushQuery::open(self, sql, parameters, Streams::Refuse).await.map(Rows::new)
+    }
+}
+
+/// The rows of a query, returned by [`Client::query`]. Each row is delivered once, in result order.
+///
+/// The client prefetches a bounded number of rows. The server keeps further rows until the client has space
+/// for them. It abandons the rest of a view's result if the client takes nothing for ten minutes, or for one minute
+/// while other reads wait for memory.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::Record;
+///
+/// let mut rows = client.query("SELECT item FROM orders WHERE price > 100 EMIT CHANGES").await?;
+/// client.append("orders", Record::hrecord_json(r#"{"item": "lamp", "price": 40}"#)?).await?;
+/// client.append("orders", Record::hrecord_json(r#"{"item": "desk", "price": 250}"#)?).await?;
+///
+/// if let Some(row) = rows.next().await? {
+///     assert_eq!(row["item"], "desk");
+/// }
+/// rows.close().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Rows {
+    query: PushQuery,
+    /// The received rows that have not been returned yet.
+    buffered: VecDeque<ReceivedRecord>,
+}
+
+impl Rows {
+    fn new(query: PushQuery) -> Self {
+        Rows { query, buffered: VecDeque::new() }
+    }
+
+    /// Waits for the next row. Returns `None` at the end of the result, and once the client is closed.
+    ///
+    /// SQL numbers, times and bytes are converted to plain JSON, as by [`plain_row`](crate::plain_row). This
+    /// method is cancel safe: dropping the future loses no row.
+    ///
+    /// # Errors
+    /// These errors end the query, and every later call returns them again:
+    ///
+    /// - `FailedPrecondition` or `NotFound` if a push query has ended on the server, or its source was deleted.
+    /// - `PermissionDenied` if the token may no longer read a source.
+    /// - `Unavailable` if the cluster is unreachable for [`max_outage`](crate::ClientBuilder::max_outage), or if a
+    ///   node fails in the middle of a view's result.
+    ///
+    /// `Codec` if rows cannot be decoded. The next call continues after them.
+    pub async fn next(&mut self) -> Result<Option<Row>> {
+        self.fill().await?;
+        self.buffered.pop_front().as_ref().map(ReceivedRecord::to_plain).transpose()
+    }
+
+    /// Like [`next`](Self::next), with typed values in column order.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_typed(&mut self) -> Result<Option<TypedRow>> {
+        self.fill().await?;
+        self.buffered.pop_front().as_ref().map(ReceivedRecord::to_typed).transpose()
+    }
+
+    /// Waits for the next row, and returns it together with the rows that are already buffered. The vector is
+    /// never empty.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_batch(&mut self) -> Result<Option<Vec<Row>>> {
+        self.next_records().await?.map(|rows| rows.iter().map(ReceivedRecord::to_plain).collect()).transpose()
+    }
+
+    /// Like [`next_batch`](Self::next_batch), with typed values in column order.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_typed_batch(&mut self) -> Result<Option<Vec<TypedRow>>> {
+        self.next_records().await?.map(|rows| rows.iter().map(ReceivedRecord::to_typed).collect()).transpose()
+    }
+
+    /// Like [`next_batch`](Self::next_batch), without decoding. Each payload is an HRecord with type labels. The
+    /// record ids do not refer to any stream.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_records(&mut self) -> Result<Option<Vec<ReceivedRecord>>> {
+        self.fill().await?;
+        Ok((!self.buffered.is_empty()).then(|| std::mem::take(&mut self.buffered).into()))
+    }
+
+    /// Waits until a row is buffered or the result has ended.
+    async fn fill(&mut self) -> Result<()> {
+        if self.buffered.is_empty() {
+            for batch in self.query.next_batches(usize::MAX).await? {
+                self.buffered.extend(batch.records()?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the column names in order.
+    ///
+    /// The vector is empty if they are unknown: for a push query with `*`, and on upstream servers and earlier releases.
+    pub fn columns(&self) -> Vec<String> {
+        self.query.columns()
+    }
+
+    /// Returns the warnings so far, one per reason.
+    ///
+    /// For a view they are complete after the last row. For a push query they grow, and can lag behind the rows by ten
+    /// seconds.
+    pub fn warnings(&self) -> Vec<QueryWarning> {
+        self.query.warnings()
+    }
+
+    /// Returns whether this is a push query, whose rows arrive as records are appended.
+    pub fn is_push(&self) -> bool {
+        self.query.is_push()
+    }
+
+    /// Closes the query and removes its resources from the server, within 15 seconds.
+    ///
+    /// # Errors
+    /// Fails if a resource could not be removed. The error names the resource and the cause.
+    pub async fn close(self) -> Result<()> {
+        self.query.close().await
+    }
+}

@@ -1,0 +1,180 @@
+//! The `Select` call: reads the finite result of a `SELECT`, page by page.
+//!
+//! The call uses a shared connection, so a small result costs one round trip. The server sends a page only for credit,
+//! and the client reads every page that it has granted. An unread result therefore never blocks the connection.
+
+use super::builder::{PREFETCH_BATCHES, PREFETCH_BYTES};
+use super::gap::Gaps;
+use super::incoming::streaming_call;
+use super::result_info::ResultInfo;
+use super::source::Ending;
+use super::{Reader, StreamPosition};
+use crate::cluster::{Cluster, NodeAddress, NodeClient, SilencePolicy, Target};
+use crate::consumer::prefetch::Prefetch;
+use crate::error::{Error, ErrorKind, Result};
+use crate::record::codec::{BatchEncoder, RecordLayout};
+use crate::record::{PayloadKind, ReceivedBatch, RecordView};
+use crate::retry::Operation;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use hstreamdb_proto::api;
+use hstreamdb_proto::extension::{SELECT, SelectRequest, SelectResponse};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Response, Streaming};
+
+/// Maximum number of pages in flight.
+const MAX_CREDIT: u32 = 4;
+/// Maximum wait for a page from a node that is alive. The node may have to wait for response memory.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The resource name in errors.
+const RESOURCE: &str = "query result";
+
+/// An open call.
+struct Call {
+    node_client: NodeClient,
+    /// Holds at most [`MAX_CREDIT`] requests, because each grants at least one page.
+    requests: mpsc::UnboundedSender<SelectRequest>,
+    responses: Streaming<SelectResponse>,
+}
+
+/// Runs a `SELECT` and waits for its first page; until then, failures are retried. Returns `None` if the server
+/// responds that the statement is a push query.
+///
+/// # Errors
+/// The server's error for an invalid statement; `Unimplemented` from a node of an earlier release.
+pub(crate) async fn open(
+    cluster: &Cluster,
+    request: SelectRequest,
+) -> Result<Option<(Reader, Arc<ResultInfo>)>> {
+    let request = SelectRequest { credit: MAX_CREDIT, ..request };
+    let attempt = |node_client: &NodeClient| {
+        let (requests, receiver) = mpsc::unbounded_channel();
+        let messages = futures::stream::iter([request.clone()]).chain(UnboundedReceiverStream::new(receiver));
+        let call = streaming_call(cluster, node_client, SELECT, messages.boxed());
+        let node_client = node_client.clone();
+        async move {
+            let mut responses: Streaming<SelectResponse> = call.await?.into_inner();
+            let first = responses.message().await?;
+            Ok(Response::new((first, Call { node_client, requests, responses })))
+        }
+    };
+    // Statements may hold secrets, so errors and spans do not repeat them.
+    let (node, opened) =
+        cluster.call_contact(Operation::sql_read("query"), None, Target::Any, attempt).await?;
+    let (first, call) = opened.into_inner();
+    let mut first = first.ok_or_else(|| ended_early().with_node(&node))?;
+    if first.is_push_query {
+        return Ok(None);
+    }
+    let info = Arc::new(ResultInfo::new(std::mem::take(&mut first.columns)));
+    let mut pages = Pages::new(info.clone());
+    let queue = pages.queue.clone();
+    let mut tasks = Vec::new();
+    if pages.add(first)? {
+        queue.finish(0);
+    } else {
+        let (cluster, background) = (cluster.clone(), cluster.background());
+        let ending = Ending::new(queue.clone(), 0, RESOURCE.to_owned());
+        let task = background.spawn(async move {
+            let outcome = pages.receive(&cluster, &node, call).await;
+            ending.with(outcome.map_err(|error| pages.incomplete(error).with_node(&node)));
+        });
+        tasks.push(task.abort_handle());
+    }
+    Ok(Some((reader(cluster, queue, tasks)?, info)))
+}
+
+/// Returns a reader of a result that is already complete. Each row is an encoded `Struct`.
+///
+/// # Errors
+/// `Closed`.
+pub(crate) fn of_rows(cluster: &Cluster, rows: Vec<Bytes>) -> Result<Reader> {
+    let mut pages = Pages::new(Arc::default());
+    pages.add(SelectResponse { rows, ..SelectResponse::default() })?;
+    pages.queue.finish(0);
+    reader(cluster, pages.queue, Vec::new())
+}
+
+fn reader(cluster: &Cluster, queue: Arc<Prefetch>, tasks: Vec<AbortHandle>) -> Result<Reader> {
+    let gaps = Arc::new(Gaps::new(RESOURCE.to_owned(), cluster.shared_metrics()));
+    Reader::new(cluster, RESOURCE.to_owned(), queue, gaps, StreamPosition::new(), tasks, None)
+}
+
+fn ended_early() -> Error {
+    Error::new(ErrorKind::Unavailable, "query").with_message("the server ended the call before the last page")
+}
+
+/// Buffers the pages of one result.
+struct Pages {
+    queue: Arc<Prefetch>,
+    info: Arc<ResultInfo>,
+    /// The number of rows so far.
+    rows: u64,
+}
+
+impl Pages {
+    fn new(info: Arc<ResultInfo>) -> Self {
+        Pages { queue: Arc::new(Prefetch::new(1, PREFETCH_BATCHES, PREFETCH_BYTES, None)), info, rows: 0 }
+    }
+
+    /// Receives the remaining pages, and grants credit while the buffer has space.
+    async fn receive(&mut self, cluster: &Cluster, node: &NodeAddress, mut call: Call) -> Result<()> {
+        let mut credit = MAX_CREDIT;
+        loop {
+            if credit == 0 && !self.queue.room(0).await {
+                return Ok(());
+            }
+            if credit <= MAX_CREDIT / 2 && self.queue.has_room(0) {
+                // If the call has ended, the response stream has the reason.
+                let _ =
+                    call.requests.send(SelectRequest { credit: MAX_CREDIT - credit, ..Default::default() });
+                credit = MAX_CREDIT;
+            }
+            let policy = SilencePolicy::LongRunning { repeatable: false };
+            let page = cluster.await_response(node, &call.node_client, policy, call.responses.message());
+            let page = tokio::time::timeout(PAGE_TIMEOUT, page).await.map_err(|_| {
+                Error::new(ErrorKind::Unavailable, "query")
+                    .with_message(format!("the server sent no page within {PAGE_TIMEOUT:?}"))
+            })??;
+            let page = page.map_err(|status| Error::from_status("query", &status))?;
+            if self.add(page.ok_or_else(ended_early)?)? {
+                return Ok(());
+            }
+            credit = credit.saturating_sub(1);
+        }
+    }
+
+    /// Buffers a page as a batch of records. Returns whether it is the last page.
+    fn add(&mut self, page: SelectResponse) -> Result<bool> {
+        self.info.update(page.warnings);
+        if page.rows.is_empty() {
+            return Ok(page.end);
+        }
+        let mut batch = BatchEncoder::with_capacity(page.rows.iter().map(|row| row.len() + 8).sum());
+        for payload in &page.rows {
+            let view = RecordView { key: "", attributes: &[], kind: PayloadKind::HRecord, payload };
+            batch.push(&view, RecordLayout::of(&view));
+        }
+        // The rows are not stored records. Their ids only number them.
+        let id = |batch_index| api::RecordId { shard_id: 0, batch_id: self.rows, batch_index };
+        let record_ids = (0..batch.records()).map(id).collect();
+        let record = Some(batch.finish(api::CompressionType::None, None)?);
+        self.queue.push(0, ReceivedBatch::from_wire(api::ReceivedRecord { record_ids, record }, usize::MAX)?);
+        self.rows += page.rows.len() as u64;
+        Ok(page.end)
+    }
+
+    /// Describes a failure after the first page. The snapshot is lost, so the read cannot resume.
+    fn incomplete(&self, error: Error) -> Error {
+        let mut message = format!("the result is incomplete after {} rows; run the query again", self.rows);
+        // The details of a server's error are displayed after the message.
+        if error.extra().is_none() {
+            message = format!("{message}: {}", error.message());
+        }
+        error.with_operation("query").with_may_have_been_applied(false).with_message(message)
+    }
+}

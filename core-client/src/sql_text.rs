@@ -1,0 +1,68 @@
+//! Splits SQL text into tokens, as far as the client needs to classify a statement.
+
+use std::ops::Range;
+
+/// Whether a statement has no side effects.
+pub(crate) fn is_read(sql: &str) -> bool {
+    let (text, tokens) = without_comments(sql);
+    let first = tokens.first().and_then(|token| text.get(token.clone())).unwrap_or_default();
+    ["SELECT", "SHOW", "DESCRIBE", "DESC", "EXPLAIN"]
+        .iter()
+        .any(|keyword| first.eq_ignore_ascii_case(keyword))
+}
+
+/// Replaces comments with spaces, because servers parse them differently. Also returns the ranges of the
+/// words, quoted strings and symbols. Unterminated strings and comments are left to the server.
+pub(crate) fn without_comments(sql: &str) -> (String, Vec<Range<usize>>) {
+    let mut text = String::with_capacity(sql.len() + 1);
+    let mut tokens = Vec::new();
+    let mut rest = sql;
+    while let Some(first) = rest.chars().next() {
+        let (length, is_comment) = if rest.starts_with("//") || rest.starts_with("--") {
+            (rest.find('\n').unwrap_or(rest.len()), true)
+        } else if let Some(comment) = rest.strip_prefix("/*") {
+            comment.find("*/").map_or((rest.len(), false), |end| (end + 4, true))
+        } else if matches!(first, '\'' | '"' | '`') {
+            // A doubled quote ends one string and starts another.
+            let end = rest.char_indices().skip(1).find(|(_, other)| *other == first);
+            (end.map_or(rest.len(), |(end, _)| end + 1), false)
+        } else if is_of_word(first) {
+            (rest.find(|other| !is_of_word(other)).unwrap_or(rest.len()), false)
+        } else {
+            (first.len_utf8(), false)
+        };
+        let (part, behind) = rest.split_at(length);
+        let start = text.len();
+        if is_comment {
+            text.extend(part.chars().map(|letter| if letter == '\n' { '\n' } else { ' ' }));
+        } else {
+            text.push_str(part);
+            if !first.is_whitespace() {
+                tokens.push(start..text.len());
+            }
+        }
+        rest = behind;
+    }
+    (text, tokens)
+}
+
+fn is_of_word(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_keyword_decides_whether_a_statement_is_a_read() {
+        for sql in ["select 1", " /* INSERT */ SHOW STREAMS;", "-- x\nEXPLAIN SELECT a FROM s", "Describe s"]
+        {
+            assert!(is_read(sql), "{sql}");
+        }
+        for sql in ["", "INSERT INTO s SELECT a FROM t", "/* SELECT */ DROP STREAM s", "'SELECT'", "SELECTS"]
+        {
+            assert!(!is_read(sql), "{sql}");
+        }
+    }
+}
