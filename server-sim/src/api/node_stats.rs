@@ -75,7 +75,7 @@ fn streams(node: &NodeContext) -> Vec<StreamFigures> {
         }
     };
     let counted = node.stats.streams();
-    let all = counted.iter().map(|(id, stats)| figures(id.0, stats));
+    let all = counted.iter().map(|(id, stats)| statistics(id.0, stats));
     all.filter(|statistics| *statistics != StreamFigures { id: statistics.id, ..StreamFigures::default() })
         .collect()
 }
