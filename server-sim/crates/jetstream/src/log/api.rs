@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Timeout of one attempt of a request.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of one attempt, including the wait for a congested connection.
 const QUEUED_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Upper bound of a message's header size.
@@ -372,9 +372,9 @@ impl JetStreamApi {
         loop {
             let late = |_| Err(ApiFailure::Transient("no answer in time".into()));
             match timeout_at(deadline, self.api_once(what, request)).await.unwrap_or_else(late) {
-                Err(ApiFailure::Transient(reason)) => {
+                Err(failure) if failure.is_transient() => {
                     if back_off(&mut backoff, deadline).await.is_err() {
-                        return Err(ApiFailure::Transient(reason));
+                        return Err(failure);
                     }
                 }
                 outcome => return outcome,

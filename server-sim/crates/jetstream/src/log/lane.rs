@@ -6,6 +6,7 @@ use super::fences::{Fence, Fences};
 use super::frame_header::{FrameHeader, HEADER};
 use super::precondition::{LAST_SUBJECT_SEQUENCE, Precondition};
 use super::replica_status::ReplicaHealth;
+use super::responses::ApiFailure;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::HeaderMap;
 use bytes::Bytes;
@@ -145,7 +146,13 @@ impl Lane {
             for copies in (majority..=self.id.replicas).rev() {
                 let create = format!("STREAM.CREATE.{}", self.stream);
                 match self.jetstream.api_once(&create, &self.config(copies)).await {
-                    Err(failure) if failure.is_transient() => refused = Some(failure),
+                    Err(failure @ ApiFailure::TooFewServers(_)) => refused = Some(failure),
+                    // A timeout or an election says nothing about the number of servers. With fewer replicas, the lane
+                    // could lose its quorum with one server.
+                    Err(failure) if failure.is_transient() => {
+                        refused = Some(failure);
+                        break;
+                    }
                     // Either it was created, or the next step reports the error.
                     _ => return Ok(()),
                 }
@@ -272,8 +279,8 @@ impl Lane {
             headers.insert(LAST_SUBJECT_SEQUENCE, fence.seq.to_string());
             headers.insert(EXPECTED_SUBJECT, self.fence_subject(shard, fence.producer));
             // Nothing of the batch is stored without its last message.
-            let server_time = self.jetstream.publish_unacked(&barrier, headers).await;
-            server_time.map_err(|error| PublishError::NotSent(format!("{error:?}")))?;
+            let sent = self.jetstream.publish_unacked(&barrier, headers).await;
+            sent.map_err(|error| PublishError::NotSent(format!("{error:?}")))?;
         }
         add_batch_headers(&mut headers, fences.len() + 1);
         headers.insert("Nats-Batch-Commit", "1");

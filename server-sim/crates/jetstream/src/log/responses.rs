@@ -53,6 +53,8 @@ pub struct Response {
 pub enum ApiFailure {
     /// A retry may succeed.
     Transient(String),
+    /// Too few servers are available for the requested replicas. A retry may succeed when a server is back.
+    TooFewServers(String),
     /// The servers rejected the request with this error.
     Rejected(ApiError),
 }
@@ -67,10 +69,10 @@ pub fn parse_response(answer: &Message) -> Result<serde_json::Map<String, Value>
     };
     match answer.error {
         None => Ok(answer.rest),
-        // "No suitable peers" ends when an offline server is back.
-        Some(error) if error.is_transient() || error.err_code == NO_SUITABLE_PEERS => {
-            Err(ApiFailure::Transient(error.description))
+        Some(error) if error.err_code == NO_SUITABLE_PEERS => {
+            Err(ApiFailure::TooFewServers(error.description))
         }
+        Some(error) if error.is_transient() => Err(ApiFailure::Transient(error.description)),
         Some(error) => Err(ApiFailure::Rejected(error)),
     }
 }
@@ -78,7 +80,7 @@ pub fn parse_response(answer: &Message) -> Result<serde_json::Map<String, Value>
 impl ApiFailure {
     /// Whether a retry may succeed.
     pub fn is_transient(&self) -> bool {
-        matches!(self, ApiFailure::Transient(_))
+        matches!(self, ApiFailure::Transient(_) | ApiFailure::TooFewServers(_))
     }
 
     /// Whether there is no such message.
@@ -93,7 +95,7 @@ impl ApiFailure {
 
     pub fn into_error(self, what: &str) -> StoreError {
         match self {
-            ApiFailure::Transient(reason) => unreachable(what, &reason),
+            ApiFailure::Transient(reason) | ApiFailure::TooFewServers(reason) => unreachable(what, &reason),
             ApiFailure::Rejected(error) if error.is_full() => StoreError::DiskFull(error.description),
             ApiFailure::Rejected(error) => StoreError::Io(format!("{what}: JetStream refuses: {error}")),
         }
@@ -103,7 +105,7 @@ impl ApiFailure {
 impl std::fmt::Display for ApiFailure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            ApiFailure::Transient(reason) => f.write_str(reason),
+            ApiFailure::Transient(reason) | ApiFailure::TooFewServers(reason) => f.write_str(reason),
             ApiFailure::Rejected(error) => error.fmt(f),
         }
     }

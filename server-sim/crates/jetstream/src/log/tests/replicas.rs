@@ -1,9 +1,11 @@
 //! Tests of replicas that are missing because a server is down.
 
+use super::super::api::ATTEMPT_TIMEOUT;
 use super::super::lsn;
 use super::*;
+use futures::StreamExt as _;
 use hstream_store::{MissingReplicas, ShardId};
-use serde_json::json;
+use serde_json::{Value, json};
 
 async fn three(further: String) -> (Nats, World) {
     let nats =
@@ -26,6 +28,8 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
     let only = nats.only_peer_of(&lane.stream).await.unwrap();
     eventually("the servers are known", SOON, || async { lane.has_been_seen().then_some(()) }).await;
     assert_eq!(log.missing_copies(), []);
+    // NATS does not count the vote of a replica that has not received anything yet.
+    nats.ready().await.unwrap();
     nats.kill(only).unwrap();
     let servers = vec![format!("peer-{only}")];
     let missing = |shard, wanted, is_reachable| MissingReplicas {
@@ -85,6 +89,33 @@ async fn shards_are_created_with_fewer_copies_if_there_are_fewer_servers() {
     let missing = MissingReplicas { shards: vec![1], wanted: 3, is_reachable: true, servers: Vec::new() };
     eventually("it is told", SOON, || async { (log.missing_copies() == [missing.clone()]).then_some(()) })
         .await;
+}
+
+/// A lane with two replicas has no quorum after the loss of either server.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_timeout_does_not_reduce_the_replicas_of_a_new_lane() {
+    let (nats, mut world) = three(String::new()).await;
+    // The connection must outlast the pause.
+    world.ping = SOON;
+    world.settings.timeout = SOON;
+    let log = world.node().await;
+    let client = log.engine.jetstream.client();
+    let mut requests = client.subscribe("$JS.API.STREAM.CREATE.*").await.unwrap();
+    (0..3).for_each(|peer| nats.pause(peer).unwrap());
+    let resume = async {
+        tokio::time::sleep(ATTEMPT_TIMEOUT + Duration::from_secs(1)).await;
+        (0..3).for_each(|peer| nats.resume(peer).unwrap());
+    };
+    let shards = [copied(1)];
+    let (created, ()) = tokio::join!(log.create_shards(&shards), resume);
+    created.unwrap();
+    // NATS handles the queued requests concurrently, so any of them may create the stream.
+    requests.unsubscribe().await.unwrap();
+    let replicas = requests.map(|request| {
+        serde_json::from_slice::<Value>(&request.payload).unwrap()["num_replicas"].as_u64().unwrap()
+    });
+    let replicas: Vec<u64> = replicas.collect().await;
+    assert!(replicas.len() > 1 && replicas.iter().all(|count| *count == 3), "{replicas:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
