@@ -238,6 +238,8 @@ async fn a_node_that_starts_without_one_peer_serves_what_the_others_have() {
     let (single, consumer) = consumed(&mut client).await;
     consumer.finish().await;
     let peer = nats.only_peer_of(&format!("loss_log_r1_{}", single % 8)).await.unwrap();
+    // NATS does not count the vote of a replica that has not received anything yet.
+    nats.ready().await.unwrap();
     server.kill().unwrap();
     nats.kill(peer).unwrap();
 

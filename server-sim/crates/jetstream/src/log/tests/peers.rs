@@ -241,6 +241,8 @@ async fn a_node_starts_without_the_only_server_that_has_some_shards() {
     let kept = before.append(1, batch("kept")).await.unwrap();
     let lane = before.engine.directory.find(1).unwrap().lane.clone();
     let only = nats.only_peer_of(&lane.stream).await.unwrap();
+    // NATS does not count the vote of a replica that has not received anything yet.
+    nats.ready().await.unwrap();
     nats.kill(only).unwrap();
     let others = (0..3).filter(|peer| *peer != only).map(|peer| nats.urls()[peer].clone()).collect();
     let node = eventually("the copied shards have a leader", SOON, || async {
