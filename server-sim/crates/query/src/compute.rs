@@ -2,9 +2,8 @@
 
 use crate::dead_letters::dead_letter;
 use crate::engine::{Operator, Output, RowError, Rows, SqlError, Step};
-use crate::failure::Failure;
-use hstream_records::decoder::Unpacked;
-use hstream_store::{ShardId, StoredBatch};
+use crate::failure::{Failure, engine_failure};
+use crate::input::{Slice, StepInput};
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
@@ -24,46 +23,39 @@ pub(crate) struct Computed {
     pub dead_letters: Vec<Output>,
 }
 
-/// Runs one step of an operator. Each batch comes with the index of its source stream. A query with a dead-letter stream also
-/// passes its name.
+/// Runs one step of an operator. A query with a dead-letter stream also passes its name.
 ///
 /// # Errors
 /// [`Failure::Engine`]. The operator is lost in that case.
 pub(crate) async fn compute(
     mut operator: Box<dyn Operator>,
-    batches: Vec<(usize, ShardId, StoredBatch)>,
-    watermark_ms: u64,
-    puts_aside: Option<Arc<str>>,
+    input: StepInput,
+    dead_letter_query: Option<Arc<str>>,
 ) -> Result<Computed, Failure> {
     run_blocking(move || {
-        let mut dropped = Vec::new();
-        let unpacked: Vec<_> = batches
-            .iter()
-            .filter_map(|(source, shard, batch)| match Unpacked::open(batch) {
-                Ok(unpacked) => Some((*source, *shard, batch, unpacked)),
-                Err(why) => {
-                    let place = |index| Some((*shard, batch.lsn, index));
-                    let row =
-                        |index| RowError { reason: "unreadable", place: place(index), why: why.clone() };
-                    dropped.extend((0..batch.records).map(row));
-                    None
+        let (mut rows, mut unreadable) = (Vec::with_capacity(input.slices.len()), Vec::new());
+        for Slice { source, fetched, records } in &input.slices {
+            let (source, shard, lsn, time_ms) =
+                (*source, fetched.shard, fetched.batch.lsn, fetched.batch.time_ms);
+            match fetched.unpacked() {
+                Ok(unpacked) => {
+                    let (first, range) = (records.start, records.start as usize..records.end as usize);
+                    let records = unpacked.records().get(range).unwrap_or_default();
+                    rows.push(Rows { source, shard, lsn, time_ms, first, records });
                 }
-            })
-            .collect();
-        let rows = unpacked.iter().map(|(source, shard, batch, unpacked)| Rows {
-            source: *source,
-            shard: *shard,
-            lsn: batch.lsn,
-            time_ms: batch.time_ms,
-            first: 0,
-            records: unpacked.records(),
-        });
-        let rows: Vec<Rows<'_>> = rows.collect();
+                Err(why) => unreadable.extend(records.clone().map(|index| RowError {
+                    reason: "unreadable",
+                    place: Some((shard, lsn, index)),
+                    why: why.clone(),
+                })),
+            }
+        }
         let read = rows.iter().map(|rows| rows.records.len() as u64).sum();
-        let mut step = operator.step(&rows, watermark_ms)?;
-        step.dropped.extend(dropped);
+        operator.observe_shards(&input.shards);
+        let mut step = operator.step(&rows, input.watermark_ms)?;
+        step.dropped.extend(unreadable);
         let dead_letters =
-            puts_aside.map_or_else(Vec::new, |query| dead_letter(&query, &step.dropped, &rows));
+            dead_letter_query.map_or_else(Vec::new, |query| dead_letter(&query, &step.dropped, &rows));
         Ok::<_, SqlError>(Computed { operator, read, step, dead_letters })
     })
     .await
@@ -71,15 +63,16 @@ pub(crate) async fn compute(
 
 /// Runs engine code on the blocking thread pool, once a permit is available.
 pub(crate) async fn run_blocking<T: Send + 'static>(
-    operator: impl FnOnce() -> Result<T, SqlError> + Send + 'static,
+    work: impl FnOnce() -> Result<T, SqlError> + Send + 'static,
 ) -> Result<T, Failure> {
     // The semaphore is never closed.
-    let turn = COMPUTE_PERMITS.acquire().await.ok();
-    let done = tokio::task::spawn_blocking(operator).await;
-    drop(turn);
-    Ok(done.map_err(|error| broken(&format!("the engine has failed: {error}")))??)
+    let permit = COMPUTE_PERMITS.acquire().await.ok();
+    let done = tokio::task::spawn_blocking(work).await;
+    drop(permit);
+    Ok(done.map_err(|error| engine_failure(format!("the engine has failed: {error}")))??)
 }
 
-pub(crate) fn broken(text: &str) -> Failure {
-    Failure::Engine(SqlError { class: "Codegen", at: None, text: text.to_owned() })
+/// The error for an operator that was lost with a cancelled step.
+pub(crate) fn step_cancelled() -> Failure {
+    engine_failure("an earlier step was cancelled".to_owned())
 }

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
+use prost::Message as _;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -170,6 +172,53 @@ pub trait RowSet: Send + fmt::Debug {
     fn held_bytes(&self) -> usize;
 }
 
+/// The snapshot of an operator that implements only [`Operator::select`].
+#[derive(Debug)]
+struct EncodedRows {
+    columns: Vec<String>,
+    rows: std::vec::IntoIter<Bytes>,
+    bytes: usize,
+}
+
+impl EncodedRows {
+    fn boxed(rows: Vec<Bytes>, max_bytes: usize) -> Result<Box<dyn RowSet>, SqlError> {
+        let bytes = rows.iter().map(Bytes::len).sum();
+        if bytes > max_bytes {
+            let text =
+                format!("the result has {bytes} bytes, and the limit is {max_bytes}; select fewer rows");
+            return Err(SqlError { class: "Codegen", at: None, text });
+        }
+        let decoded = rows.iter().filter_map(|row| prost_types::Struct::decode(row.clone()).ok());
+        let columns: BTreeSet<String> = decoded.flat_map(|row| row.fields.into_keys()).collect();
+        Ok(Box::new(EncodedRows { columns: columns.into_iter().collect(), rows: rows.into_iter(), bytes }))
+    }
+}
+
+impl RowSet for EncodedRows {
+    fn columns(&self) -> &[String] {
+        &self.columns
+    }
+
+    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        while (page.is_empty() || bytes < max_bytes)
+            && let Some(row) = self.rows.next()
+        {
+            bytes += row.len();
+            page.push(row);
+        }
+        page
+    }
+
+    fn failures(&self) -> Vec<(&'static str, u64, String)> {
+        Vec::new()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
 /// A running query.
 ///
 /// An operator is deterministic: it has no access to storage or wall time, so the same rows and watermarks give the same results.
@@ -219,15 +268,11 @@ pub trait Operator: Send {
     /// As [`Operator::select`]. The snapshot would take more than `max_bytes`.
     fn snapshot(
         &self,
-        _select: &Query,
+        select: &Query,
         _context: &Context,
-        _max_bytes: usize,
+        max_bytes: usize,
     ) -> Result<Box<dyn RowSet>, SqlError> {
-        Err(SqlError {
-            class: "Codegen",
-            at: None,
-            text: "only a view can be read without EMIT CHANGES".to_owned(),
-        })
+        EncodedRows::boxed(self.select(select)?, max_bytes)
     }
 
     /// Tells the operator about its source shards. The runtime calls this before each step.

@@ -1,5 +1,6 @@
 //! Errors that end a query run.
 
+use crate::engine::SqlError;
 use hstream_store::{ShardId, StoreError};
 
 /// The reason why a run ended. No failure loses or duplicates a result.
@@ -22,8 +23,13 @@ pub enum Failure {
     NoSource(ShardId),
     /// The engine cannot continue.
     #[error("{0}")]
-    Engine(#[from] crate::engine::SqlError),
+    Engine(#[from] SqlError),
     /// The store failed. A new run can resume the query.
     #[error("{0}")]
     Store(#[from] StoreError),
+}
+
+/// A failure of the engine that has no position in a statement.
+pub(crate) fn engine_failure(text: String) -> Failure {
+    Failure::Engine(SqlError { class: "Codegen", at: None, text })
 }

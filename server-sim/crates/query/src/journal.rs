@@ -3,7 +3,7 @@
 //! An entry holds changes to the [state table](super::state_table) and the results that they produce. It is durable before it
 //! takes effect. An entry larger than a batch is split into pieces. Replay ignores an entry whose last piece is missing.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, engine_failure};
 use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
 use hstream_store::{
@@ -19,6 +19,8 @@ use std::sync::Arc;
 const MAX_UNCOMPRESSED_BYTES: usize = 4096;
 /// Maximum size of an entry's content.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
+/// Entries below this size may be merged with their successor.
+const MAX_MERGED_BYTES: usize = 64 << 10;
 /// Encoding overhead of one piece.
 const PIECE_OVERHEAD_BYTES: usize = 64;
 /// Limits of one read during replay.
@@ -40,6 +42,12 @@ pub(crate) struct Entry {
     pub renumbered: Vec<u64>,
     #[prost(message, repeated, tag = "5")]
     pub results: Vec<ResultBatch>,
+}
+
+impl Entry {
+    pub fn is_small(&self) -> bool {
+        self.encoded_len() < MAX_MERGED_BYTES
+    }
 }
 
 /// A change to one table entry.
@@ -82,6 +90,22 @@ struct Piece {
     content: Bytes,
 }
 
+/// The progress of a replay.
+#[derive(Debug)]
+pub(crate) struct Replay {
+    next: Lsn,
+    up_to: Lsn,
+    /// The pieces of an incomplete entry, and the LSN of the first.
+    pieces: Vec<Bytes>,
+    begun: Lsn,
+}
+
+impl Replay {
+    pub fn is_complete(&self) -> bool {
+        self.next > self.up_to
+    }
+}
+
 /// One run's handle to the journal.
 #[derive(Debug)]
 pub(crate) struct Journal {
@@ -90,7 +114,7 @@ pub(crate) struct Journal {
     /// The query id and run number. The store rejects appends from earlier runs.
     stamp: ProducerStamp,
     /// Maximum batch size in bytes.
-    most: usize,
+    max_bytes: usize,
     stats: QueryStats,
     /// LSN and size of each untrimmed batch.
     lengths: VecDeque<(Lsn, usize)>,
@@ -107,24 +131,29 @@ impl Journal {
         shard: ShardId,
         query: u128,
         run: u32,
-        most: usize,
+        max_bytes: usize,
         stats: QueryStats,
     ) -> Journal {
-        let (stamp, most) = (
+        let (stamp, max_bytes) = (
             ProducerStamp { id: query, epoch: run, sequence: 0 },
-            most.saturating_sub(PIECE_OVERHEAD_BYTES).max(PIECE_OVERHEAD_BYTES),
+            max_bytes.saturating_sub(PIECE_OVERHEAD_BYTES).max(PIECE_OVERHEAD_BYTES),
         );
         Journal {
             log,
             shard,
             stamp,
-            most,
+            max_bytes,
             stats,
             lengths: VecDeque::new(),
             len: 0,
             entries: VecDeque::new(),
             changes: 0,
         }
+    }
+
+    /// Creates a handle that only replays.
+    pub fn read_only(log: Arc<dyn LogStore>, shard: ShardId) -> Journal {
+        Journal::new(log, shard, 0, 0, 0, QueryStats::default())
     }
 
     /// Size of the journal in bytes.
@@ -153,11 +182,11 @@ impl Journal {
     /// [`Failure::Lost`] if a newer run has started, or a store error. The entry may have been written in either case.
     pub async fn append(&mut self, entry: &Entry) -> Result<Lsn, Failure> {
         let (content, compressed) = pack(entry)?;
-        let of = content.len().div_ceil(self.most).max(1) as u32;
+        let of = content.len().div_ceil(self.max_bytes).max(1) as u32;
         let mut first = None;
         for index in 0..of {
-            let start = index as usize * self.most;
-            let piece = content.slice(start..content.len().min(start + self.most));
+            let start = index as usize * self.max_bytes;
+            let piece = content.slice(start..content.len().min(start + self.max_bytes));
             let piece = Piece { index, of, compressed, content: piece };
             let bytes = Bytes::from(piece.encode_to_vec());
             let len = bytes.len();
@@ -194,38 +223,52 @@ impl Journal {
     /// # Errors
     /// [`Failure::Damaged`] if part of the journal is lost.
     pub async fn replay(&mut self, up_to: Lsn, mut each: impl FnMut(Lsn, Entry)) -> Result<(), Failure> {
-        let mut next = self.log.trim_point(self.shard)?;
-        let mut pieces: Vec<Bytes> = Vec::new();
-        let mut begun = next;
+        let mut replay = self.begin_replay(up_to)?;
+        while !replay.is_complete() {
+            self.continue_replay(&mut replay, &mut each).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a replay at the trim point.
+    pub fn begin_replay(&mut self, up_to: Lsn) -> Result<Replay, Failure> {
+        let next = self.log.trim_point(self.shard)?;
         (self.lengths, self.len) = (VecDeque::new(), 0);
         (self.entries, self.changes) = (VecDeque::new(), 0);
-        while next <= up_to {
-            let chunk = self.log.read(self.shard, next, READ_LIMITS).await?;
-            if chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
-                return Err(Failure::Damaged("a part of it is lost".to_owned()));
+        Ok(Replay { next, up_to, pieces: Vec::new(), begun: next })
+    }
+
+    /// Replays the entries that one read from the store completes.
+    pub async fn continue_replay(
+        &mut self,
+        Replay { next, up_to, pieces, begun }: &mut Replay,
+        mut each: impl FnMut(Lsn, Entry),
+    ) -> Result<(), Failure> {
+        let chunk = self.log.read(self.shard, *next, READ_LIMITS).await?;
+        if chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
+            return Err(Failure::Damaged("a part of it is lost".to_owned()));
+        }
+        if chunk.next <= *next {
+            return Err(Failure::Damaged("it ends before its last entry".to_owned()));
+        }
+        *next = chunk.next;
+        for batch in chunk.batches.into_iter().filter(|batch| batch.lsn <= *up_to) {
+            self.lengths.push_back((batch.lsn, batch.bytes.len()));
+            self.len += batch.bytes.len();
+            let Piece { index, of, compressed, content } = Piece::decode(batch.bytes).map_err(damaged)?;
+            if index == 0 {
+                pieces.clear();
+                *begun = batch.lsn;
             }
-            if chunk.next <= next {
-                return Err(Failure::Damaged("it ends before its last entry".to_owned()));
+            // The beginning of an entry may have been trimmed.
+            if index as usize != pieces.len() {
+                continue;
             }
-            next = chunk.next;
-            for batch in chunk.batches.into_iter().filter(|batch| batch.lsn <= up_to) {
-                self.lengths.push_back((batch.lsn, batch.bytes.len()));
-                self.len += batch.bytes.len();
-                let Piece { index, of, compressed, content } = Piece::decode(batch.bytes).map_err(damaged)?;
-                if index == 0 {
-                    pieces.clear();
-                    begun = batch.lsn;
-                }
-                // The beginning of an entry may have been trimmed.
-                if index as usize != pieces.len() {
-                    continue;
-                }
-                pieces.push(content);
-                if index + 1 == of {
-                    let entry = unpack(std::mem::take(&mut pieces), compressed)?;
-                    self.count(begun, &entry);
-                    each(begun, entry);
-                }
+            pieces.push(content);
+            if index + 1 == of {
+                let entry = unpack(std::mem::take(pieces), compressed)?;
+                self.count(*begun, &entry);
+                each(*begun, entry);
             }
         }
         Ok(())
@@ -253,6 +296,13 @@ fn pack(entry: &Entry) -> Result<(Bytes, bool), Failure> {
     let content = Bytes::from(entry.encode_to_vec());
     if content.len() <= MAX_UNCOMPRESSED_BYTES {
         return Ok((content, false));
+    }
+    // Replay would refuse the entry.
+    if content.len() > MAX_ENTRY_BYTES {
+        let bytes = content.len();
+        return Err(engine_failure(format!(
+            "one step produced {bytes} bytes; the limit is {MAX_ENTRY_BYTES}"
+        )));
     }
     Ok((compress(CompressionType::Zstd, None, content).map_err(damaged)?, true))
 }

@@ -86,7 +86,7 @@ pub(crate) struct Results {
     /// The shards of the dead-letter stream.
     dead_letters: Shards,
     /// Maximum size of a stored batch in bytes.
-    most: usize,
+    max_bytes: usize,
     lanes: BTreeMap<ShardId, ResultWriter>,
     stats: QueryStats,
 }
@@ -96,10 +96,10 @@ impl Results {
         log: Arc<dyn LogStore>,
         query: u128,
         (shards, dead_letters): (Shards, Shards),
-        most: usize,
+        max_bytes: usize,
         stats: QueryStats,
     ) -> Results {
-        Results { log, query, shards, dead_letters, most, lanes: BTreeMap::new(), stats }
+        Results { log, query, shards, dead_letters, max_bytes, lanes: BTreeMap::new(), stats }
     }
 
     /// Builds stamped batches and the matching journal changes. Also returns the results that are too large for a batch.
@@ -114,9 +114,9 @@ impl Results {
         };
         let (mut ready, mut too_large) = (Vec::new(), Vec::new());
         let mut growing: BTreeMap<ShardId, Batch> = BTreeMap::new();
-        let most = self.most.saturating_sub(BATCH_OVERHEAD_BYTES);
+        let max_bytes = self.max_bytes.saturating_sub(BATCH_OVERHEAD_BYTES);
         for output in outputs {
-            let place = match &shards[..] {
+            let index = match &shards[..] {
                 // A single shard covers every key.
                 [_] => 0,
                 shards => {
@@ -124,15 +124,15 @@ impl Results {
                     shards.partition_point(|(end, _)| *end < point)
                 }
             };
-            let Some((_, shard)) = shards.get(place) else { continue };
+            let Some((_, shard)) = shards.get(index) else { continue };
             let record = output.record.as_ref();
             let len = added_len(&record);
-            if Batch::len_alone(len) > most {
+            if Batch::len_alone(len) > max_bytes {
                 too_large.push(output);
                 continue;
             }
             let batch = growing.entry(*shard).or_default();
-            if !batch.has_room(len, most) {
+            if !batch.has_room(len, max_bytes) {
                 ready.push((*shard, std::mem::take(batch)));
             }
             batch.push(&record);

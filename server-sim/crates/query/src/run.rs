@@ -1,19 +1,19 @@
 //! One run of a query. It resumes where the previous run stopped and writes each result exactly once.
 
-use crate::compute::{Computed, broken, compute, run_blocking};
-use crate::engine::{Operator, Output, Query, RowError, SqlError, Step};
+use crate::compute::{Computed, compute, run_blocking, step_cancelled};
+use crate::counters;
+use crate::engine::{Operator, Output, RowError, Step};
 use crate::failure::Failure;
+use crate::input::Input;
 use crate::journal::{Change, Entry, Journal};
 use crate::quiesce::QuiesceGate;
-use crate::restore::RestoreBuffer;
+use crate::recovery::{Recovered, recover};
 use crate::results::{Kind, Results, Shards};
-use crate::state_table::{KeyKind, PARTS, StateTable};
-use crate::status::{DroppedRows, QueryStats};
-use crate::watermark::{IDLE_LAG_MS, Watermark};
+use crate::state_table::{KeyKind, StateTable};
+use crate::status::QueryStats;
 use bytes::Bytes;
 use futures::future::join;
-use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoredBatch, now_ms};
-use prost::Message as _;
+use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoredBatch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,11 @@ const REWRITE_BYTES: usize = 256 << 10;
 const TRIM_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
 /// Delay before journalling positions that produced no results. Reading those rows again is harmless.
 const POSITION_WRITE_DELAY: Duration = Duration::from_secs(1);
+/// The steps of one stored batch share a journal entry up to this size. Beyond it, the journal records a position within the batch.
+const MAX_SHARED_ENTRY_BYTES: usize = if cfg!(test) { 128 } else { 32 << 20 };
+/// While a position is within a batch, the table has this invalid producer state for shard 0, which does not exist. Release
+/// `bcdba41e` ignores [`KeyKind::Offset`] and would count rows twice. This entry makes it abort the query instead.
+const OFFSET_GUARD: (ShardId, &[u8]) = (0, &[0xff]);
 
 /// The parameters of a run.
 #[derive(Debug)]
@@ -64,29 +69,6 @@ pub struct DeadLetters {
     pub shards: Shards,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Totals {
-    #[prost(uint64, tag = "1")]
-    read: u64,
-    #[prost(uint64, tag = "2")]
-    written: u64,
-}
-
-/// Stored form of [`DroppedRows`]. Shard 0 means that the last error did not belong to a single record.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Losses {
-    #[prost(uint64, tag = "1")]
-    rows: u64,
-    #[prost(uint64, tag = "2")]
-    shard: u64,
-    #[prost(uint64, tag = "3")]
-    batch: u64,
-    #[prost(uint32, tag = "4")]
-    index: u32,
-    #[prost(string, tag = "5")]
-    why: String,
-}
-
 /// Changes by key. `None` deletes the entry.
 type Pending = BTreeMap<Bytes, Option<Bytes>>;
 
@@ -97,12 +79,10 @@ pub struct Run {
     table: StateTable,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
-    sources: BTreeMap<ShardId, (Lsn, usize)>,
-    log: Arc<dyn LogStore>,
-    watermark: Watermark,
+    input: Input,
     stats: QueryStats,
     /// The name of the query, if it has a dead-letter stream.
-    puts_aside: Option<Arc<str>>,
+    dead_letter_query: Option<Arc<str>>,
     quiesce: QuiesceGate,
     /// LSN of the latest full rewrite of each table part.
     parts: Vec<Lsn>,
@@ -127,56 +107,41 @@ impl Run {
     /// # Errors
     /// See [`Failure`].
     pub async fn begin(start: RunStart, operator: Box<dyn Operator>) -> Result<Run, Failure> {
-        let RunStart { log, query, number, journal, mut sources, results, .. } = start;
+        let RunStart { log, query, number, journal, sources, results, .. } = start;
         let RunStart { dead_letters, max_batch_bytes, figures: stats, standstill: quiesce, .. } = start;
-        let (puts_aside, dead_letters) =
+        let (dead_letter_query, dead_letters) =
             dead_letters.map(|DeadLetters { query, shards }| (query, shards)).unzip();
         let mut journal = Journal::new(log.clone(), journal, query, number, max_batch_bytes, stats.clone());
         let into = (results, dead_letters.unwrap_or_default());
         let mut results = Results::new(log.clone(), query, into, max_batch_bytes, stats.clone());
         let opening = journal.append(&Entry { opening: true, ..Entry::default() }).await?;
-        let (mut table, mut parts) = (StateTable::default(), vec![FIRST_LSN; PARTS as usize]);
-        let mut states = RestoreBuffer::default();
-        journal
-            .replay(opening, |lsn, entry| {
-                for part in &entry.parts {
-                    table.clear(*part);
-                    states.clear(*part);
-                    parts.get_mut(*part as usize).into_iter().for_each(|at| *at = lsn);
-                }
-                for Change { key, value } in entry.changes {
-                    match KeyKind::State.of(&key) {
-                        Some(key) => states.set(key, value.as_deref()),
-                        // A slice would keep the whole entry in memory.
-                        None => table
-                            .set(Bytes::copy_from_slice(&key), value.as_deref().map(Bytes::copy_from_slice)),
-                    }
-                }
-                results.replay(lsn, &entry.renumbered, entry.results);
-            })
-            .await?;
-        results.restore(table.about(KeyKind::Results))?;
-        let (operator, forgotten, counts) = restore(operator, states).await?;
-        let since = (!forgotten.is_empty()).then(Instant::now);
-        let pending = (forgotten, since);
-        let watermark = table
-            .get(&KeyKind::Clock.key(&[]))
-            .and_then(|time| Some(u64::from_be_bytes(time[..].try_into().ok()?)));
-        for (shard, (next, _)) in &mut sources {
-            if let Some(stored) = table.get(&KeyKind::Position.shard(*shard)) {
-                *next = <[u8; 8]>::try_from(&stored[..]).map_or(*next, Lsn::from_be_bytes);
-            }
+        let replay = |lsn, renumbered: &[ShardId], batches| results.replay(lsn, renumbered, batches);
+        let Recovered { table, operator, obsolete, parts, counts } =
+            recover(&mut journal, opening, operator, replay).await?;
+        let guard = KeyKind::Results.shard(OFFSET_GUARD.0);
+        results.restore(table.about(KeyKind::Results).filter(|(key, _)| **key != guard))?;
+        let since = (!obsolete.is_empty()).then(Instant::now);
+        let pending = (obsolete.into_iter().map(|key| (key, None)).collect(), since);
+        let number = |key: Bytes| Some(u64::from_be_bytes(table.get(&key)?[..].try_into().ok()?));
+        let mut input = Input::new(log, sources, number(KeyKind::Clock.key(&[])).unwrap_or(0));
+        for (shard, position) in input.positions_mut() {
+            position.batch = number(KeyKind::Position.shard(*shard)).unwrap_or(position.batch);
+            position.offset = number(KeyKind::Offset.shard(*shard)).map_or(0, |offset| offset as u32);
+        }
+        {
+            let mut status = stats.status();
+            status.positions = input.next_batches().collect();
+            status.held_bytes = table.bytes() + operator.held_bytes();
+            counters::restore(&mut status, &table);
         }
         let mut run = Run {
             journal,
             results,
             table,
             operator: Some(operator),
-            sources,
-            log,
-            watermark: Watermark::from(watermark.unwrap_or(0)),
+            input,
             stats,
-            puts_aside,
+            dead_letter_query,
             quiesce,
             parts,
             counts,
@@ -184,33 +149,35 @@ impl Run {
             trimmed_at: opening,
             pending,
         };
-        run.tell();
         run.send().await?;
         Ok(run)
     }
 
     /// Returns the next LSN to read from each source shard.
     pub fn positions(&self) -> impl Iterator<Item = (ShardId, Lsn)> {
-        self.sources.iter().map(|(shard, (next, _))| (*shard, *next))
+        self.input.next_batches()
     }
 
     /// Returns whether the run has processed this batch.
     pub fn has_read(&self, shard: ShardId, lsn: Lsn) -> bool {
-        self.sources.get(&shard).is_none_or(|(next, _)| *next > lsn)
+        self.input.positions().get(&shard).is_none_or(|next| next.batch > lsn)
     }
 
-    fn time(&mut self) -> u64 {
-        self.watermark.read(&*self.log, self.sources.iter().map(|(shard, (next, _))| (*shard, *next)))
+    pub(crate) fn input(&mut self) -> &mut Input {
+        &mut self.input
     }
 
     /// When the operator next needs a step even without rows.
     pub(crate) fn due(&mut self) -> Option<Instant> {
-        let due = self.operator.as_ref()?.due_ms()?;
-        if due <= self.time() {
-            return Some(Instant::now());
-        }
-        let wait = due.saturating_add(IDLE_LAG_MS).saturating_sub(now_ms()).max(1);
-        Some(Instant::now() + Duration::from_millis(wait))
+        Some(self.input.reaches(self.operator.as_ref()?.due_ms()?))
+    }
+
+    pub(crate) fn is_due(&mut self) -> bool {
+        self.due().is_some_and(|due| due <= Instant::now())
+    }
+
+    pub(crate) fn is_finished(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.is_finished())
     }
 
     /// Minimum interval between steps.
@@ -218,21 +185,21 @@ impl Run {
         self.operator.as_ref().map_or(Duration::ZERO, |operator| operator.pace())
     }
 
-    /// Reads the current rows of a view.
+    /// Calls `read` with the operator, on the blocking thread pool.
     ///
     /// # Errors
     /// The engine has failed and the run cannot continue.
-    pub(crate) async fn select(&mut self, select: Query) -> Result<Result<Vec<Bytes>, SqlError>, Failure> {
-        let Some(operator) = self.operator.take() else {
-            return Err(broken("an earlier step was cancelled"));
-        };
-        let (operator, rows) = run_blocking(move || {
-            let rows = operator.select(&select);
-            Ok((operator, rows))
-        })
-        .await?;
-        self.operator = Some(operator);
-        Ok(rows)
+    pub(crate) async fn inspect(
+        &mut self,
+        read: impl FnOnce(&dyn Operator) + Send + 'static,
+    ) -> Result<(), Failure> {
+        let operator = self.operator.take().ok_or_else(step_cancelled)?;
+        let inspected = run_blocking(move || {
+            read(&*operator);
+            Ok(operator)
+        });
+        self.operator = Some(inspected.await?);
+        Ok(())
     }
 
     /// Processes batches. When this returns, their results are journalled and will be written even after a crash.
@@ -240,55 +207,65 @@ impl Run {
     /// # Errors
     /// See [`Failure`].
     pub async fn step(&mut self, batches: Vec<(ShardId, StoredBatch)>) -> Result<(), Failure> {
-        let batches: Vec<_> = batches
-            .into_iter()
-            .filter_map(|(shard, batch)| {
-                let (next, source) = self.sources.get_mut(&shard).filter(|(next, _)| batch.lsn >= *next)?;
-                *next = batch.lsn + 1;
-                Some((*source, shard, batch))
-            })
-            .collect();
-        let positions: BTreeSet<ShardId> = batches.iter().map(|(_, shard, _)| *shard).collect();
-        batches.iter().for_each(|(_, shard, batch)| self.watermark.note(*shard, batch.time_ms));
-        let watermark_ms = self.time();
-        let Some(operator) = self.operator.take() else {
-            return Err(broken("an earlier step was cancelled"));
-        };
-        let computed = compute(operator, batches, watermark_ms, self.puts_aside.clone()).await?;
+        batches.into_iter().for_each(|(shard, batch)| self.input.push(shard, batch));
+        self.advance().await?;
+        while self.input.has_batches() && !self.is_finished() {
+            self.advance().await?;
+        }
+        Ok(())
+    }
+
+    /// Processes the next rows of the input, if there are any, and journals the outcome as one entry.
+    pub(crate) async fn advance(&mut self) -> Result<(), Failure> {
+        let mut entry = Entry::default();
+        let mut bytes = self.add_step(&mut entry).await?;
+        while self.input.is_within_batch() && bytes < MAX_SHARED_ENTRY_BYTES && !self.is_finished() {
+            bytes += self.add_step(&mut entry).await?;
+        }
+        if entry.results.is_empty() && entry.changes.is_empty() {
+            return self.rest().await.map(drop);
+        }
+        self.write(entry).await
+    }
+
+    /// Runs one step of the operator and adds its outcome to `entry`. Returns the number of added bytes.
+    async fn add_step(&mut self, entry: &mut Entry) -> Result<usize, Failure> {
+        let operator = self.operator.take().ok_or_else(step_cancelled)?;
+        let input = self.input.take(operator.max_step_rows());
+        let shards: BTreeSet<ShardId> = input.slices.iter().map(|slice| slice.fetched.shard).collect();
+        let watermark_ms = input.watermark_ms;
+        let computed = compute(operator, input, self.dead_letter_query.clone()).await?;
         let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
             computed;
         self.operator = Some(operator);
-        let (mut batches, mut sent, too_large) = self.results.prepare(Kind::Results, results);
-        dropped.extend(too_large.iter().map(too_large_result));
-        let written: u64 = batches.iter().map(|batch| u64::from(batch.records)).sum();
-        let (aside, sent_aside, too_large) = self.results.prepare(Kind::DeadLetters, dead_letters);
-        dropped.extend(too_large.iter().map(too_large_result));
-        batches.extend(aside);
-        sent.extend(sent_aside);
-        let mut entry = Entry { results: batches, changes: sent, ..Entry::default() };
-        entry
-            .changes
-            .extend(changes.into_iter().map(|(key, value)| Change { key: KeyKind::State.key(&key), value }));
-        let is_needed = !entry.results.is_empty() || !entry.changes.is_empty();
-        if is_needed {
-            self.pend(KeyKind::Clock.key(&[]), Bytes::copy_from_slice(&watermark_ms.to_be_bytes()));
+        let (mut bytes, mut written) = (0, 0);
+        for (kind, outputs) in [(Kind::Results, results), (Kind::DeadLetters, dead_letters)] {
+            let (batches, sent, too_large) = self.results.prepare(kind, outputs);
+            dropped.extend(too_large.iter().map(too_large_result));
+            if matches!(kind, Kind::Results) {
+                written = batches.iter().map(|batch| u64::from(batch.records)).sum();
+            }
+            bytes += batches.iter().map(|batch| batch.batch.len()).sum::<usize>();
+            entry.results.extend(batches);
+            entry.changes.extend(sent);
         }
-        for shard in positions {
-            let next = self.sources.get(&shard).map_or(FIRST_LSN, |(next, _)| *next);
-            self.pend(KeyKind::Position.shard(shard), Bytes::copy_from_slice(&next.to_be_bytes()));
+        entry.changes.extend(changes.into_iter().map(|(key, value)| {
+            bytes += size_of::<Change>() + key.len() + value.as_ref().map_or(0, Bytes::len);
+            Change { key: KeyKind::State.key(&key), value }
+        }));
+        if bytes > 0 {
+            self.pend(KeyKind::Clock.key(&[]), Some(stored_number(watermark_ms)));
         }
+        self.pend_positions(shards);
         self.count(read, written, dropped);
-        if is_needed { self.write(entry).await } else { self.rest().await.map(drop) }
+        Ok(bytes)
     }
 
     /// Records that batches were trimmed or lost before they were read. They count as dropped.
     pub fn miss(&mut self, shard: ShardId, from: Lsn, to: Lsn) {
-        let Some((next, _)) = self.sources.get_mut(&shard) else { return };
-        *next = (*next).max(to + 1);
-        let next = Bytes::copy_from_slice(&next.to_be_bytes());
-        self.pend(KeyKind::Position.shard(shard), next);
-        let why = format!("the batches {from} to {to} of shard {shard} were gone before they were read");
-        self.count(0, 0, vec![RowError { reason: "gone", place: Some((shard, to, 0)), why }]);
+        let Some(error) = self.input.skip(shard, from, to) else { return };
+        self.pend_positions([shard]);
+        self.count(0, 0, vec![error]);
     }
 
     /// Sends the pending results.
@@ -323,53 +300,34 @@ impl Run {
         if self.pending.1.is_some() { self.write(Entry::default()).await } else { Ok(()) }
     }
 
-    fn pend(&mut self, key: Bytes, value: Bytes) {
-        self.pending.0.insert(key, Some(value));
+    /// Sets or deletes a table entry with the next journal entry.
+    fn pend(&mut self, key: Bytes, value: Option<Bytes>) {
+        if value.is_none() && self.table.get(&key).is_none() {
+            self.pending.0.remove(&key);
+            return;
+        }
+        self.pending.0.insert(key, value);
         self.pending.1.get_or_insert_with(Instant::now);
+    }
+
+    fn pend_positions(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        for shard in shards {
+            let Some(position) = self.input.positions().get(&shard).copied() else { continue };
+            self.pend(KeyKind::Position.shard(shard), Some(stored_number(position.batch)));
+            let offset = (position.offset > 0).then(|| stored_number(position.offset.into()));
+            self.pend(KeyKind::Offset.shard(shard), offset);
+        }
+        let has_offsets = self.input.positions().values().any(|position| position.offset > 0);
+        let (shard, guard) = OFFSET_GUARD;
+        self.pend(KeyKind::Results.shard(shard), has_offsets.then_some(Bytes::from_static(guard)));
     }
 
     fn count(&mut self, read: u64, written: u64, dropped: Vec<RowError>) {
         let mut status = self.stats.status();
-        for (shard, (next, _)) in &self.sources {
-            status.positions.insert(*shard, *next);
-        }
-        status.read += read;
-        status.written += written;
-        let totals = Totals { read: status.read, written: status.written };
-        let mut changed = vec![(KeyKind::Totals.key(&[]), totals.encode_to_vec())];
-        let mut losses: BTreeMap<&str, DroppedRows> = BTreeMap::new();
-        for RowError { reason, place, why } in dropped {
-            let loss = losses.entry(reason).or_default();
-            *loss = DroppedRows { rows: loss.rows + 1, last: place, why };
-        }
-        for (reason, mut loss) in losses {
-            let known = status.dropped.entry(reason.to_owned()).or_default();
-            loss.rows += known.rows;
-            let (shard, batch, index) = loss.last.unwrap_or_default();
-            let losses = Losses { rows: loss.rows, shard, batch, index, why: loss.why.clone() };
-            changed.push((KeyKind::Dropped.key(reason.as_bytes()), losses.encode_to_vec()));
-            *known = loss;
-        }
+        status.positions.extend(self.input.next_batches());
+        let changed = counters::add(&mut status, read, written, dropped);
         drop(status);
-        changed.into_iter().for_each(|(key, value)| self.pend(key, value.into()));
-    }
-
-    /// Publishes the counters recovered from earlier runs.
-    fn tell(&self) {
-        let mut status = self.stats.status();
-        status.positions = self.positions().collect();
-        if let Some(Ok(Totals { read, written })) =
-            self.table.get(&KeyKind::Totals.key(&[])).map(|totals| Totals::decode(totals.clone()))
-        {
-            (status.read, status.written) = (read, written);
-        }
-        let dropped = self.table.about(KeyKind::Dropped).filter_map(|(key, value)| {
-            let reason = String::from_utf8_lossy(KeyKind::Dropped.of(key)?).into_owned();
-            let Losses { rows, shard, batch, index, why } = Losses::decode(value.clone()).ok()?;
-            let last = (shard > 0).then_some((shard, batch, index));
-            Some((reason, DroppedRows { rows, last, why }))
-        });
-        status.dropped = dropped.collect();
+        changed.into_iter().for_each(|(key, value)| self.pend(key, Some(value)));
     }
 
     /// Journals an entry together with all pending changes, while sending earlier results.
@@ -456,22 +414,8 @@ impl Run {
     }
 }
 
-/// Restores the operator's state. Also returns deletions for obsolete entries, and the number of entries in each part.
-async fn restore(
-    mut operator: Box<dyn Operator>,
-    states: RestoreBuffer,
-) -> Result<(Box<dyn Operator>, Pending, Vec<usize>), Failure> {
-    run_blocking(move || {
-        let mut forgotten = Pending::new();
-        let counts = states.hand_over(|key, state| {
-            if !operator.restore(key, state)? {
-                forgotten.insert(KeyKind::State.key(key), None);
-            }
-            Ok(())
-        })?;
-        Ok((operator, forgotten, counts))
-    })
-    .await
+fn stored_number(number: u64) -> Bytes {
+    Bytes::copy_from_slice(&number.to_be_bytes())
 }
 
 fn too_large_result(output: &Output) -> RowError {

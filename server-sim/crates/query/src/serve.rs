@@ -2,20 +2,19 @@
 
 use crate::engine::Operator;
 use crate::failure::Failure;
+use crate::input::unreadable;
 use crate::run::{Run, RunStart};
-use crate::view_reads::{ViewRead, ViewReads};
+use crate::view_reads::{Read, SnapshotRead, ViewRead, ViewReads};
 use futures::future::BoxFuture;
-use hstream_records::followers::{BULK_READ_LIMITS, TailEvent, Tailer};
-use hstream_store::{Gap, GapKind, ShardId, StoreError, StoredBatch};
+use hstream_store::ShardId;
+use std::future::{pending, ready};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Row and byte limits of a step. A step may exceed them by one batch.
-const MAX_STEP_ROWS: u32 = 64 << 10;
-const MAX_STEP_BYTES: usize = 4 << 20;
-
-/// Runs a query and serves its view reads until `stop` resolves. Batches already received are processed before it returns.
+/// Runs a query and serves its view reads, until `stop` resolves or the query has [finished](Operator::is_finished).
+///
+/// The results of all processed rows are written before it returns.
 ///
 /// # Errors
 /// See [`Failure`].
@@ -23,102 +22,112 @@ pub async fn serve(
     start: RunStart,
     operator: Box<dyn Operator>,
     view_reads: &mut mpsc::Receiver<ViewRead>,
-    mut stop: BoxFuture<'_, ()>,
+    stop: BoxFuture<'_, ()>,
 ) -> Result<(), Failure> {
-    let (log, quiesce) = (start.log.clone(), start.standstill.clone());
-    let mut step = quiesce.step().await;
+    main_loop(start, operator, ViewReads::new(view_reads), stop, Box::pin(pending())).await
+}
+
+/// Like [`serve`], for snapshot reads and for sources that can be deleted.
+///
+/// `deleted_source` resolves with the shards of a source stream that will get no more records.
+///
+/// # Errors
+/// [`Failure::NoSource`] once the remaining records of those shards are processed. Otherwise see [`Failure`].
+pub async fn serve_snapshots(
+    start: RunStart,
+    operator: Box<dyn Operator>,
+    view_reads: &mut mpsc::Receiver<SnapshotRead>,
+    stop: BoxFuture<'_, ()>,
+    deleted_source: BoxFuture<'_, Vec<ShardId>>,
+) -> Result<(), Failure> {
+    main_loop(start, operator, ViewReads::new(view_reads), stop, deleted_source).await
+}
+
+async fn main_loop<R: Read>(
+    start: RunStart,
+    operator: Box<dyn Operator>,
+    mut view_reads: ViewReads<'_, R>,
+    mut stop: BoxFuture<'_, ()>,
+    mut deleted_source: BoxFuture<'_, Vec<ShardId>>,
+) -> Result<(), Failure> {
+    let (quiesce, stats) = (start.standstill.clone(), start.figures.clone());
+    // With a stale tail, a shard with a backlog would count as idle.
+    start.log.catch_up(&Vec::from_iter(start.sources.keys().copied())).await?;
+    let read_before = stats.status().read;
+    let mut permit = quiesce.step().await;
     let mut run = Run::begin(start, operator).await?;
-    let shards = run.positions().map(|(shard, next)| (shard, Some((next, 0)))).collect::<Vec<_>>();
-    let mut followers = Tailer::open(log, shards.into_iter(), BULK_READ_LIMITS).map_err(unreadable)?;
-    let mut view_reads = ViewReads::new(view_reads);
-    loop {
-        let batches = gather(&mut run, &mut followers).await?;
-        // A full step means a backlog, so a delay would not make the next step larger.
-        let pause = if batches.is_empty() || is_full(&batches) { Duration::ZERO } else { run.pace() };
-        if !batches.is_empty() || run.due().is_some_and(|due| due <= Instant::now()) {
-            run.step(batches).await?;
+    let mut tailer = run.input().tailer()?;
+    // The run is healthy once it has passed the row at which the previous run stopped, or has no work left.
+    let mut unproven_until = Some(read_before.max(stats.status().read));
+    let mut deleted: Option<Vec<ShardId>> = None;
+    // Expired state goes before new rows arrive, which matters for a query that failed at its memory limit.
+    if run.is_due() && !run.is_finished() {
+        run.advance().await?;
+    }
+    while !run.is_finished() {
+        let has_more = run.input().fetch(&mut tailer).await?;
+        let has_rows = run.input().has_batches();
+        if has_rows || run.is_due() {
+            run.advance().await?;
+        }
+        if let Some((shard, gap)) = run.input().take_gap() {
+            run.miss(shard, gap.from, gap.to);
         }
         view_reads.answer(&mut run).await?;
+        if run.is_finished() {
+            break;
+        }
+        // An operator may close only some windows in one step, and is then due again immediately.
+        let is_busy = has_more || !run.input().is_empty() || run.is_due();
+        // During a backlog, a delay would not make the next step larger.
+        let pause = if has_rows && !is_busy { run.pace() } else { Duration::ZERO };
         if !pause.is_zero() {
             run.send().await?;
-            drop(step);
-            let is_over = tokio::select! {
+            drop(permit);
+            let is_stopped = tokio::select! {
                 biased;
                 () = &mut stop => true,
                 () = sleep(pause) => false,
             };
-            step = quiesce.step().await;
-            if is_over {
+            permit = quiesce.step().await;
+            if is_stopped {
                 return run.end().await;
             }
         }
-        let rest = match followers.has_found() {
-            true => None,
-            false => run.rest().await?,
-        };
-        // An operator may close only some windows in one step, and is then due again immediately.
+        let has_input = !run.input().is_empty() || tailer.has_found();
+        let rest = if has_input { None } else { run.rest().await? };
+        if unproven_until.take_if(|read| !is_busy || stats.status().read > *read).is_some() {
+            stats.set_healthy();
+        }
+        if let Some(failure) =
+            deleted.as_deref().filter(|_| !is_busy).and_then(|shards| run.input().end_of(shards))
+        {
+            return run.end().await.and(Err(failure));
+        }
         let next = rest.into_iter().chain(run.due()).min();
-        drop(step);
-        let is_over = tokio::select! {
+        drop(permit);
+        let is_stopped = tokio::select! {
             biased;
             () = &mut stop => true,
-            ready = followers.ready() => ready.map_err(unreadable).map(|()| false)?,
-            () = view_reads.come() => false,
+            shards = &mut deleted_source, if deleted.is_none() => {
+                deleted = Some(shards);
+                false
+            }
+            () = ready(()), if is_busy => false,
+            ready = tailer.ready() => ready.map_err(unreadable).map(|()| false)?,
+            () = view_reads.arrival() => false,
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => false,
         };
-        step = quiesce.step().await;
-        if is_over {
+        permit = quiesce.step().await;
+        if is_stopped {
+            // Nodes of earlier releases can continue only from the start of a batch.
+            while run.input().is_within_batch() && !run.is_finished() {
+                run.advance().await?;
+            }
             return run.end().await;
         }
     }
-}
-
-/// Whether these batches reach the limits of a step.
-fn is_full(batches: &[(ShardId, StoredBatch)]) -> bool {
-    batches.iter().map(|(_, batch)| u64::from(batch.records)).sum::<u64>() >= u64::from(MAX_STEP_ROWS)
-        || batches.iter().map(|(_, batch)| batch.bytes.len()).sum::<usize>() >= MAX_STEP_BYTES
-}
-
-/// Collects the available batches, up to the limits of a step.
-async fn gather(run: &mut Run, followers: &mut Tailer) -> Result<Vec<(ShardId, StoredBatch)>, Failure> {
-    let mut batches = Vec::new();
-    while let Some((shard, gap)) = fill(&mut batches, followers).await? {
-        // Process the batches before the gap as a separate step, so that positions never decrease.
-        if !batches.is_empty() {
-            run.step(std::mem::take(&mut batches)).await?;
-        }
-        run.miss(shard, gap.from, gap.to);
-    }
-    Ok(batches)
-}
-
-/// Adds batches until the step is full, no more are available, or there is a gap, which it returns.
-pub(crate) async fn fill(
-    batches: &mut Vec<(ShardId, StoredBatch)>,
-    followers: &mut Tailer,
-) -> Result<Option<(ShardId, Gap)>, Failure> {
-    let (mut rows, mut bytes) = (0_u32, 0);
-    while rows < MAX_STEP_ROWS && bytes < MAX_STEP_BYTES {
-        match followers.try_next().await.map_err(unreadable)? {
-            None => break,
-            Some(TailEvent::Batch { shard, batch, .. }) => {
-                (rows, bytes) = (rows.saturating_add(batch.records), bytes + batch.bytes.len());
-                batches.push((shard, batch));
-            }
-            Some(TailEvent::Missing { shard, gap }) => {
-                if gap.kind == GapKind::DataLoss {
-                    tracing::error!(shard, from = gap.from, to = gap.to, "query skips lost records");
-                }
-                return Ok(Some((shard, gap)));
-            }
-        }
-    }
-    Ok(None)
-}
-
-pub(crate) fn unreadable(error: StoreError) -> Failure {
-    match error {
-        StoreError::ShardNotFound(shard) => Failure::NoSource(shard),
-        error => error.into(),
-    }
+    run.end().await?;
+    stats.set_finished();
+    Ok(())
 }

@@ -23,6 +23,8 @@ pub fn part_of(key: &[u8]) -> u32 {
 pub(crate) enum KeyKind {
     /// The next batch to read from a shard.
     Position = b'p' as isize,
+    /// The number of processed records in the next batch of a shard, if it is not 0.
+    Offset = b'o' as isize,
     /// The next result for a shard.
     Results = b'r' as isize,
     /// Rows that were dropped for a reason.

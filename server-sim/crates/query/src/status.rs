@@ -4,7 +4,9 @@ use hstream_store::{Backoff, Lsn, ShardId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Back-off between retries of a failed store call.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
@@ -39,7 +41,15 @@ pub struct DroppedRows {
 
 /// A shared handle to a query's live [`Status`]. Clones refer to the same status.
 #[derive(Debug, Clone, Default)]
-pub struct QueryStats(Arc<Mutex<Status>>);
+pub struct QueryStats(Arc<LiveStatus>);
+
+#[derive(Debug, Default)]
+struct LiveStatus {
+    status: Mutex<Status>,
+    is_finished: AtomicBool,
+    /// Changes once per run, when the run is healthy.
+    health: watch::Sender<()>,
+}
 
 impl QueryStats {
     /// Returns a snapshot of the status.
@@ -47,8 +57,27 @@ impl QueryStats {
         self.status().clone()
     }
 
+    /// Returns whether a run has ended because the query reached its `LIMIT`. All results are written by then.
+    pub fn is_finished(&self) -> bool {
+        self.0.is_finished.load(Ordering::Acquire)
+    }
+
+    /// Returns a receiver that sees a change when the next run is healthy: it has no work left, or has passed the row at which the
+    /// previous run stopped.
+    pub fn health(&self) -> watch::Receiver<()> {
+        self.0.health.subscribe()
+    }
+
+    pub(crate) fn set_finished(&self) {
+        self.0.is_finished.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn set_healthy(&self) {
+        self.0.health.send_replace(());
+    }
+
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
-        self.0.lock()
+        self.0.status.lock()
     }
 }
 

@@ -1,34 +1,37 @@
 //! Push queries, which serve one connected reader and store nothing.
 
-use crate::compute::{Computed, broken, compute};
+use crate::compute::{Computed, compute, step_cancelled};
+use crate::counters;
 use crate::engine::{Operator, Output};
 use crate::failure::Failure;
-use crate::serve::{fill, unreadable};
-use crate::watermark::{IDLE_LAG_MS, Watermark};
-use hstream_records::followers::{BULK_READ_LIMITS, Tailer};
-use hstream_store::{LogStore, Lsn, ShardId, now_ms};
+use crate::input::{Input, unreadable};
+use crate::status::QueryStats;
+use futures::future::BoxFuture;
+use hstream_records::followers::Tailer;
+use hstream_store::{LogStore, Lsn, ShardId};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::future::{pending, ready};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 /// A query without a journal. It stops when it is dropped.
 pub struct TransientQuery {
-    followers: Tailer,
+    tailer: Tailer,
+    input: Input,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
-    /// For each shard, the next LSN and the index of its stream in the query.
-    sources: BTreeMap<ShardId, (Lsn, usize)>,
-    log: Arc<dyn LogStore>,
-    watermark: Watermark,
+    stats: QueryStats,
     /// When the next step may begin.
-    next: Instant,
+    next_step: Instant,
+    deleted_source: BoxFuture<'static, Vec<ShardId>>,
+    /// The output of `deleted_source`.
+    deleted: Option<Vec<ShardId>>,
 }
 
 impl fmt::Debug for TransientQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watch").field("sources", &self.sources).finish_non_exhaustive()
+        f.debug_struct("TransientQuery").field("positions", self.input.positions()).finish_non_exhaustive()
     }
 }
 
@@ -42,52 +45,98 @@ impl TransientQuery {
         sources: BTreeMap<ShardId, (Lsn, usize)>,
         operator: Box<dyn Operator>,
     ) -> Result<TransientQuery, Failure> {
-        let places = sources.iter().map(|(shard, (next, _))| (*shard, Some((*next, 0))));
-        let followers = Tailer::open(log.clone(), places, BULK_READ_LIMITS).map_err(unreadable)?;
+        let input = Input::new(log, sources, 0);
         Ok(TransientQuery {
-            followers,
+            tailer: input.tailer()?,
+            input,
             operator: Some(operator),
-            sources,
-            log,
-            watermark: Watermark::default(),
-            next: Instant::now(),
+            stats: QueryStats::default(),
+            next_step: Instant::now(),
+            deleted_source: Box::pin(pending()),
+            deleted: None,
         })
     }
 
-    /// Waits for at least one result. Records that are trimmed or lost before they are read are skipped.
+    /// Makes the query fail after the remaining records of a deleted source. `deleted_source` resolves with the shards of that
+    /// stream.
+    #[must_use]
+    pub fn until(self, deleted_source: BoxFuture<'static, Vec<ShardId>>) -> TransientQuery {
+        TransientQuery { deleted_source, ..self }
+    }
+
+    /// Returns a handle to the live counters, including the dropped rows.
+    pub fn stats(&self) -> QueryStats {
+        self.stats.clone()
+    }
+
+    /// Returns whether the query has reached its `LIMIT`.
+    pub fn is_finished(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.is_finished())
+    }
+
+    /// Waits for at least one result. Returns no results once the query has [finished](TransientQuery::is_finished).
+    ///
+    /// Records that are trimmed or lost before they are read count as dropped.
     ///
     /// # Errors
     /// [`Failure::NoSource`], [`Failure::Engine`], or a store error. It also fails if an earlier call was cancelled during a
     /// step.
     pub async fn next(&mut self) -> Result<Vec<Output>, Failure> {
-        loop {
-            let due = self.operator.as_ref().and_then(|operator| operator.due_ms());
-            let due = due.map(|due| due.saturating_add(IDLE_LAG_MS).saturating_sub(now_ms()).max(1));
-            tokio::select! {
-                ready = self.followers.ready() => ready.map_err(unreadable)?,
-                () = sleep(Duration::from_millis(due.unwrap_or(0))), if due.is_some() => {}
-            }
-            sleep_until(self.next).await;
-            let mut batches = Vec::new();
-            fill(&mut batches, &mut self.followers).await?;
-            let batches = batches.into_iter().filter_map(|(shard, batch)| {
-                let (next, place) = self.sources.get_mut(&shard)?;
-                *next = batch.lsn + 1;
-                self.watermark.note(shard, batch.time_ms);
-                Some((*place, shard, batch))
-            });
-            let batches: Vec<_> = batches.collect();
-            let positions = self.sources.iter().map(|(shard, (next, _))| (*shard, *next));
-            let watermark_ms = self.watermark.read(&*self.log, positions);
-            let Some(operator) = self.operator.take() else {
-                return Err(broken("an earlier step was cancelled"));
-            };
-            let Computed { operator, step, .. } = compute(operator, batches, watermark_ms, None).await?;
-            self.next = Instant::now() + operator.pace();
-            self.operator = Some(operator);
-            if !step.results.is_empty() {
-                return Ok(step.results);
+        while !self.is_finished() {
+            self.wait_for_work().await?;
+            let results = self.step().await?;
+            if !results.is_empty() {
+                return Ok(results);
             }
         }
+        Ok(Vec::new())
+    }
+
+    fn due(&mut self) -> Option<Instant> {
+        Some(self.input.reaches(self.operator.as_ref()?.due_ms()?))
+    }
+
+    fn is_busy(&mut self) -> bool {
+        !self.input.is_empty() || self.due().is_some_and(|due| due <= Instant::now())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Failure> {
+        loop {
+            let (is_busy, due) = (self.is_busy(), self.due());
+            let deleted = self.deleted.as_deref().filter(|_| !is_busy);
+            if let Some(failure) = deleted.and_then(|shards| self.input.end_of(shards)) {
+                return Err(failure);
+            }
+            tokio::select! {
+                biased;
+                shards = &mut self.deleted_source, if self.deleted.is_none() => {
+                    self.deleted = Some(shards);
+                    continue;
+                }
+                () = ready(()), if is_busy => {}
+                ready = self.tailer.ready() => ready.map_err(unreadable)?,
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+            }
+            if self.next_step > Instant::now() {
+                sleep_until(self.next_step).await;
+            }
+            return Ok(());
+        }
+    }
+
+    async fn step(&mut self) -> Result<Vec<Output>, Failure> {
+        let has_more = self.input.fetch(&mut self.tailer).await?;
+        let operator = self.operator.take().ok_or_else(step_cancelled)?;
+        let input = self.input.take(operator.max_step_rows());
+        let Computed { operator, read, mut step, .. } = compute(operator, input, None).await?;
+        let pace = operator.pace();
+        self.operator = Some(operator);
+        if let Some((shard, gap)) = self.input.take_gap() {
+            step.dropped.extend(self.input.skip(shard, gap.from, gap.to));
+        }
+        counters::add(&mut self.stats.status(), read, step.results.len() as u64, step.dropped);
+        // During a backlog, a delay would not make the next step larger.
+        self.next_step = if has_more || self.is_busy() { Instant::now() } else { Instant::now() + pace };
+        Ok(step.results)
     }
 }

@@ -1,13 +1,13 @@
 //! Serves reads from a running view.
 
-use crate::engine::{Query, SqlError};
+use crate::engine::{Context, Operator, Query, RowSet, SqlError};
 use crate::failure::Failure;
 use crate::run::Run;
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
 use tokio::sync::{mpsc, oneshot};
 
-/// A request to evaluate `SELECT … FROM view`.
+/// A request to evaluate `SELECT … FROM view` with [`Operator::select`].
 #[derive(Debug)]
 pub struct ViewRead {
     /// The query to evaluate.
@@ -18,22 +18,76 @@ pub struct ViewRead {
     pub answer: oneshot::Sender<Result<Vec<Bytes>, SqlError>>,
 }
 
-/// Reads that are waiting for a response.
+/// A request to evaluate `SELECT … FROM view` with [`Operator::snapshot`]. The query continues while the caller takes the rows.
 #[derive(Debug)]
-pub(crate) struct ViewReads<'a> {
-    arriving: &'a mut mpsc::Receiver<ViewRead>,
-    waiting: Vec<ViewRead>,
+pub struct SnapshotRead {
+    /// The query to evaluate.
+    pub select: Query,
+    /// Its dialect and parameters.
+    pub context: Context,
+    /// Maximum size of the snapshot in bytes.
+    pub max_bytes: usize,
+    /// Batches that the view must process before it answers.
+    pub read: Vec<(ShardId, Lsn)>,
+    /// Receives the rows. The sender is dropped if the run ends first.
+    pub answer: oneshot::Sender<Result<Box<dyn RowSet>, SqlError>>,
 }
 
-impl ViewReads<'_> {
-    pub fn new(arriving: &mut mpsc::Receiver<ViewRead>) -> ViewReads<'_> {
+/// A kind of view read.
+pub(crate) trait Read: Send + 'static {
+    /// Batches that the view must process before it answers.
+    fn waits_for(&self) -> &[(ShardId, Lsn)];
+
+    fn is_abandoned(&self) -> bool;
+
+    /// Evaluates the read and sends the result, unless the caller has disconnected.
+    fn answer(self, operator: &dyn Operator);
+}
+
+impl Read for ViewRead {
+    fn waits_for(&self) -> &[(ShardId, Lsn)] {
+        &self.read
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.answer.is_closed()
+    }
+
+    fn answer(self, operator: &dyn Operator) {
+        let _ = self.answer.send(operator.select(&self.select));
+    }
+}
+
+impl Read for SnapshotRead {
+    fn waits_for(&self) -> &[(ShardId, Lsn)] {
+        &self.read
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.answer.is_closed()
+    }
+
+    fn answer(self, operator: &dyn Operator) {
+        let _ = self.answer.send(operator.snapshot(&self.select, &self.context, self.max_bytes));
+    }
+}
+
+/// Reads that are waiting for a response.
+#[derive(Debug)]
+pub(crate) struct ViewReads<'a, R> {
+    arriving: &'a mut mpsc::Receiver<R>,
+    waiting: Vec<R>,
+}
+
+impl<'a, R: Read> ViewReads<'a, R> {
+    pub fn new(arriving: &'a mut mpsc::Receiver<R>) -> Self {
         ViewReads { arriving, waiting: Vec::new() }
     }
 
     /// Waits for the next read. Cancel-safe.
-    pub async fn come(&mut self) {
+    pub async fn arrival(&mut self) {
         match self.arriving.recv().await {
-            Some(view_read) => self.waiting.push(view_read),
+            Some(read) => self.waiting.push(read),
             None => std::future::pending().await,
         }
     }
@@ -43,18 +97,17 @@ impl ViewReads<'_> {
     /// # Errors
     /// The engine has failed and the run cannot continue.
     pub async fn answer(&mut self, run: &mut Run) -> Result<(), Failure> {
-        while let Ok(view_read) = self.arriving.try_recv() {
-            self.waiting.push(view_read);
+        while let Ok(read) = self.arriving.try_recv() {
+            self.waiting.push(read);
         }
-        let is_ready = |view_read: &mut ViewRead| {
-            view_read.answer.is_closed()
-                || view_read.read.iter().all(|(shard, lsn)| run.has_read(*shard, *lsn))
+        let is_ready = |read: &mut R| {
+            read.is_abandoned() || read.waits_for().iter().all(|(shard, lsn)| run.has_read(*shard, *lsn))
         };
-        let ready: Vec<ViewRead> = self.waiting.extract_if(.., is_ready).collect();
-        for ViewRead { select, answer, .. } in ready {
-            let rows = run.select(select).await?;
-            // The caller may have disconnected.
-            let _ = answer.send(rows);
+        let ready: Vec<R> = self.waiting.extract_if(.., is_ready).collect();
+        for read in ready {
+            if !read.is_abandoned() {
+                run.inspect(move |operator| read.answer(operator)).await?;
+            }
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! Tests that a query writes each result exactly once under crashes, fencing and store faults.
 
+mod steps;
+
 use super::*;
 use crate::engine::{Operator, Output, Rows, SqlError, Step};
 use crate::journal::Journal;
@@ -154,9 +156,9 @@ impl Harness {
     }
 }
 
-async fn run(start: RunStart, stop: BoxFuture<'static, ()>) -> Result<(), Failure> {
+async fn run(start: RunStart, max_rows: usize, stop: BoxFuture<'static, ()>) -> Result<(), Failure> {
     let (_asks, mut asked) = tokio::sync::mpsc::channel(1);
-    serve(start, Box::new(Numbers::default()), &mut asked, stop).await
+    serve(start, steps::Limited::to(max_rows), &mut asked, stop).await
 }
 
 /// Runs one round, and returns whether the journal was trimmed.
@@ -176,9 +178,11 @@ async fn play(seed: u64) -> bool {
         };
         let log: Arc<dyn LogStore> = Arc::new(Layered(unsteady));
         let (start, stop) = (harness.start(number, &log), std::future::pending().boxed());
-        runs.push(tokio::spawn(run(start, stop)));
+        // Small steps split the batches.
+        let max_rows = [1, 2, usize::MAX][chance.random_range(0..3)];
+        runs.push(tokio::spawn(run(start, max_rows, stop)));
         for _ in 0..chance.random_range(0..12) {
-            let texts: Vec<String> = (0..chance.random_range(1..5))
+            let texts: Vec<String> = (0..chance.random_range(1..8))
                 .map(|_| {
                     format!(
                         "{}{}",
@@ -214,7 +218,7 @@ async fn play(seed: u64) -> bool {
     let stats = start.figures.clone();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let stopped = stopped.map(|_| ()).boxed();
-    let last = tokio::spawn(run(start, stopped));
+    let last = tokio::spawn(run(start, usize::MAX, stopped));
     eventually("all results are there", SOON, async || {
         let have_come = harness.results().await.len() >= rows.len()
             && harness.texts(DEAD_LETTERS).await.len() >= wrong.len();

@@ -1,0 +1,34 @@
+//! Moves a query's journal to another shard.
+
+use crate::failure::Failure;
+use crate::journal::{Entry, Journal};
+use crate::run::RunStart;
+use hstream_store::ShardId;
+
+/// Fences all earlier runs of a query, and copies its journal into the empty shard `to`. A later run can use either journal.
+///
+/// # Errors
+/// See [`Failure`].
+pub async fn copy_journal(start: RunStart, to: ShardId) -> Result<(), Failure> {
+    let RunStart { log, query, number, journal, max_batch_bytes, figures, .. } = start;
+    let open = |shard| Journal::new(log.clone(), shard, query, number, max_batch_bytes, figures.clone());
+    let (mut original, mut copy) = (open(journal), open(to));
+    let opening = original.append(&Entry { opening: true, ..Entry::default() }).await?;
+    let mut replay = original.begin_replay(opening)?;
+    while !replay.is_complete() {
+        // Each append waits for the disk, so entries that only add to the previous one are merged with it.
+        let mut entries: Vec<Entry> = Vec::new();
+        let merge = |_, entry: Entry| match entries.last_mut() {
+            Some(last) if entry.parts.is_empty() && entry.renumbered.is_empty() && last.is_small() => {
+                last.changes.extend(entry.changes);
+                last.results.extend(entry.results);
+            }
+            _ => entries.push(entry),
+        };
+        original.continue_replay(&mut replay, merge).await?;
+        for entry in entries {
+            copy.append(&entry).await?;
+        }
+    }
+    Ok(())
+}

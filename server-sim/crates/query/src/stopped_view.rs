@@ -1,0 +1,80 @@
+//! The last state of a view whose query does not run.
+
+use crate::compute::run_blocking;
+use crate::counters;
+use crate::engine::{Context, Operator, Query, RowSet};
+use crate::failure::Failure;
+use crate::journal::Journal;
+use crate::recovery::{Recovered, recover};
+use crate::status::Status;
+use hstream_store::{LogStore, Lsn, ShardId, StoreError};
+use std::fmt;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// A view that is restored from its journal for reading only. It writes nothing and fences no run.
+pub struct StoppedView {
+    operator: Arc<Mutex<Box<dyn Operator>>>,
+    status: Status,
+    journal_tail: Lsn,
+}
+
+impl fmt::Debug for StoppedView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoppedView").field("journal_tail", &self.journal_tail).finish_non_exhaustive()
+    }
+}
+
+impl StoppedView {
+    /// Restores an operator from the journal in this shard.
+    ///
+    /// # Errors
+    /// [`Failure::Lost`] if a run trimmed the journal during the replay; the caller can try again. Otherwise see [`Failure`].
+    pub async fn load(
+        log: Arc<dyn LogStore>,
+        journal: ShardId,
+        operator: Box<dyn Operator>,
+    ) -> Result<StoppedView, Failure> {
+        let missing = |error| match error {
+            StoreError::ShardNotFound(_) => Failure::NoJournal,
+            error => error.into(),
+        };
+        log.catch_up(&[journal]).await?;
+        let start = log.trim_point(journal).map_err(missing)?;
+        let journal_tail = log.tail(journal).map_err(missing)?;
+        let mut reader = Journal::read_only(log.clone(), journal);
+        let recovered = recover(&mut reader, journal_tail, operator, |_, _, _| ()).await;
+        log.catch_up(&[journal]).await?;
+        if log.trim_point(journal).map_err(missing)? != start {
+            return Err(Failure::Lost);
+        }
+        let Recovered { table, operator, .. } = recovered?;
+        let mut status = Status { held_bytes: table.bytes() + operator.held_bytes(), ..Status::default() };
+        counters::restore(&mut status, &table);
+        Ok(StoppedView { operator: Arc::new(Mutex::new(operator)), status, journal_tail })
+    }
+
+    /// Returns the counters of the view and the size of its state.
+    pub fn status(&self) -> &Status {
+        &self.status
+    }
+
+    /// Returns the last LSN of the journal that the state includes.
+    pub fn journal_tail(&self) -> Lsn {
+        self.journal_tail
+    }
+
+    /// Evaluates `SELECT … FROM view`, as [`Operator::snapshot`] does.
+    ///
+    /// # Errors
+    /// [`Failure::Engine`].
+    pub async fn snapshot(
+        &self,
+        select: Query,
+        context: Context,
+        max_bytes: usize,
+    ) -> Result<Box<dyn RowSet>, Failure> {
+        let operator = self.operator.clone().lock_owned().await;
+        run_blocking(move || operator.snapshot(&select, &context, max_bytes)).await
+    }
+}
