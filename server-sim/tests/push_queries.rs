@@ -12,7 +12,7 @@ use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_testkit::free_port;
 use hstreamdb_proto::api::*;
-use hstreamdb_proto::extension::{PUSH_QUERY, PushQueryRequest};
+use hstreamdb_proto::extension::{PUSH_QUERY, PushQueryRequest, PushQueryResponse};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ struct Fixture {
 /// One open call.
 struct Call {
     requests: mpsc::UnboundedSender<PushQueryRequest>,
-    responses: Streaming<ReadStreamResponse>,
+    responses: Streaming<PushQueryResponse>,
 }
 
 async fn start_over(store: &EmbeddedStore, tokens: &[&str]) -> Node {
@@ -73,12 +73,19 @@ impl Fixture {
             tonic::client::Grpc::new(Channel::from_shared(address).unwrap().connect().await.unwrap());
         grpc.ready().await.unwrap();
         let (requests, receiver) = mpsc::unbounded_channel();
+        let starts = !first.select.is_empty();
         requests.send(first).unwrap();
         let mut request = Request::new(UnboundedReceiverStream::new(receiver));
         request.metadata_mut().insert("authorization", format!("Basic {token}").parse().unwrap());
-        let responses =
-            grpc.streaming(request, PUSH_QUERY.parse().unwrap(), tonic_prost::ProstCodec::default());
-        Ok(Call { requests, responses: responses.await?.into_inner() })
+        let call = grpc.streaming(request, PUSH_QUERY.parse().unwrap(), tonic_prost::ProstCodec::default());
+        let mut call = Call { requests, responses: call.await?.into_inner() };
+        if starts {
+            assert!(
+                call.responses.message().await?.unwrap().received_records.is_empty(),
+                "the columns come first"
+            );
+        }
+        Ok(call)
     }
 
     /// The keys of the metadata that belong to queries or their hidden streams, and the number of shards.

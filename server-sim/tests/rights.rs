@@ -11,7 +11,7 @@ use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::extension::{
     APPEND_BATCHES, AppendBatchesRequest, PUSH_QUERY, PushQueryRequest, READ_SHARDS, ReadShardsRequest,
-    ShardBatch,
+    SELECT, SelectRequest, ShardBatch,
 };
 use prost::Message as _;
 use prost_reflect::{
@@ -218,6 +218,8 @@ async fn no_call_does_anything_with_a_stream_that_the_token_does_not_allow() {
     let select = "SELECT * FROM \"private-stream\";".to_owned();
     let push = PushQueryRequest { resume_token: Bytes::from_static(&[7; 16]), select, ..Default::default() };
     calls.push((PUSH_QUERY.into(), push.encode_to_vec().into()));
+    let select = SelectRequest { sql: push.select, ..Default::default() };
+    calls.push((SELECT.into(), select.encode_to_vec().into()));
     let mut denied = 0;
     for (path, message) in calls {
         let refused = stranger.call(&path, message.clone()).await.unwrap_err();

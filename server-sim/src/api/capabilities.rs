@@ -17,6 +17,7 @@ pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_APPEND_BATCHES,
             metadata::CAPABILITY_READ_SHARDS,
             metadata::CAPABILITY_PUSH_QUERY,
+            metadata::CAPABILITY_SELECT,
         ];
         MetadataValue::try_from(names.join(",")).unwrap_or_else(|_| MetadataValue::from_static(""))
     });

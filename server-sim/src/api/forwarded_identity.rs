@@ -47,6 +47,11 @@ pub(crate) fn attach_identity(
     }
 }
 
+/// Returns whether another node has forwarded the call. This does not verify the identity.
+pub(super) fn is_forwarded(keys: &MetadataMap) -> bool {
+    keys.contains_key(CALLER)
+}
+
 /// Builds metadata with full rights for a call between nodes of this process.
 pub(crate) fn in_process_metadata(to: NodeId) -> MetadataMap {
     let mut keys = MetadataMap::new();

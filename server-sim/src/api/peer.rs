@@ -10,11 +10,13 @@ use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::internal::node_client::NodeClient;
 use std::error::Error as _;
 use std::net::SocketAddr;
+use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 /// A node, with the generation and address that it had when the call was forwarded.
+#[derive(Clone)]
 pub(super) struct Peer {
     pub(super) node: Access,
     id: NodeId,
@@ -42,13 +44,12 @@ impl Peer {
     /// # Errors
     /// The reason why the peer is unreachable, as a sentence.
     pub(super) fn client(&self) -> Result<PeerClient, String> {
-        let channel = self
-            .node
-            .peers
-            .channel(self.internal)
-            .map_err(|error| self.unreachable_reason(&error.to_string()))?;
-        let client = NodeClient::new(channel);
+        let client = NodeClient::new(self.channel()?);
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
+    }
+
+    fn channel(&self) -> Result<Channel, String> {
+        self.node.peers.channel(self.internal).map_err(|error| self.unreachable_reason(&error.to_string()))
     }
 
     /// Returns a client for the public API on the peer's internal port.
@@ -56,13 +57,43 @@ impl Peer {
     /// # Errors
     /// The reason why the peer is unreachable, as a sentence.
     fn as_client(&self) -> Result<HStreamApiClient<Channel>, String> {
-        let channel = self
-            .node
-            .peers
-            .channel(self.internal)
-            .map_err(|error| self.unreachable_reason(&error.to_string()))?;
-        let client = HStreamApiClient::new(channel);
+        let client = HStreamApiClient::new(self.channel()?);
         Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
+    }
+
+    /// Makes a call that the generated clients do not have, on behalf of the caller.
+    ///
+    /// # Errors
+    /// Those of [`forward`].
+    pub(super) async fn call<T, R, F: Future<Output = Result<R, Status>>>(
+        &self,
+        origin: &Origin,
+        message: T,
+        call: impl FnOnce(PeerCalls, Request<T>) -> F,
+    ) -> Result<R, Status> {
+        let calls = Grpc::new(self.channel().map_err(unavailable)?).max_decoding_message_size(usize::MAX);
+        let request = self.request(origin, message)?;
+        self.unless_lost(call(calls, request)).await
+    }
+
+    fn request<T>(&self, origin: &Origin, message: T) -> Result<Request<T>, Status> {
+        let mut request = Request::new(message);
+        *request.metadata_mut() = self.identity_metadata(origin).map_err(unavailable)?;
+        Ok(request)
+    }
+
+    /// Awaits a response from the peer.
+    ///
+    /// # Errors
+    /// Those of [`forward`].
+    pub(super) async fn unless_lost<R>(
+        &self,
+        response: impl Future<Output = Result<R, Status>>,
+    ) -> Result<R, Status> {
+        tokio::select! {
+            response = response => response.map_err(|status| self.transport_failure(&status).map_or(status, unavailable)),
+            why = self.lost() => Err(unavailable(why)),
+        }
     }
 
     /// Builds the metadata for a call to the peer on behalf of the caller.
@@ -106,6 +137,8 @@ impl Peer {
 
 /// A client for the internal port of another node.
 pub(super) type PeerClient = NodeClient<Channel>;
+/// An untyped client for the same port.
+pub(super) type PeerCalls = Grpc<Channel>;
 
 /// Forwards a call with its client's metadata, and returns the peer's response.
 ///
@@ -138,16 +171,11 @@ async fn pass<C, T, R, F: Future<Output = Result<Response<R>, Status>>>(
     request: Request<T>,
     call: impl FnOnce(C, Request<T>) -> F,
 ) -> Result<Response<R>, Status> {
-    let unavailable = |text: String| status(ServerError::plain(Code::Unavailable, text));
     let client = client.map_err(unavailable)?;
-    let keys = to.identity_metadata(&Origin::of(&request)).map_err(unavailable)?;
-    let mut passed = Request::new(request.into_inner());
-    *passed.metadata_mut() = keys;
-    tokio::select! {
-        answer = call(client, passed) => answer.map_err(|status| match to.transport_failure(&status) {
-            Some(why) => unavailable(why),
-            None => status,
-        }),
-        why = to.lost() => Err(unavailable(why)),
-    }
+    let passed = to.request(&Origin::of(&request), request.into_inner())?;
+    to.unless_lost(call(client, passed)).await
+}
+
+fn unavailable(text: String) -> Status {
+    status(ServerError::plain(Code::Unavailable, text))
 }

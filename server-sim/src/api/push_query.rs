@@ -8,36 +8,41 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::query::{PushId, PushResults};
-use crate::reader::{ReadPlan, run};
+use crate::reader::{self, ReadPlan, run};
 use crate::store::background;
 use futures::StreamExt as _;
-use hstreamdb_proto::api::ReadStreamResponse;
-use hstreamdb_proto::extension::PushQueryRequest;
+use hstreamdb_proto::extension::{PushQueryRequest, PushQueryResponse};
 use hstreamdb_proto::metadata;
+use prost::Message as _;
+use std::pin::pin;
 use tokio::sync::mpsc;
 use tonic::{Request, Streaming};
 
 pub(super) async fn push_query(
     node: &Access,
     request: Request<Streaming<PushQueryRequest>>,
-) -> Result<Responses<ReadStreamResponse>> {
+) -> Result<Responses<PushQueryResponse>> {
     let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
     let mut requests = request.into_inner();
-    let PushQueryRequest { resume_token, select, received, close } = first_of(&mut requests).await?;
+    let PushQueryRequest { resume_token, select, received, close, parameters } =
+        first_of(&mut requests).await?;
     let id = PushId::of(&resume_token)?;
     if close {
         close_query(node, id).await?;
         return Ok(begin(tell_gaps, futures::stream::empty().boxed()));
     }
-    if !select.is_empty() {
+    let starts = !select.is_empty();
+    if starts {
         let id = id.clone();
         let start = async move |node: Access| {
-            node.cluster()?.as_server().queries.start_push(node.caller(), &id, &select).await
+            node.cluster()?.as_server().queries.start_push(node.caller(), &id, select, parameters).await
         };
         run_detached(node, start).await?;
     }
     let results = node.somewhere(Right::Read)?.queries.push_results(node.caller(), &id).await?;
     results.acknowledge(received);
+    let columns = if starts { Some(results.columns()?) } else { None };
+    let first = columns.map(|columns| Ok(PushQueryResponse { columns, ..PushQueryResponse::default() }));
     let plan = ReadPlan { shards: vec![results.unreceived()?], max_batches: 0, tell_gaps };
     let (node, (sender, receiver)) = (node.clone(), mpsc::channel(BUFFERED_RESPONSES));
     background::spawn(async move {
@@ -47,11 +52,15 @@ pub(super) async fn push_query(
                 error = results.maintain() => error,
             }
         };
-        let respond = |received| ReadStreamResponse { received_records: with_ids(received, short_ids) };
+        let respond = |received| PushQueryResponse {
+            received_records: with_ids(received, short_ids),
+            ..PushQueryResponse::default()
+        };
         let (log, memory) = (node.as_server().uncounted_log.clone(), node.responses.clone());
         let closes = tokio::select! {
             () = run(log, plan, memory, ended, sender.clone(), respond) => return,
             closes = acknowledgements(&mut requests, &results) => closes,
+            finished = report_progress(&node, &results, &sender) => finished.map(|()| false),
         };
         let outcome = match closes {
             Ok(true) => close_query(&node, id).await,
@@ -60,7 +69,28 @@ pub(super) async fn push_query(
         // Sending fails if the client has disconnected.
         let _ = sender.send(outcome.map(|()| None)).await;
     });
-    Ok(begin(tell_gaps, responses(receiver)))
+    Ok(begin(tell_gaps, futures::stream::iter(first).chain(responses(receiver)).boxed()))
+}
+
+/// Sends the warnings whenever they change, and the end once the client has all rows of a query with a `LIMIT`.
+async fn report_progress(
+    node: &Access,
+    results: &PushResults,
+    sender: &reader::Responses<PushQueryResponse>,
+) -> Result<()> {
+    let (mut finished, mut warnings) = (pin!(results.finished()), Vec::new());
+    loop {
+        let (current, end) = tokio::select! {
+            outcome = &mut finished => outcome.map(|()| (results.warnings(), true))?,
+            current = results.new_warnings(&warnings) => (current, false),
+        };
+        warnings = current;
+        let response = PushQueryResponse { warnings: warnings.clone(), end, ..PushQueryResponse::default() };
+        let charge = node.responses.reserve(response.encoded_len()).await;
+        if sender.send(Ok(Some((response, charge)))).await.is_err() || end {
+            return Ok(());
+        }
+    }
 }
 
 /// Applies the client's acknowledgements until its stream ends. Returns true if the client closes the query.

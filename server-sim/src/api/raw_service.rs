@@ -1,27 +1,28 @@
-//! Wraps the generated gRPC service to handle `Append` without decoding its batch, and to add the RPCs that
-//! the upstream protocol lacks.
+//! Wraps the generated gRPC service to handle `Append` without decoding its batch, to send SQL rows without decoding
+//! them, and to add the RPCs that the upstream protocol lacks.
 
-use super::append::{self, AppendRequest};
-use super::append_batches::{Outcomes, append_batches};
+use super::append;
+use super::append_batches::append_batches;
+use super::encoded_rows::{EXECUTE_IN_NAMESPACE, EXECUTE_QUERY, EXECUTE_VIEW_QUERY};
 use super::push_query::push_query;
+use super::select::select;
 use super::service::Api;
-use super::streaming_read;
-use futures::future::{BoxFuture, Either, Ready, ready};
-use futures::stream::BoxStream;
+use super::{statement, streaming_read, view};
+use crate::node::access::Access;
+use futures::future::{BoxFuture, Either};
+use futures::stream::Stream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
-use hstreamdb_proto::api::{AppendResponse, ReadStreamResponse};
-use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, PUSH_QUERY, PushQueryRequest, READ_SHARDS,
-    ReadShardsRequest,
-};
+use hstreamdb_proto::extension::{APPEND_BATCHES, PUSH_QUERY, READ_SHARDS, SELECT};
+use prost::Message;
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::server::{Grpc, ServerStreamingService, StreamingService, UnaryService};
+use tonic::server::{Grpc, NamedService};
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
+use tower::service_fn;
 
 const APPEND: &str = "/hstream.server.HStreamApi/Append";
 
@@ -41,103 +42,95 @@ impl RawService {
             .max_encoding_message_size(usize::MAX);
         RawService { api, others, max_request_bytes }
     }
+
+    fn grpc<Q: Message + Default + 'static, R: Message + 'static>(&self) -> Grpc<ProstCodec<R, Q>> {
+        Grpc::new(ProstCodec::default())
+            .apply_max_message_size_config(Some(self.max_request_bytes), Some(usize::MAX))
+    }
+
+    fn unary<Q, R, F>(&self, request: http::Request<Body>, handler: fn(Access, Request<Q>) -> F) -> Handled
+    where
+        Q: Message + Default + 'static,
+        R: Message + 'static,
+        F: Future<Output = Result<Response<R>, Status>> + Send + 'static,
+    {
+        let (mut grpc, api) = (self.grpc(), self.api.clone());
+        let service = service_fn(move |request| handler(api.of(&request), request));
+        Box::pin(async move { Ok(grpc.unary(service, request).await) })
+    }
+
+    fn server_streaming<Q, R, S, F>(
+        &self,
+        request: http::Request<Body>,
+        handler: fn(Access, Request<Q>) -> F,
+    ) -> Handled
+    where
+        Q: Message + Default + 'static,
+        R: Message + 'static,
+        S: Stream<Item = Result<R, Status>> + Send + 'static,
+        F: Future<Output = Result<Response<S>, Status>> + Send + 'static,
+    {
+        let (mut grpc, api) = (self.grpc(), self.api.clone());
+        let service = service_fn(move |request| handler(api.of(&request), request));
+        Box::pin(async move { Ok(grpc.server_streaming(service, request).await) })
+    }
+
+    fn bidirectional<Q, R, S, F>(
+        &self,
+        request: http::Request<Body>,
+        handler: fn(Access, Request<Streaming<Q>>) -> F,
+    ) -> Handled
+    where
+        Q: Message + Default + 'static,
+        R: Message + 'static,
+        S: Stream<Item = Result<R, Status>> + Send + 'static,
+        F: Future<Output = Result<Response<S>, Status>> + Send + 'static,
+    {
+        let (mut grpc, api) = (self.grpc(), self.api.clone());
+        let service = service_fn(move |request| handler(api.of(&request), request));
+        Box::pin(async move { Ok(grpc.streaming(service, request).await) })
+    }
+}
+
+/// The response of an RPC that the generated service does not handle.
+type Handled = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+impl NamedService for RawService {
+    const NAME: &'static str = HStreamApiServer::<Api>::NAME;
 }
 
 impl Service<http::Request<Body>> for RawService {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Either<
-        BoxFuture<'static, Result<http::Response<Body>, Infallible>>,
-        <HStreamApiServer<Api> as Service<http::Request<Body>>>::Future,
-    >;
+    type Future = Either<Handled, <HStreamApiServer<Api> as Service<http::Request<Body>>>::Future>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let (append, max_request_bytes) = (Append(self.api.clone()), self.max_request_bytes);
-        match request.uri().path() {
-            APPEND => Either::Left(Box::pin(async move {
-                let mut grpc = Grpc::new(ProstCodec::<AppendResponse, AppendRequest>::default())
-                    .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
-                Ok(grpc.unary(append, request).await)
-            })),
-            APPEND_BATCHES => Either::Left(Box::pin(async move {
-                let mut grpc =
-                    Grpc::new(ProstCodec::<AppendBatchesResponse, AppendBatchesRequest>::default())
-                        .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
-                Ok(grpc.server_streaming(append, request).await)
-            })),
-            READ_SHARDS => {
-                let read = ReadShards(self.api.clone());
-                Either::Left(Box::pin(async move {
-                    let mut grpc = Grpc::new(ProstCodec::<ReadStreamResponse, ReadShardsRequest>::default())
-                        .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
-                    Ok(grpc.server_streaming(read, request).await)
-                }))
+        Either::Left(match request.uri().path() {
+            APPEND => self.unary(request, |node, request| async move {
+                append::append(&node, request).await.map_err(status)
+            }),
+            APPEND_BATCHES => self.server_streaming(request, |node, request| async move {
+                append_batches(&node, request).map_err(status)
+            }),
+            READ_SHARDS => self.server_streaming(request, |node, request| async move {
+                streaming_read::shards(&node, request).await.map_err(status)
+            }),
+            PUSH_QUERY => self.bidirectional(request, |node, request| async move {
+                push_query(&node, request).await.map_err(status)
+            }),
+            SELECT => {
+                self.bidirectional(request, |node, request| async move { select(&node, request).await })
             }
-            PUSH_QUERY => {
-                let query = PushQuery(self.api.clone());
-                Either::Left(Box::pin(async move {
-                    let mut grpc = Grpc::new(ProstCodec::<ReadStreamResponse, PushQueryRequest>::default())
-                        .apply_max_message_size_config(Some(max_request_bytes), Some(usize::MAX));
-                    Ok(grpc.streaming(query, request).await)
-                }))
-            }
-            _ => Either::Right(self.others.call(request)),
-        }
-    }
-}
-
-#[derive(Clone)]
-struct Append(Api);
-
-impl UnaryService<AppendRequest> for Append {
-    type Response = AppendResponse;
-    type Future = BoxFuture<'static, Result<Response<AppendResponse>, Status>>;
-
-    fn call(&mut self, request: Request<AppendRequest>) -> Self::Future {
-        let Append(api) = self.clone();
-        Box::pin(async move { append::append(&api.of(&request), request).await.map_err(status) })
-    }
-}
-
-impl ServerStreamingService<AppendBatchesRequest> for Append {
-    type Response = AppendBatchesResponse;
-    type ResponseStream = Outcomes;
-    type Future = Ready<Result<Response<Outcomes>, Status>>;
-
-    fn call(&mut self, request: Request<AppendBatchesRequest>) -> Self::Future {
-        let Append(api) = self;
-        ready(append_batches(&api.of(&request), request).map_err(status))
-    }
-}
-
-#[derive(Clone)]
-struct ReadShards(Api);
-
-impl ServerStreamingService<ReadShardsRequest> for ReadShards {
-    type Response = ReadStreamResponse;
-    type ResponseStream = BoxStream<'static, Result<ReadStreamResponse, Status>>;
-    type Future = BoxFuture<'static, Result<Response<Self::ResponseStream>, Status>>;
-
-    fn call(&mut self, request: Request<ReadShardsRequest>) -> Self::Future {
-        let ReadShards(api) = self.clone();
-        Box::pin(async move { streaming_read::shards(&api.of(&request), request).await.map_err(status) })
-    }
-}
-
-#[derive(Clone)]
-struct PushQuery(Api);
-
-impl StreamingService<PushQueryRequest> for PushQuery {
-    type Response = ReadStreamResponse;
-    type ResponseStream = BoxStream<'static, Result<ReadStreamResponse, Status>>;
-    type Future = BoxFuture<'static, Result<Response<Self::ResponseStream>, Status>>;
-
-    fn call(&mut self, request: Request<Streaming<PushQueryRequest>>) -> Self::Future {
-        let node = self.0.of(&request);
-        Box::pin(async move { push_query(&node, request).await.map_err(status) })
+            EXECUTE_QUERY => self.unary(request, |node, request| async move {
+                statement::execute_encoded(&node, request).await
+            }),
+            EXECUTE_VIEW_QUERY | EXECUTE_IN_NAMESPACE => self
+                .unary(request, |node, request| async move { view::execute_encoded(&node, request).await }),
+            _ => return Either::Right(self.others.call(request)),
+        })
     }
 }

@@ -17,6 +17,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tonic::body::Body;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
@@ -32,7 +33,8 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(2);
 const STORE_MARGIN_DIVISOR: u32 = 10;
 const STORE_MARGIN: Duration = Duration::from_millis(500);
 /// Calls that last as long as the client wants, or that wait for records or programs rather than the store.
-const LONG_RUNNING_CALLS: [&str; 13] = [
+const LONG_RUNNING_CALLS: [&str; 14] = [
+    "Select",
     "PushQuery",
     "ReadShard",
     "StreamingFetch",
@@ -130,6 +132,11 @@ impl CallDeadline {
         }
         Status::deadline_exceeded(format!("the call was not done within its {:?}", self.time))
     }
+}
+
+/// Returns the timeout that the client has set for a call.
+pub(super) fn timeout_of(keys: &MetadataMap) -> Option<Duration> {
+    timeout(keys.get(TIMEOUT)?.to_str().ok()?)
 }
 
 /// Parses a `grpc-timeout`: at most eight digits and a unit.

@@ -1,4 +1,4 @@
-//! Converts between JSON values and protobuf `Struct` messages.
+//! Converts JSON values to protobuf `Struct` messages.
 
 use prost_types::value::Kind;
 use serde_json::Value;
@@ -27,21 +27,4 @@ fn wire_value(value: Value) -> prost_types::Value {
         object @ Value::Object(_) => Kind::StructValue(structure(object).unwrap_or_default()),
     };
     prost_types::Value { kind: Some(kind) }
-}
-
-/// Converts a `Struct` to a JSON object.
-pub(super) fn json_of(structure: prost_types::Struct) -> Value {
-    let members = structure.fields.into_iter().map(|(name, value)| (name, json_value(value)));
-    Value::Object(members.collect())
-}
-
-fn json_value(value: prost_types::Value) -> Value {
-    match value.kind {
-        None | Some(Kind::NullValue(_)) => Value::Null,
-        Some(Kind::BoolValue(truth)) => Value::Bool(truth),
-        Some(Kind::NumberValue(number)) => Value::from(number),
-        Some(Kind::StringValue(text)) => Value::String(text),
-        Some(Kind::ListValue(list)) => Value::Array(list.values.into_iter().map(json_value).collect()),
-        Some(Kind::StructValue(object)) => json_of(object),
-    }
 }

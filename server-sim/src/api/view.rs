@@ -1,18 +1,19 @@
 //! The view RPCs. A view is the state of a query.
 
 use super::detached::run_detached;
+use super::encoded_rows::{EncodedRows, decoded};
 use super::peer::{Peer, forward_as_client};
 use super::placement;
 use super::query::{queries, state};
+use super::select::{ReadOrigin, Selection, whole_result};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{QueryDetails, invalid_sql};
+use crate::query::QueryDetails;
 use crate::stream::check_name;
-use hstream_query::engine::{Query, Statement};
+use hstream_query::engine::{Command, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
-use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 /// Lists views in name order.
@@ -71,67 +72,34 @@ pub(super) async fn execute(
     node: &Access,
     request: Request<wire::ExecuteViewQueryRequest>,
 ) -> Result<Response<wire::ExecuteViewQueryResponse>, Status> {
-    let sql = request.get_ref().sql.clone();
-    let (select, view) = read(node, &sql, "").map_err(status)?;
-    match node_of(node, &view).await.map_err(status)? {
-        Some(to) => {
-            let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
-                client.execute_view_query(request).await
-            };
-            forward_as_client(&to, request, call).await
-        }
-        None => rows(node, &view, &select).await.map(answer).map_err(status),
-    }
+    let with_namespace = |wire::ExecuteViewQueryRequest { sql }| wire::ExecuteViewQueryWithNamespaceRequest {
+        sql,
+        namespace: String::new(),
+    };
+    execute_in_namespace(node, request.map(with_namespace)).await
 }
 
 pub(super) async fn execute_in_namespace(
     node: &Access,
     request: Request<wire::ExecuteViewQueryWithNamespaceRequest>,
 ) -> Result<Response<wire::ExecuteViewQueryResponse>, Status> {
-    let wire::ExecuteViewQueryWithNamespaceRequest { sql, namespace } = request.get_ref().clone();
-    let (select, view) = read(node, &sql, &namespace).map_err(status)?;
-    match node_of(node, &view).await.map_err(status)? {
-        Some(to) => {
-            let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
-                client.execute_view_query_with_namespace(request).await
-            };
-            forward_as_client(&to, request, call).await
-        }
-        None => rows(node, &view, &select).await.map(answer).map_err(status),
-    }
+    execute_encoded(node, request).await.and_then(decoded)
 }
 
-fn answer(results: Vec<prost_types::Struct>) -> Response<wire::ExecuteViewQueryResponse> {
-    Response::new(wire::ExecuteViewQueryResponse { results })
-}
-
-/// Parses a SELECT and returns it with the name of its view.
-fn read(node: &Access, sql: &str, namespace: &str) -> Result<(Query, String)> {
-    let engine = queries(node)?.context().engine()?;
-    match engine.read(sql).map_err(|error| invalid_sql(&error))? {
-        Statement::Select { query, emits: false, .. } if query.sources.len() == 1 => {
-            let view = format!("{namespace}{}", query.sources.concat());
-            Ok((query, view))
-        }
-        _ => Err(ServerError::new(
-            Class::InvalidSqlStatement,
-            "a view is read by SELECT … FROM view, without EMIT CHANGES",
-        )),
-    }
-}
-
-/// Returns the peer that serves a view, or `None` if this node does.
-pub(super) async fn node_of(node: &Access, view: &str) -> Result<Option<Peer>> {
-    let id = queries(node)?.view(view).await?.id.clone();
-    owner(node, &id).await
-}
-
-/// Reads the rows of a view that this node serves.
-pub(super) async fn rows(node: &Access, view: &str, select: &Query) -> Result<Vec<prost_types::Struct>> {
-    let id = queries(node)?.view(view).await?.id.clone();
-    let rows = node.view_rows(&id).await?.select(view, select).await?;
-    let rows = rows.into_iter().map(|row| prost_types::Struct::decode(row).unwrap_or_default());
-    Ok(rows.collect())
+/// Serves both RPCs. On the wire, a request of `ExecuteViewQuery` is one with an empty namespace.
+pub(super) async fn execute_encoded(
+    node: &Access,
+    request: Request<wire::ExecuteViewQueryWithNamespaceRequest>,
+) -> Result<Response<EncodedRows>, Status> {
+    let call = ReadOrigin::of(&request);
+    let wire::ExecuteViewQueryWithNamespaceRequest { sql, namespace } = request.into_inner();
+    let (command, context) = queries(node).and_then(|queries| queries.parse(&sql, "")).map_err(status)?;
+    let Command::Statement(Statement::Select { query, emits: false, .. }) = command else {
+        let text = "a view is read by SELECT … FROM view, without EMIT CHANGES";
+        return Err(status(ServerError::new(Class::InvalidSqlStatement, text)));
+    };
+    let opened = Selection { sql, query, context, namespace }.open(node, &call).await?;
+    whole_result(node, opened, |row| row).await
 }
 
 pub(super) fn to_wire(shown: &QueryDetails) -> wire::View {

@@ -49,6 +49,8 @@ pub struct NodeContext {
     pub(crate) responses: Arc<Budget>,
     /// Memory budget for records in flight to consumers.
     pub(crate) deliveries: Arc<Budget>,
+    /// Memory budget for the snapshots of views that clients are reading.
+    pub(crate) snapshots: Arc<Budget>,
     /// Cancelled when the node stops, which ends long calls.
     pub(crate) stop: CancellationToken,
 }

@@ -3,9 +3,9 @@
 use super::context::NodeContext;
 use super::listeners::ACCEPT_QUEUE_LEN;
 use super::startup_gate::MAX_REQUEST_BYTES;
-use crate::api::Api;
 use crate::api::forwarded_identity::VerifyForwarded;
 use crate::api::response::ResponseLayer;
+use crate::api::{Api, RawService};
 use crate::cluster::gossip::InternalService;
 use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use crate::connection::{Acceptor, ListenSocket};
@@ -13,7 +13,6 @@ use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
 use crate::store::background;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
-use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -44,9 +43,7 @@ impl InternalServer {
         node: &Arc<NodeContext>,
     ) -> InternalServer {
         let limits = Limits { max_connections: MAX_CONNECTIONS, ..node.config.limits.clone() };
-        let clients = HStreamApiServer::new(Api::new(node.clone()))
-            .max_decoding_message_size(MAX_REQUEST_BYTES)
-            .max_encoding_message_size(usize::MAX);
+        let clients = RawService::new(Api::new(node.clone()), MAX_REQUEST_BYTES);
         let clients = InterceptedService::new(clients, VerifyForwarded(node.clone()));
         let (sender, opened) = mpsc::channel(ACCEPT_QUEUE_LEN);
         let listen_socket = ListenSocket { socket, key: None, tls: None };

@@ -14,6 +14,7 @@ mod listeners;
 mod membership;
 pub(crate) mod progress;
 pub(crate) mod resources;
+pub(crate) mod shard_tail;
 mod start_error;
 mod startup_gate;
 mod stores;
@@ -294,6 +295,7 @@ impl Node {
             changes: Arc::new(Semaphore::new(MAX_CHANGES)),
             responses,
             deliveries: Budget::new(config.limits.response_memory, config.limits.stall),
+            snapshots: Budget::new(config.limits.response_memory, config.limits.stall),
             stop: client_server.stop.clone(),
             config,
         });

@@ -8,18 +8,20 @@ use super::catalog::closed_key;
 use super::context::QueryContext;
 use super::definition::{Definition, PUSH_QUERIES};
 use super::manager::Queries;
-use super::statement::{NewQuery, PUSH_PREFIX};
+use super::statement::NewQuery;
+use super::warnings::dropped_rows;
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::reader::ShardRange;
 use crate::store::{Expect, Lsn, ShardId};
 use crate::task::DesiredState;
 use bytes::Bytes;
+use hstreamdb_proto::extension::QueryWarning;
 use sha2::{Digest as _, Sha256};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
@@ -30,6 +32,8 @@ const TOKEN_BYTES: RangeInclusive<usize> = 16..=64;
 const MAX_PER_TOKEN: usize = 1024;
 /// Interval at which a call trims received rows and checks its query.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum interval at which a call reads the report of its query. Reports of all queries change the catalog.
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a close waits for the owner to delete the query.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -60,7 +64,13 @@ impl Queries {
     /// # Errors
     /// [`Class::Unimplemented`] while the cluster has nodes without push queries;
     /// [`Class::ResourceExhausted`]; those of [`Queries::create`].
-    pub async fn start_push(&self, caller: &Principal, PushId(id): &PushId, select: &str) -> Result<()> {
+    pub async fn start_push(
+        &self,
+        caller: &Principal,
+        PushId(id): &PushId,
+        select: String,
+        parameters: String,
+    ) -> Result<()> {
         self.context.engine()?;
         match self.manager.find(id).await {
             Err(error) if error.class() == Some(Class::QueryNotFound) => {}
@@ -68,8 +78,7 @@ impl Queries {
         }
         self.check_push_support()?;
         self.check_push_limit(caller)?;
-        let new =
-            NewQuery { id: id.clone(), sql: format!("{PUSH_PREFIX}{select}"), namespace: String::new() };
+        let new = NewQuery { id: id.clone(), sql: select, namespace: String::new(), parameters };
         match self.create(caller, new).await {
             Err(error) if error.class() != Some(Class::QueryExists) => Err(error),
             _ => Ok(()),
@@ -135,7 +144,7 @@ impl Queries {
         let shard = stream.shards.first().ok_or_else(gone)?.id;
         journals.catch_up(&[shard]).await?;
         self.renew_use(&definition).await?;
-        Ok(PushResults { queries: self.clone(), definition, shard, received: AtomicU64::new(0) })
+        Ok(PushResults { queries: self.clone(), definition, shard, received: watch::Sender::new(0) })
     }
 
     /// Closes a push query and waits until its owner has deleted it. Closing one that is gone succeeds.
@@ -180,7 +189,7 @@ pub struct PushResults {
     definition: Arc<Definition>,
     shard: ShardId,
     /// The last batch that the client has received.
-    received: AtomicU64,
+    received: watch::Sender<Lsn>,
 }
 
 impl PushResults {
@@ -189,9 +198,57 @@ impl PushResults {
         &self.definition
     }
 
+    /// Returns the column names in order, or none if they depend on the source records.
+    ///
+    /// # Errors
+    /// The stored statement cannot be parsed.
+    pub fn columns(&self) -> Result<Vec<String>> {
+        let columns = self.queries.columns_of(&self.definition)?;
+        let is_known = columns.iter().all(|(name, _)| name != "*");
+        Ok(columns.into_iter().map(|(name, _)| name).filter(|_| is_known).collect())
+    }
+
+    /// Returns a warning for each reason why the query has dropped rows.
+    pub fn warnings(&self) -> Vec<QueryWarning> {
+        let dropped = self.queries.report_of(&self.definition.id).dropped;
+        dropped.iter().map(|(reason, lost)| dropped_rows("the query", reason, lost.rows, &lost.why)).collect()
+    }
+
+    /// Waits until the warnings differ from `known`, and returns them.
+    pub async fn new_warnings(&self, known: &[QueryWarning]) -> Vec<QueryWarning> {
+        loop {
+            sleep(MAINTENANCE_INTERVAL).await;
+            let warnings = self.warnings();
+            if warnings != known {
+                return warnings;
+            }
+        }
+    }
+
+    /// Waits until the query has reached its `LIMIT` and the client has received all rows.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub async fn finished(&self) -> Result<()> {
+        let QueryContext { catalog, journals, .. } = &*self.queries.context;
+        let mut changes = catalog.changes();
+        while !self.queries.has_finished(&self.definition) {
+            // The owner's live report changes even if the store refuses to write it.
+            let _ = timeout(MAINTENANCE_INTERVAL, changes.changed()).await;
+            sleep(REPORT_INTERVAL).await;
+        }
+        journals.catch_up(&[self.shard]).await?;
+        let last = journals.tail(self.shard)?;
+        if journals.trim_point(self.shard)? <= last {
+            // Cannot fail: this holds the sender.
+            let _ = self.received.subscribe().wait_for(|received| *received >= last).await;
+        }
+        Ok(())
+    }
+
     /// Notes that the client has received the batches up to this one.
     pub fn acknowledge(&self, batch: Lsn) {
-        self.received.fetch_max(batch, Ordering::Relaxed);
+        self.received.send_modify(|received| *received = batch.max(*received));
     }
 
     /// Returns the shard of the rows, and the range that the client has not received.
@@ -199,7 +256,7 @@ impl PushResults {
     /// # Errors
     /// Store errors.
     pub fn unreceived(&self) -> Result<(ShardId, ShardRange)> {
-        let start = match self.received.load(Ordering::Relaxed) {
+        let start = match *self.received.borrow() {
             0 => self.queries.context.journals.trim_point(self.shard)?,
             received => received.saturating_add(1),
         };
@@ -237,7 +294,7 @@ impl PushResults {
             )));
         }
         self.queries.renew_use(&self.definition).await?;
-        let received = self.received.load(Ordering::Relaxed);
+        let received = *self.received.borrow();
         if received > *trimmed {
             journals.trim(self.shard, received).await?;
             *trimmed = received;
@@ -249,6 +306,9 @@ impl PushResults {
         journals.catch_up(&[self.shard]).await?;
         if journals.trim_point(self.shard)? <= journals.tail(self.shard)? {
             return Ok(None);
+        }
+        if let Some(deleted) = self.queries.deleted_source(&self.definition) {
+            return Ok(Some(deleted));
         }
         let why = self.queries.report_of(id).trouble().unwrap_or_else(|| "it is aborted".to_owned());
         Ok(Some(ServerError::plain(

@@ -33,7 +33,7 @@ async fn expect(rows: &mut Rows, numbers: Range<u64>) {
     }
 }
 
-async fn push_queries(server: &Server) -> u32 {
+pub async fn push_queries(server: &Server) -> u32 {
     let metrics = server.http(ADMIN, "GET /metrics", "").await.rest().await;
     metrics.lines().find_map(|line| line.strip_prefix("hstream_push_queries ")).unwrap().parse().unwrap()
 }

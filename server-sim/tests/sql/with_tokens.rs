@@ -46,6 +46,11 @@ impl Server {
         self.process.url()
     }
 
+    /// The process id.
+    pub fn id(&self) -> u32 {
+        self.process.id()
+    }
+
     pub fn set_tokens(&self, tokens: &str) {
         write_tokens(&self.folder, tokens);
     }
@@ -69,24 +74,41 @@ impl Server {
 
     /// Sends an HTTP request and waits for the head of a successful response. HTTP/1.0 keeps the body free of chunk headers.
     pub async fn http(&self, token: &str, request: &str, body: &str) -> Body {
+        self.send(token, request, "text/plain", body).await
+    }
+
+    pub async fn post_json(&self, token: &str, path: &str, body: &serde_json::Value) -> Body {
+        self.send(token, &format!("POST {path}"), "application/json", &body.to_string()).await
+    }
+
+    async fn send(&self, token: &str, request: &str, kind: &str, body: &str) -> Body {
         let mut socket = TcpStream::connect(("127.0.0.1", self.http.number())).await.unwrap();
         let head = format!("{request} HTTP/1.0\r\nhost: 127.0.0.1\r\nauthorization: Bearer {token}\r\n");
-        let whole = format!("{head}content-type: text/plain\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let whole = format!("{head}content-type: {kind}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         socket.write_all(whole.as_bytes()).await.unwrap();
-        let mut response = Body(BufReader::new(socket).lines());
+        let mut response = Body { lines: BufReader::new(socket).lines(), headers: Vec::new() };
         let status = response.line().await.unwrap();
         assert!(status.contains(" 200 "), "{request}: {status} {}", response.rest().await);
-        while !response.line().await.unwrap().is_empty() {}
+        while let Some(header) = response.line().await.filter(|line| !line.is_empty()) {
+            response.headers.push(header);
+        }
         response
     }
 }
 
 /// The body of an HTTP response, as it arrives.
-pub struct Body(Lines<BufReader<TcpStream>>);
+pub struct Body {
+    lines: Lines<BufReader<TcpStream>>,
+    headers: Vec<String>,
+}
 
 impl Body {
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find_map(|header| header.strip_prefix(name)?.strip_prefix(": "))
+    }
+
     pub async fn line(&mut self) -> Option<String> {
-        tokio::time::timeout(TIMEOUT, self.0.next_line()).await.expect("a line in time").unwrap()
+        tokio::time::timeout(TIMEOUT, self.lines.next_line()).await.expect("a line in time").unwrap()
     }
 
     /// Reads the rest of the response.

@@ -8,7 +8,7 @@
 //! | `state`, `error` | state that all requests share; error messages |
 //! | `view` | the inputs that most endpoints need |
 //! | `listing` | filtering, sorting and pagination |
-//! | `shard_tail`, `log_tail` | the tail of a shard, and of a connector's log |
+//! | `log_tail` | the tail of a connector's log |
 //! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records` | the endpoints of each view |
 
 mod cluster;
@@ -21,7 +21,6 @@ mod overview;
 mod page;
 mod queries;
 mod records;
-mod shard_tail;
 mod state;
 mod streams;
 mod subscriptions;

@@ -1,7 +1,6 @@
 //! Console endpoints for records: the newest records of a stream, and a single record.
 
 use super::error::{problem, with_store_timeout};
-use super::shard_tail::newest as newest_batches;
 use super::state::Console;
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
@@ -9,7 +8,7 @@ use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node::resources::Resources;
-use crate::records::MAX_CONTENT_BYTES;
+use crate::node::shard_tail::{largest, newest as newest_batches};
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
 use crate::store::{ReadLimits, ShardId, StoreError, StoredBatch};
@@ -18,8 +17,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use hstreamdb_proto::api::{BatchedRecord, CompressionType, HStreamRecord, RecordId};
-use hstreamdb_proto::compression::stated_len;
+use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -193,18 +191,6 @@ pub(super) async fn show(
     Ok(Json(Detail { record: record.await?.ok_or_else(gone)?, stream }))
 }
 
-/// Returns the memory needed to unpack the largest of these batches, which are unpacked one at a time. A
-/// batch may exceed its declared size, but not [`MAX_CONTENT_BYTES`].
-fn largest<'a>(batches: impl IntoIterator<Item = &'a StoredBatch>) -> usize {
-    let content = |batch: &StoredBatch| {
-        let envelope = BatchedRecord::decode(batch.bytes.clone()).unwrap_or_default();
-        let kind = CompressionType::try_from(envelope.compression_type).unwrap_or_default();
-        stated_len(kind, &envelope.payload).unwrap_or(MAX_CONTENT_BYTES).min(MAX_CONTENT_BYTES)
-    };
-    // A growing buffer takes up to twice its length.
-    2 * batches.into_iter().map(content).max().unwrap_or_default()
-}
-
 /// Unpacks batches on the blocking thread pool, because one may have megabytes.
 async fn open<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     let done = tokio::task::spawn_blocking(work).await;
@@ -277,6 +263,7 @@ fn digits(bytes: &[u8], limit: usize) -> (String, bool) {
 mod tests {
     use super::*;
     use bytes::Bytes;
+    use hstreamdb_proto::api::BatchedRecord;
     use hstreamdb_proto::api::{BatchHStreamRecords, HStreamRecordHeader};
 
     fn stored(payloads: &[&[u8]], declared_count: u32) -> StoredBatch {

@@ -39,6 +39,7 @@ fn limits(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         node.connections.usage(),
         node.responses.usage("response_memory"),
         node.deliveries.usage("delivery_memory"),
+        node.snapshots.usage("view_memory"),
     ];
     usage.extend(node.calls.usage());
     usage.extend(snapshot.memory.usage());

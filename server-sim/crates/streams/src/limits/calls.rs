@@ -16,7 +16,8 @@ use tonic::server::NamedService;
 use tower::{BoxError, Layer, Service};
 
 /// Methods that stay open for as long as the client wants.
-const LONG_CALLS: [&str; 8] = [
+const LONG_CALLS: [&str; 9] = [
+    "Select",
     "PushQuery",
     "StreamingFetch",
     "ReadStreamByKey",
@@ -27,7 +28,7 @@ const LONG_CALLS: [&str; 8] = [
     "Watch",
 ];
 /// Long calls that also stream their requests.
-const STREAMING_CALLS: [&str; 3] = ["StreamingFetch", "ReadStreamByKey", "PushQuery"];
+const STREAMING_CALLS: [&str; 4] = ["StreamingFetch", "ReadStreamByKey", "PushQuery", "Select"];
 /// The method that holds its request until its response has ended.
 const REQUEST_HOLDING_CALL: &str = "AppendBatches";
 

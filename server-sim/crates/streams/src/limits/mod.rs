@@ -35,8 +35,8 @@ pub struct Limits {
     pub request_memory: usize,
     /// Memory in bytes for responses to readers. Default 128 MiB.
     ///
-    /// Consumers, lists, HTTP responses, and large batches unpacked for HTTP each have a separate budget of
-    /// this size.
+    /// Consumers, lists, snapshots of views, HTTP responses, and large batches unpacked for HTTP each have a
+    /// separate budget of this size.
     pub response_memory: usize,
     /// Timeout for receiving a request, from its first byte to its last. Default 60 s.
     pub complete_within: Duration,

@@ -1,68 +1,84 @@
 //! Streams the results of `SELECT … EMIT CHANGES` as newline-delimited JSON.
 
+use super::rows::{plain, unwritable, warning_json};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::http::rest::grpc_status::status_to_problem;
-use crate::http::rest::row::Row;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::node::access::Access;
+use crate::query::warnings::dropped_rows;
 use axum::body::Body;
-use axum::http::{Request, Response, StatusCode, Uri};
-use hstream_query::engine::Output;
-use hstream_query::{Failure, TransientQuery};
+use hstream_query::engine::{Context, Options, Output, Query};
+use hstream_query::{Failure, QueryStats, TransientQuery};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
-use serde_json::json;
-use std::convert::Infallible;
+use serde_json::{Value, json};
 use std::pin::pin;
-use tonic::Status;
-use tower::{Layer as _, Service as _, service_fn};
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
 
 /// Results up to this size are not charged to the memory budget.
 const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
 /// The task yields after encoding this many bytes of lines.
 const YIELD_AFTER_BYTES: usize = 64 * 1024;
+/// Minimum interval between lines with warnings.
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs a transient query and streams its results until the client disconnects. The query leaves no state
-/// behind.
-///
-/// # Errors
-/// The error for an invalid statement; 429 if the node is at its limit of reads.
-pub(super) async fn follow(node: &Access, sql: &str, memory: ResponseMemory) -> Result<Body, Problem> {
-    let asked = (node.clone(), sql.to_owned(), memory);
-    let lines = service_fn(move |_| {
-        let (node, sql, memory) = asked.clone();
-        async move { lines(&node, &sql, memory).await.map(Response::new) }
-    });
-    // The query counts against the limit of gRPC reads for as long as the response lasts.
-    let mut read = Request::new(tonic::body::Body::empty());
-    *read.uri_mut() = Uri::from_static("/ReadStream");
-    let answer = node.calls.layer(lines).call(read).await?;
-    match Status::from_header_map(answer.headers()) {
-        Some(status) => Err(status_to_problem(status)),
-        None => Ok(Body::new(answer.into_body())),
-    }
+/// A parsed `SELECT … EMIT CHANGES`.
+pub(super) struct Changes {
+    pub query: Query,
+    pub context: Context,
+    pub options: Options,
+    /// Whether the response has lines with warnings between its rows.
+    pub with_warnings: bool,
 }
 
-async fn lines(node: &Access, sql: &str, memory: ResponseMemory) -> Result<Body, Problem> {
-    let watch = node.as_server().queries.watch(node.caller(), sql).await;
-    let (watch, sources) = watch.map_err(|error| status_to_problem(status(error)))?;
-    let ended = node
-        .ends_read(move |node| sources.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop)));
-    Ok(streaming_body::written(|mut outlet| async move {
-        let Err(End::Error(error)) = write(watch, ended, &memory, &mut outlet).await else {
-            return Err(Disconnected);
-        };
-        let mut line = Text::default();
-        line.push(&json!({ "error": error }).to_string());
-        line.push("\n");
-        outlet.write(line).await?;
-        outlet.end().await
+/// Runs a transient query and streams its results until it reaches its `LIMIT` or the client disconnects. The query
+/// leaves no state behind.
+///
+/// # Errors
+/// The statement's error.
+pub(super) async fn follow(node: &Access, changes: Changes, memory: ResponseMemory) -> Result<Body, Problem> {
+    let Changes { query, context, options, with_warnings } = changes;
+    let watch = node.as_server().queries.open_transient(node.caller(), &query, &context, &options).await;
+    let watch = watch.map_err(|error| status_to_problem(status(error)))?;
+    let ended = node.ends_read(move |node| {
+        query.sources.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop))
+    });
+    let warnings = with_warnings.then(|| Warnings { stats: watch.stats(), written: Vec::new() });
+    Ok(streaming_body::written(|mut writer| async move {
+        match write(watch, warnings, ended, &memory, &mut writer).await {
+            Ok(()) => {}
+            Err(End::Gone) => return Err(Disconnected),
+            Err(End::Error(error)) => writer.write(line(&json!({ "error": error }).to_string())).await?,
+        }
+        writer.end().await
     }))
+}
+
+/// The warnings of a query, and those that the client already has.
+struct Warnings {
+    stats: QueryStats,
+    written: Vec<Value>,
+}
+
+impl Warnings {
+    /// Writes a line with all warnings, if they have changed.
+    async fn write(&mut self, writer: &mut BodyWriter) -> Result<(), Disconnected> {
+        let dropped = self.stats.now().dropped.into_iter();
+        let warnings = dropped
+            .map(|(reason, lost)| warning_json(&dropped_rows("the query", &reason, lost.rows, &lost.why)));
+        let warnings: Vec<Value> = warnings.collect();
+        if warnings != self.written {
+            writer.write(line(&json!({ "warnings": warnings }).to_string())).await?;
+            self.written = warnings;
+        }
+        writer.flush().await
+    }
 }
 
 /// The reason why the results end.
@@ -88,44 +104,62 @@ impl From<Problem> for End {
 /// Writes results as they come.
 async fn write(
     mut watch: TransientQuery,
+    mut warnings: Option<Warnings>,
     ended: impl Future<Output = ServerError>,
     memory: &ResponseMemory,
-    outlet: &mut BodyWriter,
-) -> Result<Infallible, End> {
-    let mut ended = pin!(ended);
+    writer: &mut BodyWriter,
+) -> Result<(), End> {
+    let (mut ended, mut warnings_due) = (pin!(ended), Instant::now() + WARNING_INTERVAL);
     loop {
-        let results = tokio::select! {
-            biased;
-            error = &mut ended => return Err(status_to_problem(status(error)).into()),
-            results = watch.next() => results.map_err(|failure| problem(&failure))?,
-        };
-        let bytes = results.iter().map(|result| result.record.len()).sum();
-        let _charge = if bytes > MAX_UNCHARGED_BYTES { Some(memory.answer(bytes).await?) } else { None };
-        let mut written = 0;
-        for result in results {
-            let line = line(&result)?;
-            written += line.len();
-            outlet.write(line).await?;
-            if written > YIELD_AFTER_BYTES {
-                written = 0;
-                tokio::task::yield_now().await;
+        // A step must not be cancelled.
+        let mut next = pin!(watch.next());
+        let results = loop {
+            tokio::select! {
+                biased;
+                error = &mut ended => return Err(status_to_problem(status(error)).into()),
+                () = sleep_until(warnings_due), if warnings.is_some() => warnings_due = Instant::now() + WARNING_INTERVAL,
+                results = &mut next => break results.map_err(|failure| problem(&failure))?,
             }
+            if let Some(warnings) = &mut warnings {
+                warnings.write(writer).await?;
+            }
+        };
+        if results.is_empty() {
+            if let Some(warnings) = &mut warnings {
+                warnings.write(writer).await?;
+            }
+            return Ok(());
         }
-        outlet.flush().await?;
+        write_results(results, memory, writer).await?;
     }
 }
 
-fn line(result: &Output) -> Result<Text, Problem> {
-    let unreadable = |error: &dyn std::fmt::Display| {
-        let text = format!("a result cannot be written as JSON: {error}");
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &text)
-    };
-    let record = HStreamRecord::decode(&*result.record).map_err(|error| unreadable(&error))?;
-    let row = Row::decode(record.payload).map_err(|error| unreadable(&error))?;
+async fn write_results(
+    results: Vec<Output>,
+    memory: &ResponseMemory,
+    writer: &mut BodyWriter,
+) -> Result<(), End> {
+    let bytes = results.iter().map(|result| result.record.len()).sum();
+    let _charge = if bytes > MAX_UNCHARGED_BYTES { Some(memory.answer(bytes).await?) } else { None };
+    let mut written = 0;
+    for result in results {
+        let record = HStreamRecord::decode(result.record).map_err(|error| unwritable(&error))?;
+        let line = line(&plain(&record.payload)?);
+        written += line.len();
+        writer.write(line).await?;
+        if written > YIELD_AFTER_BYTES {
+            written = 0;
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(writer.flush().await?)
+}
+
+fn line(json: &str) -> Text {
     let mut line = Text::default();
-    line.push(&serde_json::to_string(&row).map_err(|error| unreadable(&error))?);
+    line.push(json);
     line.push("\n");
-    Ok(line)
+    line
 }
 
 fn problem(failure: &Failure) -> Problem {

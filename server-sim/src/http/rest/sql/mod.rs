@@ -1,24 +1,33 @@
 //! The REST endpoint for SQL statements, which returns rows as one array or as a stream of lines.
 
 mod changes;
+mod rows;
 
 use super::calls::{CONNECTOR_CALL_TIMEOUT, Calls, Client};
+use super::grpc_status::status_to_problem;
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
 use super::row::Object;
-use crate::api::VIEW_ROW;
+use crate::api::{ReadOrigin, Selection, run_statement};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use axum::Json;
+use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
-use hstream_query::engine::Statement;
+use changes::Changes;
+use futures::FutureExt as _;
+use hstream_query::engine::{Command, Statement};
+use hstream_streams::status::status;
 use hstreamdb_proto::api::CommandQuery;
 use hstreamdb_proto::parse::encoding;
-use prost_types::{Struct, value::Kind};
 use serde::Deserialize;
+use serde_json::value::RawValue;
+use tonic::Status;
+use tower::{Layer as _, Service as _, service_fn};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -31,13 +40,20 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Sql {
-    /// Any SQL statement, ending with a semicolon.
+    /// Any SQL statement.
     sql: String,
+    /// Values for the placeholders of a `SELECT` or an `INSERT … VALUES`: an array for `$1` and `?`, or an object for
+    /// `$name` and `:name`.
+    #[schema(value_type = Option<serde_json::Value>)]
+    params: Option<Box<RawValue>>,
+    /// For `SELECT … EMIT CHANGES`: add a line `{"warnings": […]}` when the query has dropped further rows.
+    #[serde(default)]
+    warnings: bool,
 }
 
 /// Runs a SQL statement and returns its rows. The body is JSON or the plain statement.
 ///
-/// `SELECT … EMIT CHANGES` streams one result per line until the client closes the connection.
+/// `SELECT … EMIT CHANGES` streams one result per line until it reaches its `LIMIT` or the client closes the connection.
 #[utoipa::path(post, path = "/v1/sql", tag = "Queries",
     request_body(content((Sql = "application/json"), (String = "text/plain"), (String = "application/sql"))),
     responses((status = OK, content((Vec<serde_json::Value> = "application/json"), (serde_json::Value = "application/x-ndjson")))))]
@@ -46,18 +62,71 @@ async fn run_sql(
     calls: Calls,
     request: Request,
 ) -> Result<Response, Problem> {
-    let sql = statement(request, &context).await?;
-    let node = calls.access()?;
-    if let Some(Statement::Select { emits: true, .. }) = read(&node, &sql) {
-        let changes = changes::follow(&node, &sql, context.memory).await?;
-        return Ok(([(CONTENT_TYPE, NDJSON)], changes).into_response());
+    let Sql { sql, params, warnings } = statement(request, &context).await?;
+    let (node, memory) = (calls.access()?, context.memory);
+    let parameters = parameters(params.as_deref())?;
+    let parsed = node.cluster().and_then(|node| node.as_server().queries.parse(&sql, parameters));
+    let (command, context) = parsed.map_err(|error| status_to_problem(status(error)))?;
+    match command {
+        Command::Statement(Statement::Select { query, emits: true, options }) => {
+            let changes = Changes { query, context, options, with_warnings: warnings };
+            let lines = as_read(node, async move |node| {
+                Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(&node, changes, memory).await?).into_response())
+            });
+            lines.await
+        }
+        Command::Statement(Statement::Select { query, .. }) => {
+            let selection = Selection { sql, query, context, namespace: String::new() };
+            let call = ReadOrigin::of(&calls.request(()));
+            as_read(node, async move |node| rows::respond(&node, &selection, &call).await).await
+        }
+        _ if parameters.is_empty() => Ok(Json(execute(&calls, sql).await?).into_response()),
+        // `ExecuteQuery` takes no parameters, and any node can run these statements.
+        Command::Statement(Statement::Insert { .. } | Statement::Explain(_)) | Command::InsertRows { .. } => {
+            let rows = run_statement(&node, command, sql, &context).await.map_err(status_to_problem)?;
+            Ok(Json(rows).into_response())
+        }
+        _ => Err(bad_request("params: only SELECT, INSERT … VALUES and EXPLAIN take parameters")),
     }
-    Ok(Json(execute(&calls, sql).await?).into_response())
+}
+
+/// Returns the parameters as text, so that long numbers keep their digits. The text is empty if there are none.
+fn parameters(params: Option<&RawValue>) -> Result<&str, Problem> {
+    let Some(text) = params.map(RawValue::get) else { return Ok("") };
+    match text.strip_prefix(['[', '{']).map(str::trim_start) {
+        Some("]" | "}") => Ok(""),
+        Some(_) => Ok(text),
+        None => Err(bad_request("params: expected an array or an object")),
+    }
+}
+
+/// Builds a response that counts against the limit of gRPC reads for as long as it lasts.
+///
+/// # Errors
+/// Those of `respond`; 429 if the node is at that limit.
+async fn as_read<F>(node: Access, respond: impl FnOnce(Access) -> F) -> Result<Response, Problem>
+where
+    F: Future<Output = Result<Response, Problem>> + Send + 'static,
+{
+    // The layer needs a service that can be cloned, and calls it at most once.
+    let limits = node.calls.clone();
+    let response = std::sync::Arc::new(parking_lot::Mutex::new(Some(respond(node).boxed())));
+    let service = service_fn(move |_| {
+        let response = response.lock().take();
+        async move { response.ok_or_else(|| rows::unwritable(&"the response was requested twice"))?.await }
+    });
+    let mut read = axum::http::Request::new(tonic::body::Body::empty());
+    *read.uri_mut() = Uri::from_static("/ReadStream");
+    let response = limits.layer(service).call(read).await?;
+    match Status::from_header_map(response.headers()) {
+        Some(status) => Err(status_to_problem(status)),
+        None => Ok(response.map(Body::new)),
+    }
 }
 
 /// Extracts the statement from a body. Without a known content type the format is guessed, because many tools
 /// label any body as a form.
-async fn statement(request: Request, context: &HttpContext) -> Result<String, Problem> {
+async fn statement(request: Request, context: &HttpContext) -> Result<Sql, Problem> {
     check_encoding(request.headers())?;
     let kind = content_type(request.headers());
     let body = bytes(request, context).await?;
@@ -68,16 +137,20 @@ async fn statement(request: Request, context: &HttpContext) -> Result<String, Pr
         "application/json" => true,
         _ => text.trim_start().starts_with('{'),
     };
-    if is_json { parse::<Sql>(text.as_bytes()).map(|Sql { sql }| sql) } else { Ok(text.into_owned()) }
+    if is_json {
+        parse(text.as_bytes())
+    } else {
+        Ok(Sql { sql: text.into_owned(), params: None, warnings: false })
+    }
 }
 
 /// Parses a statement. Returns `None` if it is invalid or the node has no SQL engine; running it then reports
 /// the error.
-pub(super) fn read(node: &Access, sql: &str) -> Option<Statement> {
-    node.as_server().queries.context().engine().ok()?.read(sql).ok()
+pub(super) fn read(node: &Access, sql: &str) -> Option<Command> {
+    Some(node.as_server().queries.parse(sql, "").ok()?.0)
 }
 
-/// Runs a statement that terminates.
+/// Runs a statement other than a `SELECT`.
 ///
 /// # Errors
 /// The node's error.
@@ -87,13 +160,5 @@ pub(super) async fn execute(calls: &Calls, sql: String) -> Result<Vec<Object>, P
     let call = |mut client: Client, request| async move { client.execute_query(request).await };
     // The statement may have to wait for a connector program.
     let answer = calls.at(me, CONNECTOR_CALL_TIMEOUT, message, call).await?;
-    Ok(answer.result_set.into_iter().map(unwrapped).map(Object).collect())
-}
-
-/// Removes the field in which the upstream protocol wraps each row of a view.
-fn unwrapped(mut row: Struct) -> Struct {
-    match row.fields.get_mut(VIEW_ROW).and_then(|value| value.kind.as_mut()) {
-        Some(Kind::StructValue(inner)) => std::mem::take(inner),
-        _ => row,
-    }
+    Ok(answer.result_set.into_iter().map(Object).collect())
 }

@@ -3,7 +3,11 @@
 //! A log is read forwards and its LSNs have gaps, so the number of batches in a range is known only after
 //! reading it.
 
+use crate::records::MAX_CONTENT_BYTES;
 use crate::store::{LogStore, Lsn, ReadLimits, Result, ShardId, StoredBatch};
+use hstreamdb_proto::api::{BatchedRecord, CompressionType};
+use hstreamdb_proto::compression::stated_len;
+use prost::Message as _;
 use std::collections::VecDeque;
 
 /// Maximum reads per call.
@@ -20,7 +24,7 @@ const GROWTH: u64 = 8;
 ///
 /// # Errors
 /// Errors of the log.
-pub(super) async fn newest(
+pub(crate) async fn newest(
     log: &dyn LogStore,
     shard: ShardId,
     records: u64,
@@ -48,6 +52,18 @@ pub(super) async fn newest(
         found.pop_front();
     }
     Ok(found.into())
+}
+
+/// Returns the memory needed to unpack the largest of these batches, which are unpacked one at a time. A
+/// batch may exceed its declared size, but not [`MAX_CONTENT_BYTES`].
+pub(crate) fn largest<'a>(batches: impl IntoIterator<Item = &'a StoredBatch>) -> usize {
+    let content = |batch: &StoredBatch| {
+        let envelope = BatchedRecord::decode(batch.bytes.clone()).unwrap_or_default();
+        let kind = CompressionType::try_from(envelope.compression_type).unwrap_or_default();
+        stated_len(kind, &envelope.payload).unwrap_or(MAX_CONTENT_BYTES).min(MAX_CONTENT_BYTES)
+    };
+    // A growing buffer takes up to twice its length.
+    2 * batches.into_iter().map(content).max().unwrap_or_default()
 }
 
 fn count(batches: &VecDeque<StoredBatch>) -> u64 {

@@ -1,0 +1,135 @@
+//! `SHOW` and `DESCRIBE`.
+
+use super::fields;
+use crate::api::query::{self, queries};
+use crate::api::query_progress::{live_queries, live_query};
+use crate::api::{connector, stream, view};
+use crate::error::{Class, Result, ServerError};
+use crate::node::access::Access;
+use crate::query::Definition;
+use hstream_query::engine::Kind;
+use hstreamdb_proto::api::{self as wire, TaskStatusPb};
+use serde_json::{Value, json};
+
+pub(super) async fn show(node: &Access, kind: Kind) -> Result<Value> {
+    let (label, all): (_, Vec<Value>) = match kind {
+        Kind::Stream => {
+            let streams = stream::list(node, wire::ListStreamsRequest {}).await?.streams;
+            ("streams", streams.iter().map(stream_json).collect())
+        }
+        Kind::Query => ("queries", live_queries(node).await.iter().map(query::to_json).collect()),
+        Kind::View => {
+            let views = view::list(node, wire::ListViewsRequest {}).await?.views;
+            ("views", views.iter().map(view_json).collect())
+        }
+        Kind::Connector => {
+            let connectors = connector::list(node, wire::ListConnectorsRequest {}).await?.connectors;
+            ("connectors", connectors.iter().map(connector_json).collect())
+        }
+    };
+    Ok(json!({label: all}))
+}
+
+pub(super) fn functions(node: &Access) -> Result<Value> {
+    let functions = queries(node)?.context().engine()?.functions().into_iter().map(|function| {
+        json!({
+            "name": function.name,
+            "category": function.category,
+            "signature": function.signature,
+            "description": function.description,
+        })
+    });
+    Ok(json!({"functions": functions.collect::<Value>()}))
+}
+
+/// Describes a resource. Without a kind, it is the first stream, view, query or connector of that name that the caller
+/// may see.
+pub(super) async fn describe(node: &Access, kind: Option<Kind>, name: &str) -> Result<Value> {
+    if let Some(kind) = kind {
+        return describe_kind(node, kind, name).await;
+    }
+    let mut refusal = None;
+    for kind in [Kind::Stream, Kind::View, Kind::Query, Kind::Connector] {
+        match describe_kind(node, kind, name).await {
+            Err(error) if is_missing(&error) => {}
+            Err(error) if error.class() == Some(Class::PermissionDenied) => refusal = refusal.or(Some(error)),
+            outcome => return outcome,
+        }
+    }
+    let text = format!("no stream, view, query or connector is named {name}");
+    Err(refusal.unwrap_or_else(|| ServerError::new(Class::StreamNotFound, text)))
+}
+
+async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Value> {
+    let description = match kind {
+        Kind::Stream => {
+            let found = stream::get(node, wire::GetStreamRequest { name: name.to_owned() }).await?.stream;
+            let mut description =
+                json!({"kind": "stream", "name": name, "settings": found.as_ref().map(stream_json)});
+            if let Some(sample) = fields::sample(node, name).await? {
+                description["fields"] = json!(sample.fields.into_values().collect::<Vec<_>>());
+                description["sampledRecords"] = sample.records.into();
+            }
+            description
+        }
+        Kind::View => {
+            let shown = node.visible_query(&queries(node)?.view(name).await?.id).await?;
+            let settings = view_json(&view::to_wire(&shown));
+            json!({"kind": "view", "name": name, "settings": settings, "columns": columns(node, &shown.definition)?})
+        }
+        Kind::Query => {
+            let shown = live_query(node, name).await?;
+            let settings = query::to_json(&shown);
+            json!({"kind": "query", "name": name, "settings": settings, "columns": columns(node, &shown.definition)?})
+        }
+        Kind::Connector => {
+            let found = connector::get(node, wire::GetConnectorRequest { name: name.to_owned() }).await?;
+            json!({"kind": "connector", "name": name, "settings": connector_json(&found)})
+        }
+    };
+    Ok(json!({"description": description}))
+}
+
+fn columns(node: &Access, definition: &Definition) -> Result<Value> {
+    let columns = queries(node)?.columns_of(definition)?.into_iter();
+    Ok(columns.map(|(name, expression)| json!({"name": name, "expression": expression})).collect())
+}
+
+pub(super) fn is_missing(error: &ServerError) -> bool {
+    let missing =
+        [Class::StreamNotFound, Class::QueryNotFound, Class::ViewNotFound, Class::ConnectorNotFound];
+    error.class().is_some_and(|class| missing.contains(&class))
+}
+
+pub(super) fn stream_json(stream: &wire::Stream) -> Value {
+    json!({
+        "streamName": stream.stream_name,
+        "replicationFactor": stream.replication_factor,
+        "backlogDuration": stream.backlog_duration,
+        "shardCount": stream.shard_count,
+        "creationTime": stream.creation_time.as_ref().map(ToString::to_string),
+    })
+}
+
+fn view_json(view: &wire::View) -> Value {
+    let status = TaskStatusPb::try_from(view.status).unwrap_or(TaskStatusPb::TaskUnknown);
+    json!({
+        "viewId": view.view_id,
+        "status": status.as_str_name(),
+        "createdTime": view.created_time.to_string(),
+        "sql": view.sql,
+        "schema": view.schema,
+        "queryName": view.query_name,
+    })
+}
+
+fn connector_json(connector: &wire::Connector) -> Value {
+    json!({
+        "name": connector.name,
+        "type": connector.r#type,
+        "target": connector.target,
+        "creationTime": connector.creation_time.as_ref().map(ToString::to_string),
+        "status": connector.status,
+        "config": connector.config,
+    })
+}

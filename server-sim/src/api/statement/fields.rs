@@ -1,0 +1,109 @@
+//! Infers the fields of a stream from a sample of its newest records.
+
+use crate::auth::Right;
+use crate::error::{Class, Result, ServerError};
+use crate::node::access::Access;
+use crate::node::shard_tail::{largest, newest};
+use crate::records::content::Content;
+use crate::records::decoder::Unpacked;
+use crate::store::StoredBatch;
+use hstreamdb_proto::label::SqlValue;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use tonic::Code;
+
+/// Maximum records in a sample.
+const MAX_RECORDS: usize = 100;
+/// Maximum shards read.
+const MAX_SHARDS: usize = 10;
+/// Maximum stored bytes read from a shard. One batch is read regardless of its size.
+const MAX_SHARD_BYTES: usize = 256 * 1024;
+/// Larger records are counted but not parsed.
+const MAX_RECORD_BYTES: usize = 1 << 20;
+/// Maximum distinct fields. Streams that use data as field names have no useful list.
+const MAX_FIELDS: usize = 1000;
+
+/// The top-level fields of the sampled records.
+#[derive(Debug, Default)]
+pub(super) struct Sample {
+    /// The number of records, including those that are not JSON objects.
+    pub records: usize,
+    pub fields: BTreeMap<String, Field>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Field {
+    name: String,
+    types: BTreeSet<&'static str>,
+    /// The number of records that have the field.
+    records: usize,
+}
+
+/// Samples a stream. Returns `None` if the caller may not read it.
+pub(super) async fn sample(node: &Access, name: &str) -> Result<Option<Sample>> {
+    let Ok(resources) = node.stream(Right::Read, name) else { return Ok(None) };
+    let stream =
+        resources.streams.find(name).await?.ok_or_else(|| ServerError::new(Class::StreamNotFound, name))?;
+    let log = &*resources.uncounted_log;
+    let mut shards: Vec<_> = stream.shards.iter().map(|shard| shard.id).collect();
+    log.catch_up(&shards).await?;
+    shards.retain(
+        |shard| matches!((log.trim_point(*shard), log.tail(*shard)), (Ok(first), Ok(last)) if first <= last),
+    );
+    shards.truncate(MAX_SHARDS);
+    let per_shard = MAX_RECORDS / shards.len().max(1);
+    let mut sample = Sample::default();
+    for shard in shards {
+        let batches = newest(log, shard, per_shard as u64, MAX_SHARD_BYTES).await?;
+        let charge = node.responses.reserve(largest(&batches)).await;
+        // A batch may take megabytes once it is decompressed.
+        let added = tokio::task::spawn_blocking(move || {
+            let _charge = charge;
+            sample.add_newest(&batches, per_shard);
+            sample
+        });
+        sample = added.await.map_err(|error| ServerError::plain(Code::Internal, error.to_string()))?;
+    }
+    Ok(Some(sample))
+}
+
+impl Sample {
+    /// Adds the last `count` records. Damaged batches are skipped.
+    fn add_newest(&mut self, batches: &[StoredBatch], count: usize) {
+        let end = self.records + count;
+        for unpacked in batches.iter().rev().filter_map(|batch| Unpacked::open(batch).ok()) {
+            for record in unpacked.records().iter().rev().take(end - self.records) {
+                self.records += 1;
+                object_of(record)
+                    .into_iter()
+                    .flatten()
+                    .for_each(|(name, value)| self.add_field(name, &value));
+            }
+            if self.records == end {
+                return;
+            }
+        }
+    }
+
+    fn add_field(&mut self, name: String, value: &Value) {
+        if self.fields.len() < MAX_FIELDS || self.fields.contains_key(&name) {
+            let field = self
+                .fields
+                .entry(name)
+                .or_insert_with_key(|name| Field { name: name.clone(), ..Field::default() });
+            field.types.insert(SqlValue::from_json(value).type_name());
+            field.records += 1;
+        }
+    }
+}
+
+fn object_of(record: &[u8]) -> Option<Map<String, Value>> {
+    if record.len() > MAX_RECORD_BYTES {
+        return None;
+    }
+    match Content::read(record, &mut Vec::new()) {
+        Content::Object(text) => serde_json::from_str(text).ok(),
+        Content::Text(_) | Content::Binary(_) => None,
+    }
+}

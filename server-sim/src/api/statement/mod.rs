@@ -1,0 +1,255 @@
+//! The `ExecuteQuery` RPC: runs any SQL statement, forwarding it to the owning node if necessary.
+//!
+//! As on upstream servers, each result row has one field, whose name identifies the content.
+
+mod catalog;
+mod fields;
+mod insert;
+
+use super::encoded_rows::{EncodedRows, decoded};
+use super::peer::{Peer, forward_as_client};
+use super::query::{create_named, queries};
+use super::select::{ReadOrigin, Selection, whole_result};
+use super::structure::structure;
+use super::{connector, placement, query, stream, view};
+use crate::cluster::ownership::Kind as Owned;
+use crate::error::{Class, Result, ServerError};
+use crate::node::access::Access;
+use crate::query::NewQuery;
+use bytes::Bytes;
+use catalog::{is_missing, stream_json};
+use hstream_query::engine::{Command, Context, Kind, Options, Query, Statement};
+use hstream_streams::status::status;
+use hstreamdb_proto::api as wire;
+use prost::Message as _;
+use serde_json::{Value, json};
+use tokio::time::timeout_at;
+use tonic::{Request, Response, Status};
+
+/// Default retention of a stream created by SQL, in seconds.
+const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
+/// Name of the single field of each row that a `SELECT` returns, as on upstream servers.
+const VIEW_ROW: &str = "SELECTVIEW";
+
+pub(super) async fn execute(
+    node: &Access,
+    request: Request<wire::CommandQuery>,
+) -> Result<Response<wire::CommandQueryResponse>, Status> {
+    execute_encoded(node, request).await.and_then(decoded)
+}
+
+pub(super) async fn execute_encoded(
+    node: &Access,
+    request: Request<wire::CommandQuery>,
+) -> Result<Response<EncodedRows>, Status> {
+    let (sql, call) = (request.get_ref().stmt_text.clone(), ReadOrigin::of(&request));
+    let (command, context) = queries(node).and_then(|queries| queries.parse(&sql, "")).map_err(status)?;
+    let rows = match command {
+        Command::Statement(Statement::Select { query, emits: false, .. }) => {
+            let selection = Selection { sql, query, context, namespace: String::new() };
+            return whole_result(node, selection.open_or_advise(node, &call).await?, in_view_row).await;
+        }
+        // The general error for an expired deadline says that a change may have been applied.
+        Command::Statement(Statement::Show(_)) | Command::Describe(..) => {
+            let late =
+                || ServerError::new(Class::ServerNotAvailable, "the store did not answer in time; try again");
+            timeout_at(call.deadline, run(node, command, sql, &context))
+                .await
+                .map_err(|_| status(late()))??
+        }
+        command => match elsewhere(node, &command, &sql).await.map_err(status)? {
+            Some(to) => {
+                let forwarded = forward_as_client(&to, request, |mut client, request| async move {
+                    client.execute_query(request).await
+                });
+                return Ok(forwarded.await?.map(|response| EncodedRows::of(&response.result_set)));
+            }
+            None => run(node, command, sql, &context).await?,
+        },
+    };
+    Ok(Response::new(EncodedRows::of(&rows.into_iter().filter_map(structure).collect::<Vec<_>>())))
+}
+
+/// Wraps an encoded row in the field [`VIEW_ROW`] of another `Struct`.
+fn in_view_row(row: Bytes) -> Bytes {
+    #[derive(prost::Message)]
+    struct Wrapper {
+        #[prost(message, required, tag = "1")]
+        field: Field,
+    }
+    #[derive(prost::Message)]
+    struct Field {
+        #[prost(bytes = "bytes", tag = "1")]
+        name: Bytes,
+        #[prost(message, required, tag = "2")]
+        value: StructValue,
+    }
+    #[derive(prost::Message)]
+    struct StructValue {
+        #[prost(bytes = "bytes", required, tag = "5")]
+        row: Bytes,
+    }
+    Wrapper { field: Field { name: VIEW_ROW.into(), value: StructValue { row } } }.encode_to_vec().into()
+}
+
+/// Returns the peer that owns the statement's target, or `None` if this node runs the statement.
+async fn elsewhere(node: &Access, command: &Command, text: &str) -> Result<Option<Peer>> {
+    let Command::Statement(statement) = command else { return Ok(None) };
+    let (kind, id) = match statement {
+        Statement::Drop { kind: Kind::Query, name, .. }
+        | Statement::Terminate(name)
+        | Statement::Pause(Kind::Query, name)
+        | Statement::Resume(Kind::Query, name) => (Owned::Query, name.clone()),
+        Statement::CreateConnector { name, .. }
+        | Statement::Drop { kind: Kind::Connector, name, .. }
+        | Statement::Pause(Kind::Connector, name)
+        | Statement::Resume(Kind::Connector, name) => (Owned::Connector, name.clone()),
+        Statement::CreateStreamAs { or_replace: true, .. }
+        | Statement::CreateView { or_replace: true, .. } => match queries(node)?.replaced_by(text, "", "") {
+            Some(id) => (Owned::Query, id),
+            None => return Ok(None),
+        },
+        Statement::Drop { kind: Kind::View, name, .. } => match queries(node)?.view(name).await {
+            // This node reports a missing view itself.
+            Err(error) if error.class() == Some(Class::ViewNotFound) => return Ok(None),
+            found => (Owned::Query, found?.id.clone()),
+        },
+        _ => return Ok(None),
+    };
+    let owner = placement::owner(node, kind, &id).await?;
+    Ok(Peer::find(node, owner, "serves it").filter(|_| owner != node.me()))
+}
+
+/// Runs a statement on this node. It is not a finite `SELECT`, and its target has no other owner.
+///
+/// # Errors
+/// The statement's error.
+pub(crate) async fn run(
+    node: &Access,
+    command: Command,
+    text: String,
+    context: &Context,
+) -> Result<Vec<Value>, Status> {
+    let rows = match command {
+        Command::Statement(Statement::CreateConnector { name, is_source, target, if_not_exists, config }) => {
+            let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
+            let request = wire::CreateConnectorRequest { name, r#type, target, config };
+            return match connector::create(node, Request::new(request)).await {
+                Err(refused) if !if_not_exists || refused.code() != tonic::Code::AlreadyExists => {
+                    Err(refused)
+                }
+                _ => Ok(Vec::new()),
+            };
+        }
+        Command::Statement(statement) => run_statement(node, statement, text, context).await,
+        Command::IfNotExists(statement) => match run_statement(node, statement, text, context).await {
+            Err(error) if matches!(error.class(), Some(Class::StreamExists | Class::ViewExists)) => {
+                Ok(Vec::new())
+            }
+            created => created,
+        },
+        Command::InsertRows { stream, records } => insert::insert(node, &stream, &records).await,
+        Command::Describe(kind, name) => catalog::describe(node, kind, &name).await.map(|row| vec![row]),
+        Command::ShowFunctions => catalog::functions(node).map(|row| vec![row]),
+        _ => Err(unsupported()),
+    };
+    rows.map_err(status)
+}
+
+fn unsupported() -> ServerError {
+    ServerError::new(Class::InvalidSqlStatement, "this call cannot run this kind of statement")
+}
+
+async fn run_statement(
+    node: &Access,
+    statement: Statement,
+    text: String,
+    context: &Context,
+) -> Result<Vec<Value>> {
+    let done = |outcome: Result<()>| outcome.map(|()| Vec::new());
+    match statement {
+        Statement::CreateStream { name, options } => {
+            let created =
+                stream::create_chosen(node, stream_of(name, &options), options.replicate.is_some()).await?;
+            Ok(vec![json!({"created_stream": stream_json(&created)})])
+        }
+        Statement::CreateStreamAs { name, .. } | Statement::InsertSelect { stream: name, .. } => {
+            create_query(node, text, name, "stream_query_id").await
+        }
+        Statement::CreateView { name, .. } => create_query(node, text, name, "view_query_id").await,
+        Statement::Insert { stream, record } => insert::insert(node, &stream, &[record]).await,
+        Statement::Show(kind) => Ok(vec![catalog::show(node, kind).await?]),
+        Statement::Drop { kind, name, if_exists } => done(match drop_resource(node, kind, name).await {
+            Err(error) if if_exists && is_missing(&error) => Ok(()),
+            dropped => dropped,
+        }),
+        Statement::Terminate(id) => {
+            query::terminate(node, wire::TerminateQueryRequest { query_id: id.clone() }).await?;
+            Ok(vec![json!({"terminated": [id]})])
+        }
+        Statement::Pause(Kind::Connector, name) => {
+            done(connector::pause(node, wire::PauseConnectorRequest { name }).await)
+        }
+        Statement::Resume(Kind::Connector, name) => {
+            done(connector::resume(node, wire::ResumeConnectorRequest { name }).await)
+        }
+        Statement::Pause(_, id) => done(query::pause(node, wire::PauseQueryRequest { id }).await),
+        Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
+        Statement::Explain(query) => {
+            let queries = queries(node)?;
+            let plan = queries.context().engine()?.describe_plan(&query, context);
+            Ok(vec![json!({"explain": plan.map_err(|error| queries.sql_error(&error))?})])
+        }
+        Statement::Select { query, emits: true, .. } => Err(refuse_push(node, &query)),
+        Statement::Select { .. } | Statement::CreateConnector { .. } => Err(unsupported()),
+    }
+}
+
+fn refuse_push(node: &Access, query: &Query) -> ServerError {
+    let resources = node.as_server();
+    let names = query.sources.iter().filter(|name| resources.streams.by_name(name).is_none());
+    let mut refusals = names.map(|name| resources.queries.no_stream(node.caller(), name));
+    // A view is refused for a better reason.
+    refusals.find(|error| !is_missing(error)).unwrap_or_else(|| {
+        let text =
+            "SELECT … EMIT CHANGES never ends: run it with `hstream sql`, client.query or POST /v1/sql";
+        ServerError::new(Class::InvalidSqlStatement, text)
+    })
+}
+
+fn stream_of(name: String, options: &Options) -> wire::Stream {
+    let kept = options
+        .duration
+        .map_or(DEFAULT_RETENTION_SECS, |kept| u32::try_from(kept.as_secs().max(1)).unwrap_or(u32::MAX));
+    wire::Stream {
+        stream_name: name,
+        replication_factor: options.replicate.unwrap_or(1),
+        backlog_duration: kept,
+        shard_count: options.shards.unwrap_or(1),
+        creation_time: None,
+    }
+}
+
+/// Creates a query that is named after its result. A second row warns if a replaced query has lost its groups.
+async fn create_query(node: &Access, sql: String, result: String, label: &str) -> Result<Vec<Value>> {
+    let new = NewQuery { id: result, sql, namespace: String::new(), parameters: String::new() };
+    let created = create_named(node, new).await?.definition;
+    let warning = created.notice.as_ref().map(|notice| json!({"warning": notice}));
+    Ok([json!({label: created.id})].into_iter().chain(warning).collect())
+}
+
+async fn drop_resource(node: &Access, kind: Kind, name: String) -> Result<()> {
+    match kind {
+        Kind::Stream => {
+            let (ignore_non_exist, force) = (false, false);
+            stream::delete(node, wire::DeleteStreamRequest { stream_name: name, ignore_non_exist, force })
+                .await
+        }
+        Kind::Query => query::delete(node, wire::DeleteQueryRequest { id: name }).await,
+        Kind::View => {
+            let id = queries(node)?.view(&name).await?.id.clone();
+            view::delete_here(node, id, true).await
+        }
+        Kind::Connector => connector::delete(node, wire::DeleteConnectorRequest { name }).await,
+    }
+}

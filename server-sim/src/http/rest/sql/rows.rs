@@ -1,0 +1,129 @@
+//! Sends the finite result of a `SELECT` as one JSON array, page by page.
+
+use crate::api::{Pages, ReadOrigin, Selection};
+use crate::http::problem::Problem;
+use crate::http::rest::grpc_status::status_to_problem;
+use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
+use crate::http::rest::text::Text;
+use crate::node::access::Access;
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
+use hstreamdb_proto::label::PlainRow;
+use serde_json::{Value, json};
+
+/// The response header with the warnings of a result.
+const WARNINGS: &str = "hstream-warnings";
+/// Maximum size of that header. Proxies commonly accept 4 KiB for all headers.
+const MAX_WARNINGS_BYTES: usize = 3072;
+
+/// Runs the statement. A failure after the first page aborts the response, so the array stays unclosed.
+///
+/// # Errors
+/// The statement's error.
+pub(super) async fn respond(
+    node: &Access,
+    selection: &Selection,
+    call: &ReadOrigin,
+) -> Result<Response, Problem> {
+    let (first, rest) = selection.open_or_advise(node, call).await.map_err(status_to_problem)?;
+    let text = elements(&first, true)?;
+    let body = match rest {
+        None => Body::from(text.whole()),
+        Some(pages) => streaming_body::written(|writer| write(text, pages, writer)),
+    };
+    let mut response = ([(CONTENT_TYPE, "application/json")], body).into_response();
+    if let Some(warnings) = header(&first.warnings) {
+        response.headers_mut().insert(WARNINGS, warnings);
+    }
+    Ok(response)
+}
+
+async fn write(first: Text, mut pages: Pages, mut writer: BodyWriter) -> Result<(), Disconnected> {
+    writer.write(first).await?;
+    loop {
+        let page = pages.next().await.map_err(status_to_problem);
+        let (text, is_last) =
+            page.and_then(|page| Ok((elements(&page, false)?, page.end))).map_err(|problem| {
+                tracing::warn!(
+                    error = problem.message,
+                    "a REST response with the rows of a view was aborted"
+                );
+                Disconnected
+            })?;
+        writer.write(text).await?;
+        if is_last {
+            return writer.end().await;
+        }
+    }
+}
+
+/// Writes a page as its part of the array. Only a result's sole page can be empty.
+fn elements(page: &SelectResponse, is_first: bool) -> Result<Text, Problem> {
+    let mut text = Text::default();
+    if is_first {
+        text.push("[");
+    }
+    for (index, row) in page.rows.iter().enumerate() {
+        if index > 0 || !is_first {
+            text.push(",");
+        }
+        text.push(&plain(row)?);
+    }
+    if page.end {
+        text.push("]");
+    }
+    Ok(text)
+}
+
+/// Converts an encoded row to plain JSON.
+pub(super) fn plain(row: &[u8]) -> Result<String, Problem> {
+    serde_json::to_string(&PlainRow(row)).map_err(|error| unwritable(&error))
+}
+
+pub(super) fn unwritable(error: &dyn std::fmt::Display) -> Problem {
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &format!("a result cannot be written as JSON: {error}"))
+}
+
+pub(super) fn warning_json(warning: &QueryWarning) -> Value {
+    json!({"reason": warning.reason, "rows": warning.rows, "message": warning.message})
+}
+
+/// Writes warnings as a JSON array in ASCII. Those beyond the size limit have their reason as their message.
+fn header(warnings: &[QueryWarning]) -> Option<HeaderValue> {
+    let ascii = |warning: &QueryWarning| {
+        let escape = |unit: u16| match u8::try_from(unit) {
+            Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+            _ => format!("\\u{unit:04x}"),
+        };
+        warning_json(warning).to_string().encode_utf16().map(escape).collect::<String>()
+    };
+    let mut bytes = 0;
+    let elements = warnings.iter().map(|warning| {
+        let whole = ascii(warning);
+        bytes += whole.len();
+        match bytes <= MAX_WARNINGS_BYTES {
+            true => whole,
+            false => ascii(&QueryWarning { message: warning.reason.clone(), ..warning.clone() }),
+        }
+    });
+    let elements: Vec<String> = elements.collect();
+    HeaderValue::try_from(format!("[{}]", elements.join(","))).ok().filter(|_| !elements.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_header_is_ascii_json_of_bounded_size() {
+        let warning =
+            |message: &str| QueryWarning { reason: "late".into(), rows: 2, message: message.into() };
+        let written = header(&[warning("ü\n\u{7f}🙂"), warning(&"ü".repeat(1000))]).unwrap();
+        let expected = [warning("ü\n\u{7f}🙂"), warning("late")].each_ref().map(warning_json);
+        assert_eq!(serde_json::from_str::<Value>(written.to_str().unwrap()).unwrap(), json!(expected));
+        assert_eq!(header(&[]), None);
+    }
+}

@@ -1,0 +1,64 @@
+//! Warnings that accompany a result: dropped rows, failed expressions and a view that is not running.
+
+use super::definition::Definition;
+use super::manager::Queries;
+use super::views::ViewRows;
+use hstream_query::engine::RowSet;
+use hstreamdb_proto::api::TaskStatusPb;
+use hstreamdb_proto::extension::QueryWarning;
+
+/// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
+const MAX_QUOTED_CHARS: usize = 300;
+
+/// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
+pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
+    about_rows(&format!("{subject} dropped, or has NULL for,"), reason, rows, last_error)
+}
+
+/// Builds the warnings for the expressions of a finite `SELECT` that have failed.
+pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = QueryWarning> {
+    let failures = result.failures().into_iter();
+    failures
+        .map(|(reason, rows, why)| about_rows("an expression of this SELECT failed for", reason, rows, &why))
+}
+
+fn about_rows(what: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
+    let noun = if rows == 1 { "row" } else { "rows" };
+    let message = format!("{what} {rows} {noun} ({reason}); last error: {}", quoted(last_error));
+    QueryWarning { reason: reason.to_owned(), rows, message }
+}
+
+fn quoted(error: &str) -> String {
+    match error.char_indices().nth(MAX_QUOTED_CHARS) {
+        Some((end, _)) => format!("{}…", &error[..end]),
+        None => error.to_owned(),
+    }
+}
+
+/// Builds the warnings about the state of a view and the rows that it has dropped.
+pub(crate) fn about_view(view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
+    let subject = format!("view {}", view.result.name);
+    let stopped = read.state.map(|state| {
+        let reason = match state {
+            TaskStatusPb::TaskPaused => "paused",
+            TaskStatusPb::TaskTerminated => "terminated",
+            _ => "aborted",
+        };
+        let cause = read.trouble.as_deref().map(|cause| format!(" ({})", quoted(cause))).unwrap_or_default();
+        let message = format!(
+            "{subject} is {reason}{cause}, so its rows may be out of date; RESUME QUERY {} continues it",
+            view.id
+        );
+        QueryWarning { reason: reason.to_owned(), rows: 0, message }
+    });
+    let dropped =
+        read.dropped.iter().map(|(reason, lost)| dropped_rows(&subject, reason, lost.rows, &lost.why));
+    stopped.into_iter().chain(dropped).collect()
+}
+
+impl Queries {
+    /// Returns the reason why a query is stalled or has failed, without a call to the store.
+    pub fn trouble_of(&self, id: &str) -> Option<String> {
+        self.report_of(id).trouble()
+    }
+}
