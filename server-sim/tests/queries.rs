@@ -1,6 +1,7 @@
 //! Tests of queries on one node: the RPC responses, and that a query reads all appends after its creation.
 
 use crate::support::*;
+use hstream_query::engine::{Engine, Operator, Rows, SqlError, Statement, Step};
 use hstream_query::numbering::{Numbering, check};
 use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::*;
@@ -8,6 +9,8 @@ use prost::Message as _;
 use serde_json::json;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 use tempfile::TempDir;
 use tonic::{Code, Status};
 
@@ -175,7 +178,7 @@ async fn a_source_stays_while_a_query_reads_it_and_a_lost_result_is_told() {
     let drop_it =
         |name: &str, force| DeleteStreamRequest { stream_name: name.into(), force, ignore_non_exist: false };
     let refused = refusal(client.delete_stream(drop_it("rows", false)).await).1.unwrap();
-    assert_eq!((refused.0, refused.2), (202, json!("query q reads it")));
+    assert_eq!((refused.0, refused.2), (202, json!("query q reads it; run TERMINATE QUERY q first")));
 
     client.delete_stream(drop_it("numbered", false)).await.unwrap();
     append(client, shard, "a1").await;
@@ -192,8 +195,9 @@ async fn a_source_stays_while_a_query_reads_it_and_a_lost_result_is_told() {
     append(client, shard, "a3").await;
     client.delete_stream(drop_it("rows", true)).await.unwrap();
     poll("it reads on", async || texts(client, "numbered").await == ["a2 2", "a3 3"]).await;
+    let is_aborted = async || get(client, "q").await.unwrap().status == TaskStatusPb::TaskAborted as i32;
+    poll("the end of its source aborts the query", is_aborted).await;
     terminate(client, "q").await.unwrap();
-    delete(client, "q").await.unwrap();
     let gone = async || append_is_refused(&mut client.clone(), shard).await;
     poll("the data of the deleted stream goes with its last reader", gone).await;
     node.stop().await;
@@ -316,5 +320,63 @@ async fn a_view_has_what_its_reader_has_appended_before() {
     client.delete_view(drop_it.clone()).await.unwrap();
     assert!(client.list_views(ListViewsRequest {}).await.unwrap().into_inner().views.is_empty());
     assert_eq!(refusal(client.delete_view(drop_it).await).1.unwrap().0, 400);
+    node.stop().await;
+}
+
+/// An engine whose steps take a while and then fail. It counts them.
+#[derive(Debug, Clone, Default)]
+struct Failing(Arc<AtomicU32>);
+
+impl Engine for Failing {
+    fn version(&self) -> String {
+        Numbering.version()
+    }
+
+    fn read(&self, text: &str) -> Result<Statement, SqlError> {
+        Numbering.read(text)
+    }
+
+    fn begin(&self, _: &hstream_query::engine::Query) -> Result<Box<dyn Operator>, SqlError> {
+        Ok(Box::new(self.clone()))
+    }
+
+    fn explain(&self, query: &hstream_query::engine::Query) -> Result<String, SqlError> {
+        Numbering.explain(query)
+    }
+}
+
+impl Operator for Failing {
+    fn restore(&mut self, _: &[u8], _: &[u8]) -> Result<bool, SqlError> {
+        Ok(false)
+    }
+
+    fn step(&mut self, _: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        std::thread::sleep(Duration::from_millis(300));
+        Err(SqlError { class: "Codegen", at: None, text: "too many groups".into() })
+    }
+
+    fn held_bytes(&self) -> usize {
+        0
+    }
+}
+
+#[tokio::test]
+async fn a_query_that_keeps_failing_is_never_shown_as_running_and_is_aborted_after_one_retry() {
+    let (folder, engine) = (TempDir::new().unwrap(), Failing::default());
+    let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(engine.clone()) as _));
+    let mut node = TestNode::start_with(NodeConfig { port: 0, data_dir, sql, ..NodeConfig::default() }).await;
+    let client = &mut node.client;
+    let shard = create(client, "rows", 1).await[0];
+    make(client, "q", "CREATE STREAM numbered AS SELECT * FROM rows;").await.unwrap();
+    append(client, shard, "a").await;
+    poll("the query is aborted", async || {
+        let is_retry = engine.0.load(Ordering::Relaxed) > 1;
+        let status = get(client, "q").await.unwrap().status;
+        assert!(!is_retry || status != TaskStatusPb::TaskRunning as i32);
+        status == TaskStatusPb::TaskAborted as i32
+    })
+    .await;
+    assert_eq!(engine.0.load(Ordering::Relaxed), 2);
     node.stop().await;
 }

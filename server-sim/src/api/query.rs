@@ -3,12 +3,14 @@
 use super::detached::run_detached;
 use super::peer::{Peer, forward_as_client};
 use super::placement;
+use super::query_progress::live_query;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{Definition, NewQuery, Queries, QueryDetails, invalid_sql};
+use crate::query::{Definition, NewQuery, Queries, QueryDetails};
+use crate::store::now_ms;
 use crate::stream::check_name;
-use hstream_query::engine::Statement;
+use hstream_query::engine::{Command, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{self as wire, QueryType, TaskStatusPb};
 use serde_json::Value;
@@ -36,7 +38,7 @@ pub(super) async fn create(
     request: Request<wire::CreateQueryRequest>,
 ) -> Result<Response<wire::Query>, Status> {
     let wire::CreateQueryRequest { sql, query_name } = request.get_ref().clone();
-    let new = NewQuery { id: query_name, sql, namespace: String::new() };
+    let new = NewQuery { id: query_name, sql, namespace: String::new(), parameters: String::new() };
     match replaced_elsewhere(node, &new).await.map_err(status)? {
         Some(to) => {
             forward_as_client(&to, request, |mut client, request| async move {
@@ -53,7 +55,7 @@ pub(super) async fn create_in_namespace(
     request: Request<wire::CreateQueryWithNamespaceRequest>,
 ) -> Result<Response<wire::Query>, Status> {
     let wire::CreateQueryWithNamespaceRequest { sql, query_name, namespace } = request.get_ref().clone();
-    let new = NewQuery { id: query_name, sql, namespace };
+    let new = NewQuery { id: query_name, sql, namespace, parameters: String::new() };
     match replaced_elsewhere(node, &new).await.map_err(status)? {
         Some(to) => {
             let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
@@ -73,25 +75,64 @@ async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer
     if new.sql.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
-    let Some(replaced) = queries.replaced_by(&new.sql, &new.namespace) else {
+    let Some(replaced) = queries.replaced_by(&new.sql, &new.namespace, &new.parameters) else {
         placement::here(node, Kind::Query, &new.id).await?;
         return Ok(None);
     };
-    let owner = placement::owner(node, Kind::Query, &replaced).await?;
-    match Peer::find(node, owner, "serves the query") {
-        Some(other) if owner != node.me() => Ok(Some(other)),
-        _ => Ok(None),
-    }
+    owner_elsewhere(node, &replaced).await
+}
+
+/// Returns the peer that serves a query, or `None` if this node does.
+async fn owner_elsewhere(node: &Access, id: &str) -> Result<Option<Peer>> {
+    let owner = placement::owner(node, Kind::Query, id).await?;
+    Ok(Peer::find(node, owner, "serves the query").filter(|_| owner != node.me()))
 }
 
 /// Creates a query on this node, or replaces the statement of an existing one.
 pub(super) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Query> {
-    let shown = run_detached(node, async move |node| {
+    create_or_replace(node, new).await.map(|shown| to_wire(&shown))
+}
+
+async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails> {
+    let created = run_detached(node, async move |node| {
         let queries = queries(&node)?;
-        let id = queries.replaced_by(&new.sql, &new.namespace).unwrap_or_else(|| new.id.clone());
-        queries.create(node.caller(), NewQuery { id, ..new }).await
+        let replaced = queries.replaced_by(&new.sql, &new.namespace, &new.parameters);
+        queries.create(node.caller(), NewQuery { id: replaced.unwrap_or(new.id), ..new }).await
     });
-    shown.await.map(|shown| to_wire(&shown))
+    created.await
+}
+
+/// Like [`create_here`], for a query that is named after its result, `new.id`. The name gets a random suffix if it is taken.
+pub(super) async fn create_named(node: &Access, mut new: NewQuery) -> Result<QueryDetails> {
+    let queries = queries(node)?;
+    if queries.has_leftover(node.caller(), &new).await? {
+        if let Err(error) = delete_leftover(node, &new.id).await {
+            tracing::warn!(query = new.id, %error, "cannot delete the query of a dropped stream");
+        }
+        queries.context().catalog.catch_up().await?;
+    }
+    if queries.get(&new.id).await.is_ok() {
+        new.id = format!("{}_{:06x}", new.id, rand::random::<u32>() & 0xff_ffff);
+    }
+    create_or_replace(node, new).await
+}
+
+/// Terminates and deletes a query on its owner. Termination fails if the query is already terminated.
+async fn delete_leftover(node: &Access, id: &str) -> Result<(), Status> {
+    let terminated = wire::TerminateQueryRequest { query_id: id.to_owned() };
+    let deleted = wire::DeleteQueryRequest { id: id.to_owned() };
+    let Some(to) = owner_elsewhere(node, id).await.map_err(status)? else {
+        let _ = terminate(node, terminated).await;
+        return delete(node, deleted).await.map_err(status);
+    };
+    let _ = forward_as_client(&to, Request::new(terminated), |mut client, request| async move {
+        client.terminate_query(request).await
+    })
+    .await;
+    let forwarded = forward_as_client(&to, Request::new(deleted), |mut client, request| async move {
+        client.delete_query(request).await
+    });
+    forwarded.await.map(drop)
 }
 
 /// Lists queries in name order.
@@ -103,7 +144,7 @@ pub(super) async fn list(node: &Access, _: wire::ListQueriesRequest) -> Result<w
 pub(super) async fn get(node: &Access, request: wire::GetQueryRequest) -> Result<wire::Query> {
     queries(node)?;
     check_name(Class::InvalidQueryId, &request.id)?;
-    Ok(to_wire(&node.visible_query(&request.id).await?))
+    Ok(to_wire(&live_query(node, &request.id).await?))
 }
 
 pub(super) async fn terminate(node: &Access, request: wire::TerminateQueryRequest) -> Result<()> {
@@ -132,9 +173,8 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteQueryRequest) -> 
 
 /// Returns the view that a SELECT reads, so that clients can look up its node.
 pub(super) async fn parse(node: &Access, request: wire::ParseSqlRequest) -> Result<wire::ParseSqlResponse> {
-    let engine = queries(node)?.context().engine()?;
-    match engine.read(&request.sql).map_err(|error| invalid_sql(&error))? {
-        Statement::Select { query, emits: false, .. } => {
+    match queries(node)?.parse(&request.sql, "")?.0 {
+        Command::Statement(Statement::Select { query, emits: false, .. }) if !query.sources.is_empty() => {
             let view = query.sources.into_iter().next().unwrap_or_default();
             let sql = wire::parse_sql_response::Sql::EvqSql(wire::ExecuteViewQuerySql { view });
             Ok(wire::ParseSqlResponse { sql: Some(sql) })
@@ -186,5 +226,9 @@ pub(super) fn to_json(shown: &QueryDetails) -> Value {
         "rowsBehind": shown.behind.records,
         "rowsDropped": dropped.collect::<Vec<_>>(),
         "trouble": report.trouble(),
+        "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),
+        "heldBytes": report.held_bytes,
+        "dialect": shown.definition.dialect().0,
+        "notice": shown.definition.notice,
     })
 }

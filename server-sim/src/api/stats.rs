@@ -5,6 +5,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::io::ConnectorCounters;
 use crate::node::access::Access;
 use crate::node::resources::Resources;
+use crate::query::QueryDetails;
 use crate::stats::{Counter, MAX_INTERVAL, StreamStats, SubscriptionStats};
 use hstreamdb_proto::api::{self as wire, stat_type::Stat};
 use std::collections::HashMap;
@@ -21,10 +22,17 @@ pub(super) type ConnectorCounter = fn(&ConnectorCounters) -> u64;
 /// Connector counters by name.
 pub(super) const CONNECTOR_COUNTERS: &[(&str, ConnectorCounter)] = ConnectorCounters::COUNTERS;
 
-/// Upstream counters that this server accepts but does not track.
-pub(super) const QUERY_COUNTERS: &[&str] =
-    &["total_input_records", "total_output_records", "total_execute_errors"];
-pub(super) const VIEW_COUNTERS: &[&str] = &["total_execute_queries"];
+/// Reads one counter of a query.
+pub(crate) type QueryCounter = fn(&QueryDetails) -> u64;
+
+/// Query counters by name.
+pub(crate) const QUERY_COUNTERS: [(&str, QueryCounter); 3] = [
+    ("total_input_records", |one| one.report.read),
+    ("total_output_records", |one| one.report.written),
+    ("total_execute_errors", |one| one.report.dropped.values().map(|dropped| dropped.rows).sum()),
+];
+/// The only counter of views: the number of answered reads.
+pub(crate) const VIEW_READS: &str = "total_execute_queries";
 
 pub(super) async fn get(node: &Access, request: wire::GetStatsRequest) -> Result<wire::GetStatsResponse> {
     // Remove duplicates, which also bounds the response size.
@@ -47,7 +55,7 @@ pub(super) async fn get(node: &Access, request: wire::GetStatsRequest) -> Result
     let mut response = wire::GetStatsResponse::default();
     for stat in wanted {
         let stat_type = Some(wire::StatType { stat: Some(stat) });
-        match values(node, stat) {
+        match values(node, stat).await {
             Ok(values) => {
                 let stat_values = values
                     .into_iter()
@@ -62,7 +70,7 @@ pub(super) async fn get(node: &Access, request: wire::GetStatsRequest) -> Result
 }
 
 /// Returns the value of a counter for every resource.
-fn values(node: &Access, stat: Stat) -> Result<Vec<(String, u64)>, String> {
+async fn values(node: &Access, stat: Stat) -> Result<Vec<(String, u64)>, String> {
     fn known<T>(number: i32, family: &str, known: Result<T, impl Sized>) -> Result<T, String> {
         known.map_err(|_| format!("there is no {family} statistic {number}"))
     }
@@ -87,10 +95,17 @@ fn values(node: &Access, stat: Stat) -> Result<Vec<(String, u64)>, String> {
             Ok(counter.map(|counter| of_connectors(node, counter)).unwrap_or_default())
         }
         Stat::QueryStat(number) => {
-            known(number, "query", wire::QueryStats::try_from(number)).map(|_| Vec::new())
+            let [input, output, errors] = QUERY_COUNTERS;
+            let (_, counter) = match known(number, "query", wire::QueryStats::try_from(number))? {
+                wire::QueryStats::TotalInputRecords => input,
+                wire::QueryStats::TotalOutputRecords => output,
+                wire::QueryStats::TotalExecuteErrors => errors,
+            };
+            Ok(of_queries(node, counter).await)
         }
         Stat::ViewStat(number) => {
-            known(number, "view", wire::ViewStats::try_from(number)).map(|_| Vec::new())
+            known(number, "view", wire::ViewStats::try_from(number))?;
+            Ok(of_views(node).await)
         }
         Stat::CacheStoreStat(number) => {
             known(number, "cache store", wire::CacheStoreStats::try_from(number)).map(|_| Vec::new())
@@ -138,6 +153,23 @@ pub(super) fn of_connectors(node: &Access, counter: ConnectorCounter) -> Vec<(St
     // Only operators see these counters: filtering by a caller's rights would need a store read.
     let counted = node.everything(Right::Manage).map(|resources| resources.connectors.counted());
     counted.unwrap_or_default().into_iter().map(|counted| (counted.name.clone(), counter(&counted))).collect()
+}
+
+/// Lists the queries that this node serves. Clients add up the counters of all nodes.
+async fn own_queries(node: &Access) -> impl Iterator<Item = QueryDetails> {
+    let me = node.me();
+    node.visible_queries().await.into_iter().filter(move |query| query.node == Some(me))
+}
+
+/// Returns a counter for every query that this node serves.
+pub(super) async fn of_queries(node: &Access, counter: QueryCounter) -> Vec<(String, u64)> {
+    own_queries(node).await.map(|query| (query.definition.id.clone(), counter(&query))).collect()
+}
+
+/// Returns the number of reads of every view that this node serves.
+pub(super) async fn of_views(node: &Access) -> Vec<(String, u64)> {
+    let views = own_queries(node).await.map(|query| query.definition).filter(|query| query.is_view);
+    views.map(|view| (view.result.name.clone(), node.as_server().queries.view_reads(&view.id))).collect()
 }
 
 /// Finds a time series by name or alias.

@@ -143,7 +143,10 @@ impl StartError {
 
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::AddrInUse => "; another server runs there, stop it or choose another --port",
+        io::ErrorKind::AddrInUse => {
+            "; another server runs there, stop it or choose another --port. If that is the other server's HTTP port, \
+             start that server with another --http-port, or none"
+        }
         io::ErrorKind::PermissionDenied => "; choose a --port above 1023",
         io::ErrorKind::AddrNotAvailable => "; --bind-address must be an address of this machine",
         _ => "",

@@ -52,6 +52,16 @@ pub(super) struct SqlCapability {
     /// Whether the node's release supports push queries.
     #[serde(default)]
     pub push: bool,
+    /// The latest dialect whose statements and state the node can read.
+    #[serde(default = "first_version")]
+    pub dialect: u32,
+    /// The highest format of definitions that the node can read.
+    #[serde(default = "first_version")]
+    pub format: u32,
+}
+
+fn first_version() -> u32 {
+    1
 }
 
 impl SqlCapability {
@@ -185,12 +195,23 @@ impl Catalog {
 
     /// Returns whether a node can run a query, only answer calls about it, or neither.
     pub(super) fn fitness(&self, id: &str, node: Candidate) -> Fitness {
+        let is_too_new = |capability: SqlCapability, query: &Arc<Definition>| {
+            query.dialect().0 > capability.dialect || query.format() > capability.format
+        };
         match self.capability(node) {
             None => Fitness::Useless,
+            Some(capability) if self.definition(id).is_some_and(|query| is_too_new(capability, query)) => {
+                Fitness::Useless
+            }
             Some(SqlCapability { push: false, .. }) if is_push(id) => Fitness::Useless,
             Some(SqlCapability { sql: false, .. }) => Fitness::Answers,
             Some(SqlCapability { sql: true, .. }) => Fitness::Serves,
         }
+    }
+
+    /// Returns a query that keeps a stream from being deleted. A terminated query has released its sources.
+    fn reader_of(&self, stream: StreamId) -> Option<&Arc<Definition>> {
+        self.definitions().find(|one| !one.terminated && one.sources.iter().any(|from| from.stream == stream))
     }
 
     /// Returns a query through which writes to `written` flow back to one of `sources`, if there is one.
@@ -222,13 +243,17 @@ pub struct QueryReaders(pub Arc<MetaMirror<Catalog>>);
 impl StreamReaders for QueryReaders {
     async fn reader_of(&self, stream: StreamId) -> Result<Option<String>> {
         self.0.catch_up().await?;
-        let catalog = self.0.read();
-        let reads =
-            |definition: &&Arc<Definition>| definition.sources.iter().any(|from| from.stream == stream);
         let name = |definition: &Arc<Definition>| match definition.is_push() {
             true => "an open push query".to_owned(),
             false => format!("query {}", definition.id),
         };
-        Ok(catalog.definitions().find(reads).map(name))
+        Ok(self.0.read().reader_of(stream).map(name))
+    }
+
+    fn advice(&self, stream: StreamId) -> Option<String> {
+        self.0.read().reader_of(stream).map(|definition| match definition.is_push() {
+            true => "close it first, or delete the stream with force".to_owned(),
+            false => format!("run TERMINATE QUERY {} first", definition.id),
+        })
     }
 }

@@ -6,11 +6,11 @@ use crate::error::{Class, Result, ServerError};
 use crate::task::{Activity, DesiredState, TaskHandle as _};
 
 impl Queries {
-    /// Terminates a query, keeping its position. It can then be deleted, or continued with
+    /// Terminates a query and releases its sources. It keeps its position, and can then be deleted, or continued with
     /// [`Queries::resume`].
     ///
     /// # Errors
-    /// [`Class::QueryNotFound`]; [`Class::QueryNotRunning`] if it has already ended; store errors.
+    /// [`Class::QueryNotFound`]; [`Class::QueryNotRunning`] if it is already terminated; store errors.
     pub async fn terminate(&self, id: &str) -> Result<()> {
         self.stop(id, true).await
     }
@@ -25,29 +25,41 @@ impl Queries {
 
     /// Returns whether the query has failed and will not restart without user action.
     pub(super) fn has_failed(&self, definition: &Definition) -> bool {
-        let task = self.report_of(&definition.id).task;
-        task.revision == definition.intent.revision && task.is_final()
+        self.final_activity(definition) == Some(Activity::Failed)
     }
 
-    async fn stop(&self, id: &str, for_good: bool) -> Result<()> {
+    /// Returns whether the query has reached its `LIMIT`. All its results are written by then.
+    pub(super) fn has_finished(&self, definition: &Definition) -> bool {
+        self.final_activity(definition) == Some(Activity::Completed)
+    }
+
+    fn final_activity(&self, definition: &Definition) -> Option<Activity> {
+        let task = self.report_of(&definition.id).task;
+        (task.revision == definition.intent.revision && task.is_final()).then_some(task.activity)
+    }
+
+    async fn stop(&self, id: &str, terminates: bool) -> Result<()> {
         self.manager.find(id).await?;
         let query = self.manager.entry(id);
         let _turn = query.turn.lock().await;
         let claim = self.manager.claim(id).await?;
         let definition = self.manager.find(id).await?;
-        if definition.terminated || (self.has_failed(&definition) && for_good) {
+        if definition.terminated {
             return Err(ServerError::new(Class::QueryNotRunning, id));
         }
-        if definition.intent.wanted == DesiredState::Paused && !for_good {
+        if definition.intent.wanted == DesiredState::Paused && !terminates {
             return Ok(());
         }
         let change = query.change(&claim, |definition| {
             definition.intent.want(DesiredState::Paused);
-            definition.terminated = for_good;
+            definition.terminated = terminates;
             Ok(())
         });
         change.await?;
         query.end(STOP_GRACE).await;
+        if terminates && let Err(error) = self.release(definition.sources.iter()).await {
+            tracing::warn!(query = id, %error, "the data of a deleted source may remain until the next start");
+        }
         Ok(())
     }
 
@@ -55,8 +67,8 @@ impl Queries {
     /// deleted, it uses a new one with the same name.
     ///
     /// # Errors
-    /// [`Class::QueryNotFound`]; [`Class::StreamNotFound`] if the result stream is missing and cannot be
-    /// created; store errors.
+    /// [`Class::QueryNotFound`]; [`Class::StreamNotFound`] if the records of a source are gone, or if the result
+    /// stream is missing and cannot be created; store errors.
     pub async fn resume(&self, id: &str) -> Result<()> {
         self.context.engine()?;
         self.manager.find(id).await?;
@@ -68,7 +80,9 @@ impl Queries {
         if runs && definition.intent.wanted == DesiredState::Running {
             return Ok(());
         }
+        self.check_sources(&definition).await?;
         query.end(STOP_GRACE).await;
+        self.stopped_views.evict(id);
         self.renew_targets(&mut definition).await?;
         let change = query.change(&claim, |stored| {
             (stored.result, stored.dead_letters) = (definition.result, definition.dead_letters);
@@ -80,6 +94,21 @@ impl Queries {
         let earlier = self.report_of(id).task;
         self.manager.start(&query, claim, earlier, changed.intent.revision);
         Ok(())
+    }
+
+    /// Refuses a query whose source was deleted together with its records.
+    async fn check_sources(&self, definition: &Definition) -> Result<()> {
+        let streams = &self.context.streams;
+        streams.catch_up().await?;
+        let Some(source) = definition.sources.iter().find(|source| streams.by_id(source.stream).is_none())
+        else {
+            return Ok(());
+        };
+        let text = format!(
+            "stream {}, the source of query {}, was deleted; give the query a new source with CREATE OR REPLACE, or drop it",
+            source.name, definition.id
+        );
+        Err(ServerError::new(Class::StreamNotFound, text))
     }
 
     /// Deletes a query that is not running. The records that it wrote remain.
@@ -111,7 +140,10 @@ impl Queries {
             let _turn = query.turn.lock().await;
             let claim = self.manager.claim(id).await?;
             let definition = self.manager.find(id).await?;
-            if definition.intent.wanted == DesiredState::Running && !self.has_failed(&definition) && !runs {
+            if definition.intent.wanted == DesiredState::Running
+                && self.final_activity(&definition).is_none()
+                && !runs
+            {
                 return Err(ServerError::new(Class::QueryNotTerminated, id));
             }
             // Once this is written, the query is deleted even if this node fails.

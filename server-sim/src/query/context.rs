@@ -13,7 +13,8 @@ use crate::store::{
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
-use hstream_query::{Engine, QuiesceGate};
+use hstream_query::engine::{Dialect, Operator, SqlError};
+use hstream_query::{Engine, Failure, QuiesceGate};
 use std::sync::Arc;
 use tonic::Code;
 
@@ -55,6 +56,24 @@ impl QueryContext {
                 "this server does not have queries, as it was started with `NodeConfig::sql` set to `None`";
             ServerError::plain(Code::Unimplemented, text)
         })
+    }
+
+    /// Returns the latest dialect of this node. A node without an engine runs no query, so it restricts no statement.
+    pub(super) fn dialect(&self) -> Dialect {
+        self.engine.as_ref().map_or(Dialect::STANDARD, |engine| engine.dialect())
+    }
+
+    /// Plans a stored query in its own dialect, and returns an operator with empty state.
+    pub(super) fn plan(&self, definition: &Definition) -> Result<Box<dyn Operator>, SqlError> {
+        let no_engine = |error: ServerError| SqlError { class: "Codegen", at: None, text: error.to_string() };
+        let engine = self.engine().map_err(no_engine)?;
+        engine.plan(&definition.parse(&**engine)?.0, &definition.context())
+    }
+
+    /// Returns the shard of a query's journal.
+    pub(super) fn journal_of(&self, definition: &Definition) -> Result<ShardId, Failure> {
+        let journal = self.streams.by_id(definition.journal).filter(|stream| !stream.archived);
+        journal.and_then(|stream| Some(stream.shards.first()?.id)).ok_or(Failure::NoJournal)
     }
 
     /// Writes a definition as the query's owner. On return it is durable and visible in the catalog.

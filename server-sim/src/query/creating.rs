@@ -1,23 +1,23 @@
-//! Creates queries and replaces their statements.
+//! Creates queries.
 //!
 //! The start positions of a query are part of its definition, which is written before the caller gets a
 //! response. The query therefore sees every later append, whenever and wherever its first run starts. The
 //! module of [`Streams`] explains the race with deleting a source on another node.
 
 use super::context::QueryContext;
-use super::definition::{Definition, PUSH_RESULTS, Source, Target};
+use super::definition::{Definition, PUSH_RESULTS, Target};
 use super::handle::QueryHandle;
-use super::manager::{Queries, QueryDetails, STOP_GRACE};
-use super::statement::{NewQuery, NewStatement, QueryTarget, invalid_sql};
+use super::manager::{Queries, QueryDetails};
+use super::statement::{NewQuery, NewStatement, QueryTarget, refused};
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
-use crate::store::{Lsn, ShardId, ShardSpec, now_ms};
+use crate::store::{ShardSpec, now_ms};
 #[cfg(doc)]
 use crate::stream::Streams;
-use crate::stream::{NewStream, Stream, StreamId, check_name, check_shard_count};
-use crate::task::{DesiredState, Status, TaskHandle as _};
-use hstream_query::engine::{Options, SqlError};
+use crate::stream::{NewStream, StreamId, check_name, check_shard_count};
+use crate::task::Status;
+use hstream_query::engine::Options;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,14 +39,14 @@ impl Queries {
             let claim = self.manager.claim(&new.id).await?;
             match self.manager.find(&new.id).await {
                 Ok(existing) => {
-                    let read = self.read(&new);
+                    let read = self.validate(&new);
                     if !read.as_ref().is_ok_and(|read| read.replaces(&existing)) {
                         return Err(ServerError::new(Class::QueryExists, new.id));
                     }
-                    self.replace(caller, &new, read?, &query, claim).await
+                    self.replace(caller, read?, &query, claim).await
                 }
                 Err(error) if error.class() == Some(Class::QueryNotFound) => {
-                    let read = self.read(&new)?;
+                    let read = self.validate(&new)?;
                     let made = self.make(caller, &new, read, &query, claim.clone()).await;
                     if made.is_err()
                         && let Err(error) = self.context.ownership.forget(&claim).await
@@ -74,10 +74,9 @@ impl Queries {
         claim: Claim,
     ) -> Result<()> {
         let streams = &self.context.streams;
-        self.check_nodes()?;
-        let sources = self.sources(caller, &read, &[]).await?;
-        let (task, journal) = Definition::new_journal();
-        let mut definition = Definition::new(new.id.clone(), new.sql.clone(), task, StreamId(0), now_ms());
+        self.check_nodes(read.context.dialect)?;
+        let sources = self.sources(caller, &read.query, &read.options, &[]).await?;
+        let mut definition = Definition::new(new.id.clone(), read.sql.clone(), &read.context, now_ms());
         definition.sources = sources;
         definition.dead_letters = self.dead_letters(caller, &read).await?;
         definition.result.name = read.result.clone();
@@ -112,15 +111,7 @@ impl Queries {
             QueryTarget::Stream | QueryTarget::View => None,
         };
         let written = async {
-            let new = NewStream {
-                name: journal.clone(),
-                // Replicate the journal like the metadata, so that losing a stream with fewer replicas does
-                // not stop unrelated queries.
-                replication_factor: Some(ShardSpec::AS_METADATA),
-                backlog_secs: 0,
-                shard_count: 1,
-            };
-            definition.journal = streams.create(new).await?.id;
+            self.create_journal(&mut definition).await?;
             self.context.write(&claim, &definition).await?;
             self.confirm(&definition).await
         };
@@ -133,116 +124,49 @@ impl Queries {
         Ok(())
     }
 
-    /// Replaces the statement of a query. Existing sources keep their position, and new sources start where
-    /// the statement says.
-    async fn replace(
-        &self,
-        caller: &Principal,
-        new: &NewQuery,
-        read: NewStatement,
-        query: &Arc<QueryHandle>,
-        claim: Claim,
-    ) -> Result<()> {
-        self.check_nodes()?;
-        let before = self.manager.find(&new.id).await?;
-        before.check_create(caller)?;
-        let mut after = (*before).clone();
-        after.sql = new.sql.clone();
-        after.sources = self.sources(caller, &read, &before.sources).await?;
-        after.dead_letters = self.dead_letters(caller, &read).await?;
-        after.check_create(caller)?;
-        after.belongs_to(caller);
-        after.terminated = false;
-        self.check_cycle(&after)?;
-        // Once the run has ended, the journal has its final position.
-        query.end(STOP_GRACE).await;
-        let changed = query.change(&claim, |definition| {
-            after.intent = definition.intent;
-            after.intent.want(DesiredState::Running);
-            *definition = after;
-            Ok(())
-        });
-        let changed = changed.await?;
-        if let Err(error) = self.confirm(&changed).await {
-            // Restore the old definition. The supervisor restarts the query.
-            let undone = query.change(&claim, |definition| {
-                let mut as_before = (*before).clone();
-                as_before.intent = definition.intent;
-                as_before.intent.want(before.intent.wanted);
-                *definition = as_before;
-                Ok(())
-            });
-            undone.await?;
-            return Err(error);
-        }
-        let earlier = self.report_of(&new.id).task;
-        self.manager.start(query, claim, earlier, changed.intent.revision);
-        tracing::info!(query = new.id, "the statement of a query was replaced");
-        let is_read = |source: &&Source| changed.sources.iter().any(|one| one.stream == source.stream);
-        // The new statement is in effect even if this fails.
-        if let Err(error) = self.release(before.sources.iter().filter(|source| !is_read(source))).await {
-            tracing::warn!(query = new.id, %error, "the data of a stream that the query no longer reads may remain");
-        }
+    /// Creates an empty journal and enters it in a definition.
+    pub(super) async fn create_journal(&self, definition: &mut Definition) -> Result<()> {
+        definition.name_new_journal();
+        let new = NewStream {
+            name: definition.journal_name(),
+            // Replicate the journal like the metadata, so that losing a stream with fewer replicas does
+            // not stop unrelated queries.
+            replication_factor: Some(ShardSpec::AS_METADATA),
+            backlog_secs: 0,
+            shard_count: 1,
+        };
+        definition.journal = self.context.streams.create(new).await?.id;
         Ok(())
     }
 
-    /// Rejects new queries while the cluster has nodes that would let clients trim journals.
-    fn check_nodes(&self) -> Result<()> {
-        let ownership = &self.context.ownership;
-        if ownership.session().is_exclusive() {
-            return Ok(());
+    /// Returns whether `new` creates a stream again, while the query of the dropped stream still has the name `new.id`. That
+    /// query has no result stream, so the caller can delete it and reuse the name.
+    ///
+    /// # Errors
+    /// If there is such a query, the errors of the statement and its sources; store errors.
+    pub async fn has_leftover(&self, caller: &Principal, new: &NewQuery) -> Result<bool> {
+        let is_namesake = |old: &Arc<Definition>| old.result.name == new.id && old.result.made.is_some();
+        let Some(old) = self.manager.definition(&new.id).filter(is_namesake) else { return Ok(false) };
+        let read = self.validate(new)?;
+        if read.into != QueryTarget::NewStream
+            || read.replaces(&old)
+            || old.check_change(caller).is_err()
+            || self.context.streams.find(&read.result).await?.is_some()
+        {
+            return Ok(false);
         }
-        let catalog = self.context.catalog.read();
-        let earlier = ownership.present().into_iter().filter(|node| catalog.capability(*node).is_none());
-        let earlier: Vec<String> = earlier.map(|node| node.node.to_string()).collect();
-        if earlier.is_empty() {
-            return Ok(());
-        }
-        let text = format!(
-            "nodes of an earlier release are in the cluster: {}; queries can be created once they are upgraded",
-            earlier.join(", ")
-        );
-        Err(ServerError::new(Class::WrongExecutionPlan, text))
-    }
-
-    /// Resolves the sources of a statement and their start positions. Sources in `before` keep theirs.
-    async fn sources(
-        &self,
-        caller: &Principal,
-        read: &NewStatement,
-        before: &[Source],
-    ) -> Result<Vec<Source>> {
-        let mut sources = Vec::with_capacity(read.query.sources.len());
-        for name in &read.query.sources {
-            caller.check(Right::Read, name)?;
-            let Some(stream) = self.context.streams.find(name).await? else {
-                return Err(ServerError::new(Class::StreamNotFound, name.clone()));
-            };
-            let known = before.iter().find(|source| source.stream == stream.id);
-            let start = match known {
-                Some(source) => source.start.clone(),
-                None => self.start_of(&stream, read.options.from_earliest).await?,
-            };
-            sources.push(Source { name: name.clone(), stream: stream.id, start });
-        }
-        Ok(sources)
-    }
-
-    /// Returns the first batch to read in each shard.
-    pub(super) async fn start_of(&self, stream: &Stream, from_earliest: bool) -> Result<Vec<(ShardId, Lsn)>> {
-        let log = &self.context.records;
-        let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
-        log.catch_up(&shards).await?;
-        let first = |shard: ShardId| match from_earliest {
-            true => log.trim_point(shard),
-            false => Ok(log.tail(shard)?.saturating_add(1)),
-        };
-        let starts = shards.into_iter().map(|shard| Ok((shard, first(shard)?)));
-        starts.collect()
+        self.check_nodes(read.context.dialect)?;
+        self.sources(caller, &read.query, &read.options, &[]).await?;
+        self.dead_letters(caller, &read).await?;
+        Ok(true)
     }
 
     /// Resolves the dead-letter stream, if the statement names one.
-    async fn dead_letters(&self, caller: &Principal, read: &NewStatement) -> Result<Option<Target>> {
+    pub(super) async fn dead_letters(
+        &self,
+        caller: &Principal,
+        read: &NewStatement,
+    ) -> Result<Option<Target>> {
         let Some(name) = read.options.dead_letters.clone() else { return Ok(None) };
         caller.check(Right::Write, &name)?;
         match self.context.streams.find(&name).await? {
@@ -252,7 +176,7 @@ impl Queries {
     }
 
     /// Rejects a query that would read its own results.
-    fn check_cycle(&self, query: &Definition) -> Result<()> {
+    pub(super) fn check_cycle(&self, query: &Definition) -> Result<()> {
         let read: Vec<StreamId> = query.sources.iter().map(|source| source.stream).collect();
         let written: Vec<StreamId> = query.written().collect();
         let through = match written.iter().any(|stream| read.contains(stream)) {
@@ -262,9 +186,9 @@ impl Queries {
                 None => return Ok(()),
             },
         };
-        let text =
-            format!("the query would read its own results, through {through}, and never come to an end");
-        Err(invalid_sql(&SqlError { class: "Codegen", at: None, text }))
+        Err(refused(format!(
+            "the query would read its own results, through {through}, and never come to an end"
+        )))
     }
 
     /// Rejects a second view with the same name.
@@ -277,7 +201,7 @@ impl Queries {
 
     /// Repeats the checks once the definition is visible to other nodes: the sources must still exist, and no
     /// concurrently created query may form a cycle with this one or maintain the same view.
-    async fn confirm(&self, definition: &Definition) -> Result<()> {
+    pub(super) async fn confirm(&self, definition: &Definition) -> Result<()> {
         for source in &definition.sources {
             if !self.context.streams.confirm(&source.name, source.stream).await? {
                 return Err(ServerError::new(Class::StreamNotFound, source.name.clone()));

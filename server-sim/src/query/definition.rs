@@ -2,8 +2,10 @@
 
 use crate::store::{Lsn, ShardId, StoreError};
 use crate::stream::StreamId;
-use crate::task::{Intent, TaskDefinition, decode_definition, new_task, producer};
+use crate::task::{DesiredState, Intent, TaskDefinition, decode_definition, new_task, producer};
 use bytes::Bytes;
+use hstream_query::Engine;
+use hstream_query::engine::{Command, Context, Dialect, Options, Query, SqlError, Statement};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -15,6 +17,17 @@ const TASKS: &str = "query/task/";
 const FORMAT: u32 = 1;
 /// The format of push queries. Releases that know only [`FORMAT`] would list them, and could not write their results.
 const PUSH_FORMAT: u32 = 2;
+/// The format of queries in a later dialect than [`Dialect::FIRST`]. Earlier releases would misread their statements and state.
+const DIALECT_FORMAT: u32 = 3;
+/// The highest format that this release reads.
+pub(super) const NEWEST_FORMAT: u32 = DIALECT_FORMAT;
+/// Name prefix of the journals of queries in [`FORMAT`]. Clients cannot use such names.
+const JOURNALS: &str = ".journal-";
+/// Name prefix of the journals of all other queries. Release `bcdba41e` skips their definitions, so it would delete a stream
+/// with the prefix [`JOURNALS`] as an orphan.
+const PROTECTED_JOURNALS: &str = ".state-";
+/// All name prefixes of journals.
+pub(super) const JOURNAL_PREFIXES: [&str; 2] = [JOURNALS, PROTECTED_JOURNALS];
 /// Prefix of the names of push queries. Clients cannot use such names.
 pub(super) const PUSH_QUERIES: &str = ".push-";
 /// Prefix of the hidden streams that hold the rows of push queries.
@@ -30,6 +43,15 @@ pub struct Definition {
     pub id: String,
     /// The statement as the user wrote it.
     pub sql: String,
+    /// The dialect of the statement and of the state. `None` is [`Dialect::FIRST`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dialect: Option<u32>,
+    /// The values of the statement's parameters, as in [`Context::parameters`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    parameters: String,
+    /// An effect of the last `CREATE OR REPLACE` that its user may not expect, as a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
     /// The source streams, in statement order.
     pub sources: Vec<Source>,
     /// The result stream or, for a view, the view's name.
@@ -42,6 +64,9 @@ pub struct Definition {
     pub dead_letters: Option<Target>,
     /// The journal stream.
     pub journal: StreamId,
+    /// The name of that stream, if it has the prefix [`PROTECTED_JOURNALS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    protected_journal: Option<String>,
     /// Unique id of the query's state. A query recreated with the same name gets a new one.
     pub task: String,
     /// Creation time in milliseconds since 1970.
@@ -71,6 +96,13 @@ pub struct Source {
     pub start: Vec<(ShardId, Lsn)>,
 }
 
+impl Source {
+    /// The shards of the stream.
+    pub fn shards(&self) -> impl Iterator<Item = ShardId> {
+        self.start.iter().map(|(shard, _)| *shard)
+    }
+}
+
 /// An output stream.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Target {
@@ -95,35 +127,87 @@ impl TaskDefinition for Definition {
 }
 
 impl Definition {
-    /// Creates a definition in the running state. `journal` is the journal stream of `task`.
-    pub fn new(id: String, sql: String, task: String, journal: StreamId, created_ms: u64) -> Definition {
-        let (sources, others) = (Vec::new(), Map::new());
-        let result = Target { name: String::new(), stream: journal, made: None };
-        let (intent, terminated, is_view, maker) = (Intent::NEW, false, false, None);
-        let format = if is_push(&id) { PUSH_FORMAT } else { FORMAT };
-        Definition {
-            format,
+    /// Creates a definition in the running state. It has no sources, result or journal yet.
+    pub fn new(id: String, sql: String, context: &Context, created_ms: u64) -> Definition {
+        let mut definition = Definition {
+            format: if is_push(&id) { PUSH_FORMAT } else { FORMAT },
             id,
-            sql,
-            sources,
-            result,
-            is_view,
+            sql: String::new(),
+            dialect: None,
+            parameters: String::new(),
+            notice: None,
+            sources: Vec::new(),
+            result: Target { name: String::new(), stream: StreamId(0), made: None },
+            is_view: false,
             dead_letters: None,
-            journal,
-            task,
+            journal: StreamId(0),
+            protected_journal: None,
+            task: new_task(),
             created_ms,
-            intent,
-            terminated,
-            maker,
-            others,
+            intent: Intent::NEW,
+            terminated: false,
+            maker: None,
+            others: Map::new(),
+        };
+        definition.set_statement(sql, context);
+        definition
+    }
+
+    /// Sets the statement. Its dialect must not be earlier than the current one.
+    pub(super) fn set_statement(&mut self, sql: String, context: &Context) {
+        (self.sql, self.parameters) = (sql, context.parameters.clone());
+        if context.dialect > Dialect::FIRST {
+            (self.format, self.dialect) = (DIALECT_FORMAT, Some(context.dialect.0));
         }
     }
 
-    /// Generates a task id and the name of its journal stream.
-    pub fn new_journal() -> (String, String) {
-        let task = new_task();
-        let journal = format!("{JOURNALS}{task}");
-        (task, journal)
+    /// Returns the dialect of the query.
+    pub fn dialect(&self) -> Dialect {
+        self.dialect.map_or(Dialect::FIRST, Dialect)
+    }
+
+    /// Returns the settings with which the statement must be parsed and planned.
+    pub fn context(&self) -> Context {
+        Context::new(self.dialect()).with_parameters(&self.parameters)
+    }
+
+    /// Parses the statement in its own context, and returns its `SELECT` and options. Names lack the query's namespace.
+    pub(super) fn parse(&self, engine: &dyn Engine) -> Result<(Query, Options), SqlError> {
+        let refused = |text: &str| Err(SqlError { class: "Codegen", at: None, text: text.to_owned() });
+        if self.dialect() > engine.dialect() {
+            return refused("the query needs a later release than this node has");
+        }
+        if let Command::Statement(statement) | Command::IfNotExists(statement) =
+            engine.parse(&self.sql, &self.context())?
+            && let Statement::CreateStreamAs { query, options, .. }
+            | Statement::InsertSelect { query, options, .. }
+            | Statement::CreateView { query, options, .. }
+            | Statement::Select { query, options, emits: true } = statement
+        {
+            return Ok((query, options));
+        }
+        refused("the stored statement is not a query")
+    }
+
+    /// Returns the format, which a node must know in order to see the query.
+    pub(super) fn format(&self) -> u32 {
+        self.format
+    }
+
+    /// Whether the query is being deleted.
+    pub fn is_deleted(&self) -> bool {
+        self.intent.wanted == DesiredState::Deleted
+    }
+
+    /// Whether a node of an earlier release would delete the current journal.
+    pub(super) fn needs_protected_journal(&self) -> bool {
+        self.format > FORMAT && self.protected_journal.is_none()
+    }
+
+    /// Chooses the name of a new journal stream.
+    pub(super) fn name_new_journal(&mut self) {
+        self.protected_journal =
+            (self.format > FORMAT).then(|| format!("{PROTECTED_JOURNALS}{}", new_task()));
     }
 
     /// Returns the key of a query's definition.
@@ -138,7 +222,7 @@ impl Definition {
 
     /// Returns the name of the journal stream.
     pub fn journal_name(&self) -> String {
-        format!("{JOURNALS}{}", self.task)
+        self.protected_journal.clone().unwrap_or_else(|| format!("{JOURNALS}{}", self.task))
     }
 
     /// Returns the producer id that stamps the query's results and journal.
@@ -168,7 +252,7 @@ impl Definition {
     }
 
     pub fn decode(key: &str, value: &[u8]) -> Result<Definition, StoreError> {
-        decode_definition(key, value, PUSH_FORMAT, "query")
+        decode_definition(key, value, NEWEST_FORMAT, "query")
     }
 
     /// Returns the streams that the query writes to.
@@ -183,21 +267,35 @@ pub(super) fn is_push(id: &str) -> bool {
     id.starts_with(PUSH_QUERIES)
 }
 
-/// Name prefix of journal streams. Clients cannot use such names.
-pub(super) const JOURNALS: &str = ".journal-";
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::task::DesiredState;
     use serde_json::json;
 
     fn definition() -> Definition {
-        let (task, _) = Definition::new_journal();
-        let mut definition = Definition::new("late".into(), "CREATE …;".into(), task, StreamId(7), 1);
+        let mut definition =
+            Definition::new("late".into(), "CREATE …;".into(), &Context::new(Dialect::FIRST), 1);
         definition.sources = vec![Source { name: "rides".into(), stream: StreamId(1), start: vec![(2, 3)] }];
         definition.result = Target { name: "late".into(), stream: StreamId(4), made: Some((Some(1), 60, 1)) };
         definition
+    }
+
+    #[test]
+    fn only_queries_of_the_first_dialect_have_the_format_and_journal_name_that_the_first_release_knows() {
+        let mut query = definition();
+        query.name_new_journal();
+        let stored: Value = serde_json::from_slice(&query.encode().unwrap()).unwrap();
+        assert_eq!((&stored["format"], stored.get("dialect")), (&json!(1), None));
+        assert_eq!(query.journal_name(), format!(".journal-{}", query.task));
+
+        let context = Context::new(Dialect::STANDARD).with_parameters("[1]");
+        query.set_statement("CREATE …;".into(), &context);
+        assert!(query.needs_protected_journal());
+        query.name_new_journal();
+        assert!(!query.needs_protected_journal() && query.journal_name().starts_with(".state-"));
+        let stored = query.encode().unwrap();
+        assert!(decode_definition::<Value>("k", &stored, FORMAT, "query").is_err());
+        assert_eq!(Definition::decode("k", &stored).unwrap().context(), context);
     }
 
     #[test]

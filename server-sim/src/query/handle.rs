@@ -7,7 +7,7 @@ use super::run_loop::RunLoop;
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::task::{Progress, Runner, Status, TaskHandle};
-use hstream_query::{QueryStats, ViewRead};
+use hstream_query::{QueryStats, SnapshotRead};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) struct QueryHandle {
 struct Running {
     runner: Arc<Runner>,
     stats: QueryStats,
-    view_reads: mpsc::Sender<ViewRead>,
+    view_reads: mpsc::Sender<SnapshotRead>,
 }
 
 /// Maximum queued reads of a view.
@@ -87,7 +87,7 @@ impl QueryHandle {
     }
 
     /// Returns the queue for reads of the query's view, while the query runs on this node.
-    pub fn view_reads(&self) -> Option<mpsc::Sender<ViewRead>> {
+    pub fn view_reads(&self) -> Option<mpsc::Sender<SnapshotRead>> {
         self.runs()
             .filter(|runs| runs.runner.is_active() && runs.runner.is_current())
             .map(|runs| runs.view_reads)

@@ -2,10 +2,11 @@
 
 use super::catalog::{Catalog, PREFIXES, SqlCapability, closed_key, report_key, use_key};
 use super::context::QueryContext;
-use super::definition::{Definition, Source, is_push};
+use super::definition::{Definition, NEWEST_FORMAT, Source, is_push};
 use super::handle::{QueryHandle, not_found};
 use super::report::Report;
 use super::run_loop::flush_results;
+use super::stopped_views::StoppedViews;
 use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
@@ -13,6 +14,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::store::{Expect, Lag, Lsn, MetaMirror, MetaStore, ShardId, StoreError};
 use crate::task::{DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,7 +23,7 @@ use tokio::time::timeout;
 /// Time that a run gets to flush when its query moves, stops or changes.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(5);
 /// Maximum time that a deletion spends writing the results still in the journal.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shown in place of the details of a dropped row.
 const HIDDEN_REASON: &str = "the details require the right to read the query's sources";
 
@@ -30,6 +32,9 @@ const HIDDEN_REASON: &str = "the details require the right to read the query's s
 pub struct Queries {
     pub(super) context: Arc<QueryContext>,
     pub(super) manager: Manager<QueryHandle>,
+    pub(super) stopped_views: Arc<StoppedViews>,
+    /// The number of answered view reads, by query name.
+    pub(super) view_reads: Mutex<HashMap<String, u64>>,
 }
 
 impl ManagedTask for QueryHandle {
@@ -106,7 +111,8 @@ impl Queries {
         start.journals.outgrow(&read).await?;
         let context = Arc::new(start);
         let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
-        let queries = Arc::new(Queries { context, manager });
+        let (stopped_views, view_reads) = (Arc::default(), Mutex::default());
+        let queries = Arc::new(Queries { context, manager, stopped_views, view_reads });
         // Publish before other nodes learn that this node is serving.
         if let Err(error) = queries.publish_capabilities().await {
             tracing::warn!(%error, "the other nodes do not know yet whether this one runs queries");
@@ -125,7 +131,13 @@ impl Queries {
         if session.is_exclusive() || !term.is_valid() {
             return Ok(());
         }
-        let capability = SqlCapability { session: term.generation(), sql: engine.is_some(), push: true };
+        let capability = SqlCapability {
+            session: term.generation(),
+            sql: engine.is_some(),
+            push: true,
+            dialect: self.context.dialect().0,
+            format: NEWEST_FORMAT,
+        };
         let said = catalog.read().capability(Candidate { node: me, session: Some(term.generation()) });
         if said != Some(capability) {
             catalog.put(&SqlCapability::key(me), capability.encode()?, Expect::Any).await?;
@@ -167,21 +179,26 @@ impl Queries {
 
     async fn show(&self, definition: Arc<Definition>) -> QueryDetails {
         let report = self.report_of(&definition.id);
-        let QueryContext { ownership, journals, .. } = &*self.context;
+        let behind = self.lag(&definition, &report);
+        // A standalone node owns everything and stores no owners.
+        let node = self.context.ownership.owner_of(Kind::Query, &definition.id).await.ok();
+        QueryDetails { report, node, behind, definition }
+    }
+
+    /// Returns the rows that follow the positions in a report.
+    pub(super) fn lag(&self, definition: &Definition, report: &Report) -> Lag {
+        let journals = &self.context.journals;
         let starts = definition.sources.iter().flat_map(|source| source.start.iter().copied());
         let mut positions: HashMap<ShardId, Lsn> = starts.collect();
         for (shard, next) in &report.positions {
             positions.entry(*shard).and_modify(|known| *known = (*known).max(*next));
         }
         let behind = |(shard, next): (ShardId, Lsn)| journals.lag(shard, next.saturating_sub(1)).ok();
-        let behind = positions.into_iter().filter_map(behind).sum();
-        // A standalone node owns everything and stores no owners.
-        let node = ownership.owner_of(Kind::Query, &definition.id).await.ok();
-        QueryDetails { report, node, behind, definition }
+        positions.into_iter().filter_map(behind).sum()
     }
 
     /// Returns the live report of a query if this node runs it, otherwise the stored one.
-    pub(super) fn report_of(&self, id: &str) -> Report {
+    pub fn report_of(&self, id: &str) -> Report {
         let stored = || self.context.catalog.read().report(id).map(|report| (**report).clone());
         self.manager.known(id).and_then(|query| query.report()).or_else(stored).unwrap_or_default()
     }
@@ -202,6 +219,8 @@ impl Queries {
         }
         query.forget_runs();
         let id = &definition.id;
+        self.stopped_views.evict(id);
+        self.view_reads.lock().remove(id);
         let keys = [use_key(id), closed_key(id), report_key(id), Definition::key(id)];
         let versions = self.manager.read_versions(keys).await?;
         self.drop_stream(&definition.journal_name()).await?;

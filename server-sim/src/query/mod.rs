@@ -6,14 +6,16 @@
 //! | file | job |
 //! | --- | --- |
 //! | `manager` | lookups, cleanup and shutdown |
-//! | `statement` | parses statements that create a query |
-//! | `creating`, `changing` | create, replace, pause, resume, terminate and delete |
-//! | `views` | reads of views |
+//! | `dialects` | the dialect in which a statement is parsed |
+//! | `statement`, `validation` | statements that create a query, and their checks |
+//! | `sources` | the source streams of a query, and their deletion |
+//! | `creating`, `replacing`, `changing` | create, replace, pause, resume, terminate and delete |
+//! | `views`, `stopped_views` | reads of views; the cached state of views that do not run |
 //! | `supervision` | starts the queries that this node owns |
 //! | `rights` | authorisation |
 //! | `push` | push queries: hidden queries whose rows go to one client |
 //! | `temporary` | push queries of upstream and earlier clients, which create a query, a stream and a subscription |
-//! | `transient` | queries that last for one call |
+//! | `warnings` | the warnings that accompany a result |
 //! | `quiesce` | suspends all queries for a backup |
 //! | `handle`, `run_loop` | one query on its owner; restarts it after failures |
 //! | `definition`, `report` | the stored definition and status of a query |
@@ -24,18 +26,23 @@ mod changing;
 mod context;
 mod creating;
 mod definition;
+mod dialects;
 mod handle;
 mod manager;
 mod push;
 mod quiesce;
+mod replacing;
 mod report;
 mod rights;
 mod run_loop;
+mod sources;
 mod statement;
+mod stopped_views;
 mod supervision;
 mod temporary;
-mod transient;
+mod validation;
 mod views;
+pub(crate) mod warnings;
 
 pub(crate) use catalog::QueryReaders;
 pub(crate) use context::QueryContext;
@@ -43,4 +50,5 @@ pub(crate) use definition::Definition;
 pub(crate) use manager::{Queries, QueryDetails};
 pub(crate) use push::{PushId, PushResults};
 pub(crate) use quiesce::{QuiesceRequest, journals};
+pub(crate) use report::Report;
 pub(crate) use statement::{NewQuery, invalid_sql};

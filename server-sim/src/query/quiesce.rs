@@ -5,7 +5,7 @@
 //! between two steps. Nodes do not confirm: the backup checks the journals to see whether all queries were
 //! suspended.
 
-use super::definition::JOURNALS;
+use super::definition::JOURNAL_PREFIXES;
 use crate::store::{Expect, MetaChange, MetaStore, MetaWatch, ShardId, StoreError, WatchEvent};
 use crate::stream::Stream;
 use bytes::Bytes;
@@ -84,7 +84,10 @@ impl QuiesceRequest {
 /// # Errors
 /// Store errors.
 pub(crate) async fn journals(meta: &dyn MetaStore) -> Result<Vec<ShardId>, StoreError> {
-    let found = meta.list(&format!("stream/{JOURNALS}")).await?;
+    let mut found = Vec::new();
+    for prefix in JOURNAL_PREFIXES {
+        found.extend(meta.list(&format!("stream/{prefix}")).await?);
+    }
     let streams = found.iter().map(|(key, found)| {
         serde_json::from_slice::<Stream>(&found.value)
             .map_err(|error| StoreError::Corrupt(format!("{key:?} cannot be read: {error}")))

@@ -39,23 +39,34 @@ pub struct Dropped {
     pub why: String,
 }
 
+/// Converts the dropped rows of a run to their stored form.
+pub fn dropped_rows(status: &engine::Status) -> BTreeMap<String, Dropped> {
+    let dropped = status.dropped.iter().map(|(reason, dropped)| {
+        let last = dropped.last.map(|(shard, batch, index)| format!("{shard}-{batch}-{index}"));
+        (reason.clone(), Dropped { rows: dropped.rows, last, why: dropped.why.clone() })
+    });
+    dropped.collect()
+}
+
 impl Report {
     /// Builds the report of a running query.
     pub fn now(task: Status, stats: &engine::QueryStats) -> Report {
         let now = stats.now();
-        let dropped = now.dropped.into_iter().map(|(reason, loss)| {
-            let last = loss.last.map(|(shard, batch, index)| format!("{shard}-{batch}-{index}"));
-            (reason, Dropped { rows: loss.rows, last, why: loss.why })
-        });
+        let dropped = dropped_rows(&now);
         let waits_for = now.waits.map(|why| (why, None));
         Report {
             task: Status { waits_for, ..task },
             read: now.read,
             written: now.written,
-            dropped: dropped.collect(),
+            dropped,
             positions: now.positions.into_iter().collect(),
             held_bytes: now.held_bytes as u64,
         }
+    }
+
+    /// Whether two reports differ in more than their numbers: in the status, or in the reasons for dropped rows.
+    pub fn differs_in_state(&self, other: &Report) -> bool {
+        self.task != other.task || !self.dropped.keys().eq(other.dropped.keys())
     }
 
     pub fn encode(&self) -> Result<Bytes, StoreError> {
@@ -74,7 +85,10 @@ impl Report {
             (DesiredState::Paused, _) if terminated => TaskStatusPb::TaskTerminated,
             (DesiredState::Deleted, _) => TaskStatusPb::TaskTerminated,
             (DesiredState::Paused, _) => TaskStatusPb::TaskPaused,
+            // The owner of a new query has not written its first report yet.
+            (DesiredState::Running, Activity::New) if intent == Intent::NEW => TaskStatusPb::TaskRunning,
             (DesiredState::Running, _) if self.task.revision != intent.revision => TaskStatusPb::TaskResuming,
+            (DesiredState::Running, Activity::Completed) => TaskStatusPb::TaskTerminated,
             (DesiredState::Running, Activity::Failed) if self.task.is_final() => TaskStatusPb::TaskAborted,
             (DesiredState::Running, Activity::Failed | Activity::Stranded) => TaskStatusPb::TaskResuming,
             (DesiredState::Running, _) => TaskStatusPb::TaskRunning,

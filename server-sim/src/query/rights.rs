@@ -76,10 +76,11 @@ mod tests {
     use super::super::definition::{Source, Target};
     use super::*;
     use crate::stream::StreamId;
+    use hstream_query::engine::{Context, Dialect};
 
     fn query() -> Definition {
-        let (task, _) = Definition::new_journal();
-        let mut definition = Definition::new("late".into(), "CREATE …;".into(), task, StreamId(7), 1);
+        let mut definition =
+            Definition::new("late".into(), "CREATE …;".into(), &Context::new(Dialect::FIRST), 1);
         definition.sources = vec![Source { name: "rides".into(), stream: StreamId(1), start: vec![(2, 3)] }];
         definition.result = Target { name: "late".into(), stream: StreamId(4), made: Some((Some(1), 60, 1)) };
         definition

@@ -3,26 +3,27 @@
 use super::context::QueryContext;
 use super::definition::{Definition, Source, Target};
 use super::report::Report;
+use super::sources::start_positions;
 use crate::auth::Tokens;
 use crate::cluster::ownership::Claim;
-use crate::store::{FIRST_LSN, StoreError, now_ms};
+use crate::store::{StoreError, now_ms};
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
-use hstream_query::engine::{Operator, SqlError, Statement};
-use hstream_query::{DeadLetters, Failure, QueryStats, Run, RunStart, Shards, ViewRead, serve};
-use std::collections::BTreeMap;
+use hstream_query::engine::{Operator, SqlError};
+use hstream_query::{DeadLetters, Failure, QueryStats, Run, RunStart, Shards, SnapshotRead, serve_snapshots};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep};
 
-/// Interval at which a changed status report is written.
-const STATUS_INTERVAL: Duration = Duration::from_secs(10);
-/// Delay of the first report, which is short so that other nodes see that the query has started.
-const FIRST_STATUS_DELAY: Duration = Duration::from_secs(1);
+/// Interval at which a report with changed counters is written.
+const COUNTERS_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which a report with a changed state is written.
+const STATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum back-off after a failure.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Maximum retries when the engine keeps failing at the same position.
-const MAX_ENGINE_RETRIES: u32 = 5;
+/// Maximum retries when the engine keeps failing at the same position. The engine is deterministic, and each retry restores the
+/// whole state.
+const MAX_ENGINE_RETRIES: u32 = 1;
 
 /// The runs of one query.
 pub(super) struct RunLoop {
@@ -33,7 +34,7 @@ pub(super) struct RunLoop {
     pub stats: QueryStats,
     pub stop_signal: StopSignal,
     /// Queued reads of the query's view.
-    pub view_reads: mpsc::Receiver<ViewRead>,
+    pub view_reads: mpsc::Receiver<SnapshotRead>,
 }
 
 /// The reason why a run ended without being stopped.
@@ -45,11 +46,11 @@ struct RunError {
 }
 
 impl RunError {
-    fn passing(why: impl ToString) -> RunError {
+    fn transient(why: impl ToString) -> RunError {
         RunError { why: why.to_string(), tries: None }
     }
 
-    fn lasting(why: impl ToString) -> RunError {
+    fn permanent(why: impl ToString) -> RunError {
         RunError { why: why.to_string(), tries: Some(0) }
     }
 }
@@ -57,10 +58,12 @@ impl RunError {
 impl From<Failure> for RunError {
     fn from(failure: Failure) -> Self {
         match &failure {
-            Failure::Lost | Failure::Store(_) => RunError::passing(failure),
-            Failure::Engine(_) => RunError { tries: Some(MAX_ENGINE_RETRIES), ..RunError::passing(failure) },
+            Failure::Lost | Failure::Store(_) => RunError::transient(failure),
+            Failure::Engine(_) => {
+                RunError { tries: Some(MAX_ENGINE_RETRIES), ..RunError::transient(failure) }
+            }
             Failure::NoJournal | Failure::Damaged(_) | Failure::NoResultStream(_) | Failure::NoSource(_) => {
-                RunError::lasting(failure)
+                RunError::permanent(failure)
             }
         }
     }
@@ -94,26 +97,30 @@ impl RunLoop {
             }
             let definition = self.context.catalog.read().definition(&self.id).cloned();
             let Some(definition) = definition else { break };
-            let read = self.stats.now().read;
+            let health = self.stats.health();
             // Lend the queue to this run, and take it back for the next one.
             let mut view_reads = std::mem::replace(&mut self.view_reads, mpsc::channel(1).1);
             let ended = tokio::select! {
                 biased;
                 // The journal makes it safe to drop a run at any point.
                 why = self.context.tokens.until_refused(|tokens| definition.check_maker(tokens)) => {
-                    Err(RunError::passing(why))
+                    Err(RunError::transient(why))
                 }
                 ended = self.run_once(&definition, &mut view_reads) => ended,
-                never = self.keep_writing() => match never {},
+                never = self.keep_writing(health.clone()) => match never {},
                 () = self.stop_signal.cut.cancelled() => break,
             };
             self.view_reads = view_reads;
-            // A run ends without an error only if it was stopped.
+            if self.stats.is_finished() {
+                self.progress.begin(Activity::Completed, |status| status.why = None);
+                return self.stop_signal.retry_write(|| self.write()).await;
+            }
+            // Otherwise a run ends without an error only if it was stopped.
             let Err(RunError { why, tries }) = ended else { break };
             if self.stop_signal.stop.is_cancelled() {
                 break;
             }
-            failures = if self.stats.now().read > read { 1 } else { failures.saturating_add(1) };
+            failures = if health.has_changed().unwrap_or(false) { 1 } else { failures.saturating_add(1) };
             let is_final = tries.is_some_and(|tries| failures > tries);
             pause = backoff_delay(failures, MAX_RETRY_DELAY, rand::random());
             tracing::warn!(query = self.id, failures, is_final, "a query has failed: {why}");
@@ -126,10 +133,8 @@ impl RunLoop {
                 return self.stop_signal.retry_write(|| self.write()).await;
             }
             denied = definition.check_maker(&self.context.tokens).is_err().then_some(definition);
-            if denied.is_some() {
-                // Write the status now, because no run will last long enough to write it.
-                self.write().await;
-            }
+            // The next run may not last long enough to write the status.
+            self.write().await;
         }
         self.write().await;
     }
@@ -137,16 +142,23 @@ impl RunLoop {
     async fn run_once(
         &self,
         definition: &Definition,
-        view_reads: &mut mpsc::Receiver<ViewRead>,
+        view_reads: &mut mpsc::Receiver<SnapshotRead>,
     ) -> Result<(), RunError> {
         let (start, operator) = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
+        // After a failure, the query shows that failure until the new run is healthy.
+        if self.progress.status().activity != Activity::Failed {
+            self.set_running();
+        }
+        let stop = Box::pin(self.stop_signal.stop.cancelled());
+        let deleted_source = Box::pin(self.context.clone().source_deletion(definition.sources.clone()));
+        let served = serve_snapshots(start, operator, view_reads, stop, deleted_source).await;
+        served.map_err(|failure| self.describe_failure(definition, failure))
+    }
+
+    fn set_running(&self) {
         self.progress.begin(Activity::Running, |status| {
             (status.why, status.node) = (None, Some(self.context.ownership.me()));
         });
-        let stop = self.stop_signal.stop.cancelled();
-        serve(start, operator, view_reads, Box::pin(stop))
-            .await
-            .map_err(|failure| self.describe_failure(definition, failure))
     }
 
     fn describe_failure(&self, definition: &Definition, failure: Failure) -> RunError {
@@ -156,23 +168,30 @@ impl RunLoop {
                 None => no_result_stream(definition),
             },
             Failure::NoSource(shard) => {
-                let of = |source: &&Source| source.start.iter().any(|(one, _)| one == shard);
+                let of = |source: &&Source| source.shards().any(|one| one == *shard);
                 let name = definition.sources.iter().find(of).map_or("", |source| &source.name);
-                RunError::lasting(format!("the records of stream {name}, which it reads, are gone"))
+                RunError::permanent(format!(
+                    "its source stream {name} was deleted, and no records are left to read; CREATE OR REPLACE continues with a new source"
+                ))
             }
             _ => failure.into(),
         }
     }
 
-    /// Writes the status report periodically, until it is dropped.
-    async fn keep_writing(&self) -> std::convert::Infallible {
-        let (mut written, mut pause) = (None, FIRST_STATUS_DELAY);
+    /// Writes the status report when it changes, until it is dropped. `health` belongs to the current run.
+    async fn keep_writing(&self, mut health: watch::Receiver<()>) -> std::convert::Infallible {
+        let mut written: Option<(Report, Instant)> = None;
         loop {
-            sleep(pause).await;
-            pause = STATUS_INTERVAL;
+            tokio::select! {
+                Ok(()) = health.changed() => self.set_running(),
+                () = sleep(STATE_INTERVAL) => {}
+            }
             let report = self.report();
-            if written.as_ref() != Some(&report) && self.write().await {
-                written = Some(report);
+            let is_due = written.as_ref().is_none_or(|(last, at)| {
+                last.differs_in_state(&report) || (at.elapsed() >= COUNTERS_INTERVAL && *last != report)
+            });
+            if is_due && self.write().await {
+                written = Some((report, Instant::now()));
             }
         }
     }
@@ -194,13 +213,13 @@ impl RunLoop {
 
 fn no_result_stream(definition: &Definition) -> RunError {
     let name = &definition.result.name;
-    RunError::lasting(format!("its result stream {name} is gone; RESUME QUERY goes on with a new one"))
+    RunError::permanent(format!("its result stream {name} is gone; RESUME QUERY continues with a new one"))
 }
 
 fn no_dead_letters(definition: &Definition) -> RunError {
     let name = definition.dead_letters.as_ref().map_or("", |stream| &stream.name);
-    RunError::lasting(format!(
-        "its dead-letter stream {name} is gone; create one of that name, and RESUME QUERY goes on"
+    RunError::permanent(format!(
+        "its dead-letter stream {name} is gone; create one with that name, then run RESUME QUERY"
     ))
 }
 
@@ -217,17 +236,9 @@ async fn prepare(
     definition: &Definition,
     stats: QueryStats,
 ) -> Result<(RunStart, Box<dyn Operator>), RunError> {
-    let engine = context.engine().map_err(RunError::passing)?;
-    let operator = match engine.read(&definition.sql)? {
-        Statement::CreateStreamAs { query, .. }
-        | Statement::InsertSelect { query, .. }
-        | Statement::CreateView { query, .. } => engine.begin(&query)?,
-        _ => return Err(RunError::lasting("its statement is no query")),
-    };
-    context.streams.catch_up().await.map_err(RunError::passing)?;
-    let journal = context.streams.by_id(definition.journal).filter(|stream| !stream.archived);
-    let journal = journal.and_then(|stream| Some(stream.shards.first()?.id));
-    let journal = journal.ok_or(Failure::NoJournal)?;
+    context.engine().map_err(RunError::transient)?;
+    let operator = context.plan(definition)?;
+    context.streams.catch_up().await.map_err(RunError::transient)?;
     let results = match definition.is_view {
         true => Vec::new(),
         false => target(context, &definition.result).ok_or_else(|| no_result_stream(definition))?,
@@ -239,28 +250,48 @@ async fn prepare(
             Some(DeadLetters { query: definition.id.as_str().into(), shards })
         }
     };
-    let mut sources = BTreeMap::new();
-    for (place, source) in definition.sources.iter().enumerate() {
-        sources.extend(source.start.iter().map(|(shard, next)| (*shard, ((*next).max(FIRST_LSN), place))));
-    }
-    let number = context.saved(claim, definition).next_run().await?;
-    let mut hidden = vec![journal];
-    if definition.is_push() {
-        hidden.extend(results.iter().map(|(_, shard)| *shard));
-    }
-    let start = RunStart {
-        log: context.log(hidden),
+    let mut start = journal_access(context, claim, definition, stats).await?;
+    let hidden_results = results.iter().map(|(_, shard)| *shard).filter(|_| definition.is_push());
+    start.log = context.log(hidden_results.chain([start.journal]).collect());
+    Ok((RunStart { results, dead_letters, ..start }, operator))
+}
+
+/// Allocates the number of a new run, and returns parameters with which that run can use only its journal.
+async fn journal_access(
+    context: &QueryContext,
+    claim: &Claim,
+    definition: &Definition,
+    stats: QueryStats,
+) -> Result<RunStart, RunError> {
+    Ok(RunStart {
+        log: context.journals.clone(),
         query: definition.producer(),
-        number,
-        journal,
-        sources,
-        results,
-        dead_letters,
+        journal: context.journal_of(definition)?,
+        number: context.saved(claim, definition).next_run().await?,
+        sources: start_positions(&definition.sources),
+        results: Vec::new(),
+        dead_letters: None,
         max_batch_bytes: context.max_record_size,
         figures: stats,
         standstill: context.quiesce.clone(),
+    })
+}
+
+/// Copies the journal of the stopped query `from` into the empty journal of `to`.
+///
+/// # Errors
+/// The reason for the failure, as a clause.
+pub(super) async fn copy_journal(
+    context: &QueryContext,
+    claim: &Claim,
+    from: &Definition,
+    to: &Definition,
+) -> Result<(), String> {
+    let copied = async {
+        let start = journal_access(context, claim, from, QueryStats::default()).await?;
+        Ok::<(), RunError>(hstream_query::copy_journal(start, context.journal_of(to)?).await?)
     };
-    Ok((start, operator))
+    copied.await.map_err(|error| error.why)
 }
 
 /// Writes the results that remain in the journal of a stopped query.

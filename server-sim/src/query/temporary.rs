@@ -25,6 +25,7 @@ pub(super) async fn sweep(queries: Weak<Queries>, closed: CancellationToken) {
             () = sleep(SWEEP_INTERVAL) => {}
         }
         let Some(queries) = queries.upgrade() else { return };
+        queries.stopped_views.evict_idle();
         for definition in queries.temporary() {
             if let Err(error) = queries.maintain_temporary(&definition).await {
                 tracing::debug!(query = definition.id, %error, "the maintenance of a temporary query failed");

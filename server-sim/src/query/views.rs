@@ -1,24 +1,47 @@
 //! Reads of views. A view is the current state of a grouping query.
 
-use super::definition::Definition;
+use super::definition::{Definition, Source};
 use super::manager::Queries;
-use super::statement::invalid_sql;
+use super::report::{Dropped, dropped_rows};
+use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::store::{Lsn, ShardId};
-use bytes::Bytes;
-use hstream_query::ViewRead;
-use hstream_query::engine::Query;
+use crate::store::{Lsn, ShardId, background};
+use crate::task::DesiredState;
+use hstream_query::engine::{Context, Query, RowSet};
+use hstream_query::{Failure, SnapshotRead};
+use hstreamdb_proto::api::TaskStatusPb;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{sleep, timeout};
+use tonic::Code;
 
 /// Maximum wait for a view to start and to catch up with earlier appends.
-const READ_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const VIEW_READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Poll interval while a view's query is not running yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum response size: slightly less than the default limit of our clients.
-const MAX_RESPONSE_BYTES: usize = 30 << 20;
+
+/// The result of a `SELECT` from a view, with the facts that qualify it.
+#[derive(Debug)]
+pub struct ViewRows {
+    /// The rows. They are a snapshot, so a slow reader does not delay the view.
+    pub rows: Box<dyn RowSet>,
+    /// The source rows that the view's query has dropped, by reason.
+    pub dropped: BTreeMap<String, Dropped>,
+    /// Paused, terminated or aborted, if the view's query does not run.
+    pub state: Option<TaskStatusPb>,
+    /// The reason why the query was aborted.
+    pub trouble: Option<String>,
+}
+
+/// The arguments of one read.
+#[derive(Clone, Copy)]
+struct Read<'a> {
+    select: &'a Query,
+    context: &'a Context,
+    max_bytes: usize,
+}
 
 impl Queries {
     /// Returns the query that maintains a view. Refreshes the catalog before reporting it missing.
@@ -34,61 +57,150 @@ impl Queries {
         known().ok_or_else(|| ServerError::new(Class::ViewNotFound, name))
     }
 
-    /// Reads the rows of a view that this node serves, each an encoded `Struct`. The rows reflect all earlier
-    /// appends.
+    /// Reads a view that this node serves. The rows of a running view reflect all earlier appends. A stopped view returns its
+    /// last rows. The snapshot takes at most `max_bytes`.
     ///
     /// # Errors
-    /// [`Class::ViewNotFound`], [`Class::InvalidQuerySql`]; [`Class::ServerNotAvailable`] if the view does
-    /// not catch up in time.
-    pub async fn select(&self, view: &str, select: &Query) -> Result<Vec<Bytes>> {
-        let definition = self.view(view).await?;
-        let read = self.appended(&definition).await?;
-        let deadline = Instant::now() + READ_TIMEOUT;
-        loop {
-            if let Some(view_reads) = self.manager.known(&definition.id).and_then(|query| query.view_reads())
-            {
-                let (answer, answered) = oneshot::channel();
-                let view_read = ViewRead { select: select.clone(), read: read.clone(), answer };
-                // The read is dropped if the run ends, and is retried with the next run.
-                if let Ok(Ok(Ok(rows))) = timeout_at(deadline, async {
-                    view_reads.send(view_read).await.map_err(drop)?;
-                    Ok::<_, ()>(answered.await)
-                })
-                .await
+    /// [`Class::ViewNotFound`], [`Class::InvalidQuerySql`]; [`Class::StreamNotFound`] if the source was deleted;
+    /// [`Class::WrongServer`] if the view moves to another node; [`Class::ServerNotAvailable`] after [`VIEW_READ_TIMEOUT`].
+    pub async fn read_view(
+        &self,
+        view: &str,
+        select: &Query,
+        context: &Context,
+        max_bytes: usize,
+    ) -> Result<ViewRows> {
+        let (first, read) = (self.view(view).await?, Read { select, context, max_bytes });
+        let mut definition = first.clone();
+        let attempts = async {
+            loop {
+                let rows = match self.stopped_state(&definition).await? {
+                    Some(state) => self.read_stopped(&definition, state, read).await?,
+                    None => self.read_running(&definition, read).await?,
+                };
+                if let Some(rows) = rows {
+                    return Ok(rows);
+                }
+                if self.context.ownership.is_elsewhere(Kind::Query, &definition.id) {
+                    return Err(ServerError::new(Class::WrongServer, "View is bound to a different node"));
+                }
+                sleep(POLL_INTERVAL).await;
+                definition = self.view(view).await?;
+                // The caller's rights were checked for the sources of the first definition.
+                if !definition.sources.iter().all(|now| first.sources.iter().any(|one| one.name == now.name))
                 {
-                    let rows = rows.map_err(|error| invalid_sql(&error))?;
-                    return check_size(rows);
+                    let text = format!("view {view} was replaced during the read; try again");
+                    return Err(ServerError::new(Class::ServerNotAvailable, text));
                 }
             }
-            if Instant::now() >= deadline {
-                let why = self.report_of(&definition.id).trouble();
-                let why = why.unwrap_or_else(|| "it has not caught up with earlier appends yet".to_owned());
-                let text = format!("view {view} is not ready: {why}; try again");
-                return Err(ServerError::new(Class::ServerNotAvailable, text));
-            }
-            sleep(POLL_INTERVAL).await;
+        };
+        let rows =
+            timeout(VIEW_READ_TIMEOUT, attempts).await.map_err(|_| self.not_ready(view, &definition))??;
+        *self.view_reads.lock().entry(definition.id.clone()).or_default() += 1;
+        Ok(rows)
+    }
+
+    /// Returns the state of a view whose query does not run, or `None` if it runs or is about to.
+    async fn stopped_state(&self, definition: &Definition) -> Result<Option<TaskStatusPb>> {
+        if definition.intent.wanted == DesiredState::Running && self.deleted_source(definition).is_some() {
+            // This node may not know a new stream yet.
+            self.context.streams.catch_up().await?;
+            self.deleted_source(definition).map_or(Ok(()), Err)?;
         }
+        let state = self.report_of(&definition.id).state(definition.intent, definition.terminated);
+        let stopped = [TaskStatusPb::TaskPaused, TaskStatusPb::TaskTerminated, TaskStatusPb::TaskAborted];
+        Ok(stopped.contains(&state).then_some(state))
+    }
+
+    /// Returns `None` if no run is active, or if the runs end before they answer.
+    async fn read_running(&self, definition: &Definition, read: Read<'_>) -> Result<Option<ViewRows>> {
+        let Some(queue) = self.manager.known(&definition.id).and_then(|query| query.view_reads()) else {
+            return Ok(None);
+        };
+        let (answer, answered) = oneshot::channel();
+        let (select, context, max_bytes) = (read.select.clone(), read.context.clone(), read.max_bytes);
+        let request =
+            SnapshotRead { select, context, max_bytes, read: self.appended(definition).await?, answer };
+        // A request that cannot be sent is dropped, which closes `answered`.
+        let _ = queue.send(request).await;
+        let Ok(rows) = answered.await else { return Ok(None) };
+        let rows = rows.map_err(|error| self.sql_error(&error))?;
+        Ok(Some(ViewRows {
+            rows,
+            dropped: self.report_of(&definition.id).dropped,
+            state: None,
+            trouble: None,
+        }))
+    }
+
+    /// Returns `None` if a run changes the journal during the read.
+    async fn read_stopped(
+        &self,
+        definition: &Arc<Definition>,
+        state: TaskStatusPb,
+        read: Read<'_>,
+    ) -> Result<Option<ViewRows>> {
+        let (views, context, loaded) = (self.stopped_views.clone(), self.context.clone(), definition.clone());
+        let (answer, answered) = oneshot::channel();
+        // The replay outlasts a read that times out, so that the next read finds the view in the cache.
+        background::spawn(async move {
+            let _ = answer.send(views.get(&context, &loaded).await);
+        });
+        let view = match answered.await {
+            Ok(Ok(view)) => view,
+            Ok(Err(Failure::Lost)) | Err(_) => return Ok(None),
+            Ok(Err(failure)) => return Err(unreadable(definition, state, failure)),
+        };
+        let rows = match view.snapshot(read.select.clone(), read.context.clone(), read.max_bytes).await {
+            Err(Failure::Engine(error)) => return Err(self.sql_error(&error)),
+            rows => rows.map_err(|failure| unreadable(definition, state, failure))?,
+        };
+        let trouble = self.report_of(&definition.id).trouble().filter(|_| state == TaskStatusPb::TaskAborted);
+        Ok(Some(ViewRows { rows, dropped: dropped_rows(view.status()), state: Some(state), trouble }))
+    }
+
+    fn not_ready(&self, view: &str, definition: &Definition) -> ServerError {
+        let report = self.report_of(&definition.id);
+        let why = report.trouble().unwrap_or_else(|| {
+            let is_running =
+                report.state(definition.intent, definition.terminated) == TaskStatusPb::TaskRunning;
+            match is_running && !report.positions.is_empty() {
+                true => format!("it has {} earlier rows left to read", self.lag(definition, &report).records),
+                false => "it is restoring its state from its journal".to_owned(),
+            }
+        });
+        ServerError::new(Class::ServerNotAvailable, format!("view {view} is not ready: {why}; try again"))
+    }
+
+    /// Returns the number of reads of a view that this node has answered, by the name of its query.
+    pub fn view_reads(&self, id: &str) -> u64 {
+        self.view_reads.lock().get(id).copied().unwrap_or(0)
+    }
+
+    /// Sets the numbers of [`Queries::view_reads`] to 0.
+    pub fn reset_view_reads(&self) {
+        self.view_reads.lock().clear();
     }
 
     /// Returns the last batch of each source shard.
     async fn appended(&self, definition: &Definition) -> Result<Vec<(ShardId, Lsn)>> {
         let log = &self.context.records;
-        let shards =
-            definition.sources.iter().flat_map(|source| source.start.iter().map(|(shard, _)| *shard));
-        let shards: Vec<ShardId> = shards.collect();
+        let shards: Vec<ShardId> = definition.sources.iter().flat_map(Source::shards).collect();
         log.catch_up(&shards).await?;
         Ok(shards.into_iter().filter_map(|shard| Some((shard, log.tail(shard).ok()?))).collect())
     }
 }
 
-fn check_size(rows: Vec<Bytes>) -> Result<Vec<Bytes>> {
-    let bytes: usize = rows.iter().map(Bytes::len).sum();
-    if bytes > MAX_RESPONSE_BYTES {
-        let text = format!(
-            "the answer has {} rows and {bytes} bytes, at most {MAX_RESPONSE_BYTES} are sent: ask for fewer with WHERE",
-            rows.len()
-        );
-        return Err(ServerError::new(Class::ResourceExhausted, text));
+fn state_name(state: TaskStatusPb) -> String {
+    state.as_str_name().trim_start_matches("TASK_").to_lowercase()
+}
+
+/// The error for a stopped view whose journal cannot be replayed.
+fn unreadable(definition: &Definition, state: TaskStatusPb, failure: Failure) -> ServerError {
+    if let Failure::Store(error) = failure {
+        return error.into();
     }
-    Ok(rows)
+    let (view, state) = (&definition.result.name, state_name(state));
+    let text = format!("view {view} is {state}, and its last rows cannot be read: {failure}");
+    ServerError::plain(Code::FailedPrecondition, text)
 }

@@ -1,12 +1,14 @@
-//! Tests of query failover: another node continues, and each result is written exactly once.
+//! Tests of queries in a cluster: failover with exactly-once results, and the status that each node reports.
 
 use crate::subscriptions::texts;
-use crate::support::DEADLINE;
-use crate::wire::on_chosen_store;
+use crate::support::{DEADLINE, Wire, append, cluster, wires};
+use crate::wire::{create, on_chosen_store, poll};
 use hstream_query::numbering::{Numbering, check};
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
-use hstreamdb::{Client, Offset, Record, ResourceKind, StreamOptions};
+use hstreamdb::{Client, Offset, Record, ResourceKind, StreamOptions, plain_row};
+use hstreamdb_proto::api::{self as api, TaskStatusPb, stat_type::Stat};
+use prost_types::value::Kind;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -100,4 +102,103 @@ async fn each_result_is_written_once_whatever_becomes_of_the_node_that_runs_the_
     scene.check("stopped in order").await;
     scene.client.close(Duration::from_secs(10)).await.unwrap();
     scene.cluster.shutdown().await;
+}
+
+async fn execute(node: &mut Wire, sql: &str) -> Vec<prost_types::Struct> {
+    let answer = node.execute_query(api::CommandQuery { stmt_text: sql.to_owned() }).await;
+    answer.unwrap_or_else(|status| panic!("{sql}: {status}")).into_inner().result_set
+}
+
+/// Returns a numeric field of the only query in this node's `SHOW QUERIES`.
+async fn shown(node: &mut Wire, field: &str) -> f64 {
+    let answer = execute(node, "SHOW QUERIES;").await;
+    let Some(Kind::ListValue(queries)) = &answer[0].fields["queries"].kind else { panic!("{answer:?}") };
+    let [prost_types::Value { kind: Some(Kind::StructValue(query)) }] = &queries.values[..] else {
+        panic!("{answer:?}")
+    };
+    let Some(Kind::NumberValue(number)) = query.fields[field].kind else { panic!("{query:?}") };
+    number
+}
+
+#[tokio::test]
+async fn every_node_shows_a_new_query_as_running_with_the_lag_that_its_owner_sees() {
+    let cluster = cluster(3).await;
+    let mut nodes = wires(&cluster).await;
+    let shard = create(&mut nodes[0], "s", 1).await[0];
+    execute(&mut nodes[0], "CREATE VIEW v AS SELECT COUNT(*) AS n FROM s;").await;
+    for node in &mut nodes {
+        poll("the node knows the query", async || {
+            let listed = node.list_queries(api::ListQueriesRequest {}).await.unwrap().into_inner().queries;
+            assert!(
+                listed.iter().all(|query| query.status == TaskStatusPb::TaskRunning as i32),
+                "{listed:?}"
+            );
+            !listed.is_empty()
+        })
+        .await;
+    }
+    for round in 1..=3 {
+        append(&mut nodes[0], shard, r#"{"a": 1}"#).await;
+        // The read returns once the view has processed the row.
+        execute(&mut nodes[0], "SELECT * FROM v;").await;
+        for node in &mut nodes {
+            assert_eq!(
+                (shown(node, "rowsRead").await, shown(node, "rowsBehind").await),
+                (f64::from(round), 0.0)
+            );
+        }
+    }
+    for stat in [Stat::QueryStat(api::QueryStats::TotalInputRecords as i32), Stat::ViewStat(0)] {
+        let mut values = Vec::new();
+        for node in &mut nodes {
+            let request = api::GetStatsRequest { stats: vec![api::StatType { stat: Some(stat) }] };
+            values.extend(
+                node.get_stats(request).await.unwrap().into_inner().stats_values.remove(0).stat_values,
+            );
+        }
+        assert_eq!(values, [("v".to_owned(), 3)], "{stat:?}");
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn running_and_paused_views_are_read_during_a_failover() {
+    let cluster = cluster(3).await;
+    let client = Client::connect(&cluster.url()).await.unwrap();
+    let mut nodes = wires(&cluster).await;
+    execute(&mut nodes[0], "CREATE STREAM s;").await;
+    for view in ["running", "paused"] {
+        execute(&mut nodes[0], &format!("CREATE VIEW {view} AS SELECT COUNT(*) AS n FROM s;")).await;
+    }
+    let count = async |view: &str| {
+        let rows = client.execute_view_query(&format!("SELECT n FROM {view};")).await.unwrap();
+        plain_row(rows[0].clone())["n"].clone()
+    };
+    execute(&mut nodes[0], "INSERT INTO s (a) VALUES (1);").await;
+    assert_eq!(count("paused").await, 1);
+    execute(&mut nodes[0], "PAUSE QUERY paused;").await;
+    execute(&mut nodes[0], "INSERT INTO s (a) VALUES (2);").await;
+    let owner = client.lookup_resource(ResourceKind::Query, "running").await.unwrap().id;
+    assert_eq!(client.lookup_resource(ResourceKind::Query, "paused").await.unwrap().id, owner);
+    cluster.kill(owner).await.unwrap();
+    // A raw call is not retried, so the node itself waits for the next owner.
+    assert_eq!(execute(&mut nodes[owner as usize % 3], "SELECT n FROM running;").await.len(), 1);
+    assert_eq!((count("running").await, count("paused").await), (2.into(), 1.into()));
+    client.close(Duration::from_secs(10)).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_stream_that_is_created_again_through_another_node_gets_a_query_of_its_name() {
+    let cluster = cluster(3).await;
+    let mut nodes = wires(&cluster).await;
+    execute(&mut nodes[0], "CREATE STREAM s;").await;
+    for node in &mut nodes {
+        let created = execute(node, "CREATE STREAM r AS SELECT * FROM s;").await;
+        assert_eq!(created[0].fields["stream_query_id"].kind, Some(Kind::StringValue("r".into())));
+        execute(node, "TERMINATE QUERY r;").await;
+        execute(node, "DROP STREAM r;").await;
+    }
+    execute(&mut nodes[0], "DROP STREAM s;").await;
+    cluster.shutdown().await;
 }

@@ -1,6 +1,9 @@
 //! Tests of SQL against real server processes, some of which are killed.
 
+mod large_views;
+mod lifecycle;
 mod push_queries;
+mod results;
 mod revocation;
 mod statement_rights;
 mod with_tokens;

@@ -5,10 +5,12 @@ use crate::{DEADLINE, NodeSlot, old_server, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
 use hstreamdb::{Client, ErrorKind, Offset, Record, Row, Rows, plain_row};
-use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest, NodeState};
+use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest, ListStreamsRequest, NodeState};
+use prost_types::value::Kind;
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns the older server binary, if it is configured and its SQL support matches `wanted`.
 async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
@@ -231,4 +233,105 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
         count += 20;
         check_results(&client, count).await;
     }
+}
+
+/// Views whose statements a later dialect refuses or reads differently, and one whose state has a later format.
+const FIRST_DIALECT_VIEWS: [&str; 4] = [
+    "VIEW ends AS SELECT end, COUNT(*) AS n FROM rides GROUP BY end;",
+    "VIEW constant AS SELECT COUNT(*) AS n FROM rides GROUP BY 1;",
+    "VIEW hops AS SELECT COUNT(*) AS n FROM HOP(rides, at, INTERVAL 2 SECOND, INTERVAL 10 SECOND) GROUP BY window_start;",
+    "VIEW kinds AS SELECT COUNT(DISTINCT n) AS n FROM rides;",
+];
+const NEW_SYNTAX: &str =
+    "CREATE VIEW cased AS SELECT SUM(CASE WHEN n >= 0 THEN 1 END) AS n FROM rides WITH (START = EARLIEST);";
+
+/// Runs a statement through one node, and returns the rows of a view as the sum of their column `n`.
+async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String> {
+    let statement = CommandQuery { stmt_text: sql.to_owned() };
+    let answer = connect(seat.options.port).await.execute_query(statement).await;
+    let rows = answer.map_err(|status| status.message().to_owned())?.into_inner().result_set;
+    let field = |row: &prost_types::Struct, name: &str| row.fields.get(name)?.kind.clone();
+    let count = |row: &prost_types::Struct| {
+        let Kind::StructValue(row) = field(row, "SELECTVIEW")? else { return None };
+        let Kind::StructValue(labelled) = field(&row, "n")? else { return None };
+        let Kind::StringValue(digits) = field(&labelled, "$numberLong")? else { return None };
+        digits.parse::<u64>().ok()
+    };
+    Ok(rows.iter().filter_map(count).sum())
+}
+
+/// Appends rows with one event time, which is in a window of the view `hops`. Then checks that each view has counted all rows.
+async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, at_ms: u64, views: &[&str]) {
+    for n in numbers.clone() {
+        execute_at(seat, &format!("INSERT INTO rides (n, \"end\", at) VALUES ({n}, 'x', {at_ms});"))
+            .await
+            .unwrap();
+    }
+    for view in views {
+        let read = async || execute_at(seat, &format!("SELECT * FROM {view};")).await.ok();
+        assert_eq!(
+            eventually(&format!("view {view} is served"), DEADLINE, read).await,
+            numbers.end,
+            "{view}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
+    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
+    until_all_run(&seats).await;
+    let replace = async |seats: &mut [NodeSlot], at: usize, release: &Path| {
+        tokio::task::block_in_place(|| seats[at].replace(release));
+        until_all_run(seats).await;
+    };
+    execute_at(&seats[0], "CREATE STREAM rides;").await.unwrap();
+    for view in FIRST_DIALECT_VIEWS.iter().chain(&["VIEW moved AS SELECT COUNT(DISTINCT n) AS n FROM rides;"])
+    {
+        execute_at(&seats[0], &format!("CREATE {view}")).await.unwrap();
+    }
+    // The window is an hour ahead, so it stays open.
+    let at_ms = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 10 * 10 + 3600) * 1000;
+    let (first, later) = (["ends", "constant", "hops", "kinds"], ["moved", "cased"]);
+    append_and_check(&seats[0], 0..5, at_ms, &first).await;
+
+    replace(&mut seats, 0, &server_binary()).await;
+    let refused = execute_at(&seats[0], NEW_SYNTAX).await.unwrap_err();
+    assert!(refused.contains("CASE") && refused.contains("earlier release: 2, 3"), "{refused}");
+    append_and_check(&seats[0], 5..10, at_ms, &first).await;
+    for at in [1, 2] {
+        replace(&mut seats, at, &server_binary()).await;
+    }
+    poll("new syntax is accepted", async || execute_at(&seats[0], NEW_SYNTAX).await.is_ok()).await;
+    // An unchanged statement keeps its dialect. A changed one moves to the new dialect with its state.
+    for view in FIRST_DIALECT_VIEWS {
+        execute_at(&seats[1], &format!("CREATE OR REPLACE {view}")).await.unwrap();
+    }
+    let moved =
+        "CREATE OR REPLACE VIEW moved AS SELECT COUNT(DISTINCT n) AS n FROM rides WHERE 'a' LIKE 'a';";
+    execute_at(&seats[1], moved).await.unwrap();
+    append_and_check(&seats[0], 10..15, at_ms, &[&first[..], &later].concat()).await;
+
+    // Queries of the new dialect move to the only node that can run them.
+    for at in [0, 1] {
+        replace(&mut seats, at, &old).await;
+    }
+    append_and_check(&seats[2], 15..20, at_ms, &[&first[..], &later].concat()).await;
+    let refused =
+        execute_at(&seats[2], "CREATE OR REPLACE VIEW moved AS SELECT COUNT(*) AS n FROM rides;").await;
+    assert!(refused.as_ref().is_err_and(|why| why.contains("earlier release: 1, 2")), "{refused:?}");
+    replace(&mut seats, 2, &old).await;
+    append_and_check(&seats[0], 20..25, at_ms, &first).await;
+    let mut node = connect(seats[0].options.port).await;
+    assert_eq!(
+        node.list_queries(ListQueriesRequest {}).await.unwrap().into_inner().queries.len(),
+        first.len()
+    );
+    assert_eq!(node.list_streams(ListStreamsRequest {}).await.unwrap().into_inner().streams.len(), 1);
+
+    replace(&mut seats, 0, &server_binary()).await;
+    append_and_check(&seats[0], 25..30, at_ms, &[&first[..], &later].concat()).await;
 }

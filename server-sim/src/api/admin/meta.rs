@@ -2,11 +2,13 @@
 
 use super::output::CommandOutput;
 use super::sub;
+use crate::api::query::{state, to_json};
 use crate::auth::Right;
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node::access::Access;
+use crate::query::QueryDetails;
 use crate::subscription::Definition;
 use clap::{Args, Subcommand, ValueEnum};
 use std::sync::Arc;
@@ -88,6 +90,22 @@ impl Meta {
                 let all = node.visible_connectors().await?;
                 Ok(found(infos(all.iter().filter(|one| one.definition.task == id))))
             }
+            Meta::Get(ResourceArg { resource: Kind::QueryInfo, id }) => {
+                Ok(found(entries(queries(node, |one| one.definition.id == id).await)))
+            }
+            Meta::Get(ResourceArg { resource: Kind::QueryStatus, id }) => {
+                let row =
+                    |one: QueryDetails| [one.definition.id.clone(), state(&one).as_str_name().to_owned()];
+                let rows = queries(node, |one| one.definition.id == id).await.into_iter().map(row);
+                Ok(found(CommandOutput::table(["Query ID", "Status"], rows)))
+            }
+            Meta::Get(ResourceArg { resource: Kind::ViewInfo, id }) => {
+                let is_named = |one: &QueryDetails| is_view(one) && one.definition.result.name == id;
+                Ok(found(entries(queries(node, is_named).await)))
+            }
+            Meta::Get(ResourceArg { resource: Kind::QvRelation, id }) => {
+                Ok(found(relations(queries(node, |one| is_view(one) && one.definition.id == id).await)))
+            }
             // No other kind has entries here.
             Meta::Get(_) => Ok(CommandOutput::not_found()),
             Meta::GetTask(ResourceArg { resource, id }) => task(node, resource, id).await,
@@ -133,11 +151,30 @@ async fn task(node: &Access, kind: Kind, id: String) -> Result<CommandOutput> {
 async fn list(node: &Access, kind: ListKind) -> Result<CommandOutput> {
     Ok(match kind {
         ListKind::Subscription => sub::describe(node, node.visible_subscriptions("")),
-        ListKind::QueryInfo | ListKind::ViewInfo => CommandOutput::Plain(String::new()),
-        ListKind::QvRelation => CommandOutput::table(["Query ID", "View ID"], []),
+        ListKind::QueryInfo => entries(node.visible_queries().await),
+        ListKind::ViewInfo => entries(queries(node, is_view).await),
+        ListKind::QvRelation => relations(queries(node, is_view).await),
         ListKind::Connectors => names(node.visible_connectors().await?.iter()),
         ListKind::ConnectorInfos => infos(node.visible_connectors().await?.iter()),
     })
+}
+
+async fn queries(node: &Access, is_wanted: impl Fn(&QueryDetails) -> bool) -> Vec<QueryDetails> {
+    node.visible_queries().await.into_iter().filter(is_wanted).collect()
+}
+
+fn is_view(query: &QueryDetails) -> bool {
+    query.definition.is_view
+}
+
+/// Shows each query as one line of JSON. Upstream servers also answer with plain text.
+fn entries(queries: Vec<QueryDetails>) -> CommandOutput {
+    CommandOutput::Plain(Vec::from_iter(queries.iter().map(|query| to_json(query).to_string())).join("\n"))
+}
+
+fn relations(views: Vec<QueryDetails>) -> CommandOutput {
+    let row = |view: &QueryDetails| [view.definition.id.clone(), view.definition.result.name.clone()];
+    CommandOutput::table(["Query ID", "View ID"], views.iter().map(row))
 }
 
 fn names<'a>(connectors: impl Iterator<Item = &'a ConnectorInfo>) -> CommandOutput {
@@ -153,10 +190,11 @@ fn infos<'a>(connectors: impl Iterator<Item = &'a ConnectorInfo>) -> CommandOutp
     CommandOutput::table(["Task ID", "Connector Name", "Type", "Target", "Status"], connectors.map(row))
 }
 
-/// Replaces an empty table with "Not Found".
+/// Replaces an empty table or text with "Not Found".
 fn found(answer: CommandOutput) -> CommandOutput {
     match &answer {
         CommandOutput::Table { rows, .. } if rows.is_empty() => CommandOutput::not_found(),
+        CommandOutput::Plain(text) if text.is_empty() => CommandOutput::not_found(),
         _ => answer,
     }
 }

@@ -93,7 +93,7 @@ pub(super) async fn command(
 
 async fn run(node: &Access, through: Option<ListenerKey>, command: Command) -> Result<CommandOutput> {
     match command {
-        Command::Stats(command) => command.run(node),
+        Command::Stats(command) => command.run(node).await,
         Command::ResetStats => stats::reset(node),
         Command::Lookup(command) => command.run(node, through).await,
         Command::Stream(command) => command.run(node).await,

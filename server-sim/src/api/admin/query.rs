@@ -2,6 +2,7 @@
 
 use super::output::CommandOutput;
 use crate::api::query::{self, state};
+use crate::api::query_progress::of_this_node;
 use crate::error::{Class, Result};
 use crate::node::access::Access;
 use crate::query::QueryDetails;
@@ -18,6 +19,12 @@ pub(super) enum Query {
     Describe(QueryArg),
     /// Resume a query
     Resume(QueryArg),
+    /// Report the progress of this node's queries to another node, as JSON
+    #[command(hide = true)]
+    Progress {
+        #[arg(long)]
+        id: Option<String>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -69,6 +76,7 @@ impl Query {
                 ];
                 Ok(CommandOutput::table(headers, [row]))
             }
+            Query::Progress { id } => of_this_node(node, id.as_deref()).await.map(CommandOutput::Plain),
             Query::Resume(QueryArg { id: name }) => {
                 find(node, &name).await?;
                 query::resume(node, ResumeQueryRequest { id: name.clone() }).await?;

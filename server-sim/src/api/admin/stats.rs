@@ -1,8 +1,8 @@
 //! The `stats` and `reset-stats` admin commands.
 
 use super::super::stats::{
-    CONNECTOR_COUNTERS, QUERY_COUNTERS, VIEW_COUNTERS, check_intervals, connector_counter, counter, names,
-    of_connectors, of_streams, of_subscriptions, quote, series,
+    CONNECTOR_COUNTERS, QUERY_COUNTERS, VIEW_READS, check_intervals, connector_counter, counter, names,
+    of_connectors, of_queries, of_streams, of_subscriptions, of_views, quote, series,
 };
 use super::interval::Interval;
 use super::output::CommandOutput;
@@ -50,7 +50,7 @@ fn parse_part(text: &str) -> Result<f64, String> {
 }
 
 impl Stats {
-    pub(super) fn run(self, node: &Access) -> Result<CommandOutput> {
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         let name = self.name.as_str();
         Ok(match self.category {
             Category::StreamCounter => match counter(StreamStats::COUNTERS, name) {
@@ -65,8 +65,12 @@ impl Stats {
                 Some(counter) => counters("task_name", name, of_connectors(node, counter)),
                 None => unknown(name, CONNECTOR_COUNTERS.iter().map(|(name, _)| *name)),
             },
-            Category::QueryCounter => none_exist("query_name", name, QUERY_COUNTERS),
-            Category::ViewCounter => none_exist("view_name", name, VIEW_COUNTERS),
+            Category::QueryCounter => match QUERY_COUNTERS.into_iter().find(|(known, _)| *known == name) {
+                Some((_, counter)) => counters("query_name", name, of_queries(node, counter).await),
+                None => unknown(name, first(&QUERY_COUNTERS)),
+            },
+            Category::ViewCounter if name == VIEW_READS => counters("view_name", name, of_views(node).await),
+            Category::ViewCounter => unknown(name, [VIEW_READS]),
             Category::Stream => match series(StreamStats::SERIES, name) {
                 Some(series) => {
                     let streams = node.visible_streams("").into_iter();
@@ -136,9 +140,10 @@ impl Stats {
 }
 
 pub(super) fn reset(node: &Access) -> Result<CommandOutput> {
-    let Resources { connectors, subscriptions, .. } = node.everything(Right::Manage)?;
+    let Resources { connectors, subscriptions, queries, .. } = node.everything(Right::Manage)?;
     node.stats.reset();
     connectors.reset_counters();
+    queries.reset_view_reads();
     for (_, stats) in subscriptions.stats() {
         stats.reset();
     }
@@ -147,11 +152,6 @@ pub(super) fn reset(node: &Access) -> Result<CommandOutput> {
 
 fn counters(of: &str, name: &str, values: Vec<(String, u64)>) -> CommandOutput {
     CommandOutput::table([of, name], values.into_iter().map(|(object, value)| [object, value.to_string()]))
-}
-
-/// Returns an empty table for an upstream counter that this server does not track.
-fn none_exist(of: &str, name: &str, known: &[&str]) -> CommandOutput {
-    if known.contains(&name) { counters(of, name, Vec::new()) } else { unknown(name, known.iter().copied()) }
 }
 
 fn first<'a, T>(table: &'a [(&'a str, T)]) -> impl Iterator<Item = &'a str> {

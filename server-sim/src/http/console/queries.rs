@@ -4,6 +4,7 @@ use super::cluster::ClusterStats;
 use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
 use super::view::View;
+use crate::api::query_progress::{live_queries, live_query};
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use crate::query::QueryDetails;
@@ -64,7 +65,7 @@ impl Row {
 
 /// Lists the queries that the caller may see.
 pub(super) async fn all(node: &Access) -> Result<Vec<QueryDetails>, Problem> {
-    with_store_timeout(async { Ok(node.visible_queries().await) }).await
+    with_store_timeout(async { Ok(live_queries(node).await) }).await
 }
 
 pub(super) async fn list(
@@ -120,7 +121,7 @@ pub(super) async fn show(
     View { node, seen, .. }: View,
     Path(name): Path<String>,
 ) -> Result<Json<Detail>, Problem> {
-    let shown = with_store_timeout(node.visible_query(&name)).await?;
+    let shown = with_store_timeout(live_query(&node, &name)).await?;
     let QueryDetails { definition, report, .. } = &shown;
     let reasons = report.dropped.iter().map(|(reason, dropped)| Reason {
         reason: reason.clone(),

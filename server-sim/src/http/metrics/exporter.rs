@@ -7,8 +7,8 @@ use super::page::Page;
 use super::queries;
 use super::scrapes::Scrapes;
 use super::snapshot::Snapshot;
+use crate::api::{QUERY_COUNTERS, VIEW_READS};
 use crate::io::ConnectorCounters;
-use crate::query::QueryDetails;
 use crate::stats::{Histogram, StreamStats, SubscriptionStats};
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -19,33 +19,21 @@ const PREFIX: &str = "hstream_exporter";
 const QUANTILES: [(&str, f64); 4] = [("0.5", 0.5), ("0.9", 0.9), ("0.95", 0.95), ("0.99", 0.99)];
 
 /// Upstream counters that this server does not track, with their label. They are exported without samples.
-const ABSENT: [(&str, &str, &[&str]); 2] = [
-    ("view", "view_id", &["total_execute_queries"]),
-    (
-        "cacheStore",
-        "column_family",
-        &[
-            "append_in_bytes",
-            "append_in_records",
-            "append_total",
-            "append_failed",
-            "read_in_bytes",
-            "read_in_records",
-            "delivered_in_records",
-            "delivered_total",
-            "delivered_failed",
-        ],
-    ),
-];
-
-/// The name of a counter of queries, and its value.
-type QueryCounter = (&'static str, fn(&QueryDetails) -> u64);
-
-const QUERY_COUNTERS: [QueryCounter; 3] = [
-    ("total_input_records", |one| one.report.read),
-    ("total_output_records", |one| one.report.written),
-    ("total_execute_errors", |one| one.report.dropped.values().map(|dropped| dropped.rows).sum()),
-];
+const ABSENT: [(&str, &str, &[&str]); 1] = [(
+    "cacheStore",
+    "column_family",
+    &[
+        "append_in_bytes",
+        "append_in_records",
+        "append_total",
+        "append_failed",
+        "read_in_bytes",
+        "read_in_records",
+        "delivered_in_records",
+        "delivered_total",
+        "delivered_failed",
+    ],
+)];
 
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let node = &snapshot.node;
@@ -86,6 +74,12 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         let values = queries::counted(snapshot).map(|one| (labels(one.definition.id.as_str()), value(one)));
         counters(page, "query", name, "of each query that this node runs", values)?;
     }
+    let views = queries::local_queries(snapshot).map(|one| &one.definition).filter(|query| query.is_view);
+    let reads = views.map(|view| {
+        let labels = [("view_id", view.result.name.as_str()), ("server_host", host)];
+        (labels, node.as_server().queries.view_reads(&view.id))
+    });
+    counters(page, "view", VIEW_READS, "of each view that this node serves", reads)?;
     for (group, label, names) in ABSENT {
         let none = std::iter::empty::<([(&str, &str); 2], u64)>;
         let what = format!("by {label}; this server has none");

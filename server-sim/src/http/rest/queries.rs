@@ -5,6 +5,7 @@ use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, bad_request};
 use super::sql::{execute, read};
 use super::streams::{Done, done, format_time};
+use crate::api::query_progress::{live_queries, live_query};
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
@@ -13,7 +14,7 @@ use crate::query::QueryDetails;
 use crate::records::decoder::timestamp;
 use crate::stream::check_name;
 use axum::Json;
-use hstream_query::engine::Statement;
+use hstream_query::engine::{Command, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{
     CreateQueryRequest, DeleteQueryRequest, GetQueryRequest, PauseQueryRequest, ResourceType,
@@ -127,13 +128,13 @@ fn problem(error: ServerError) -> Problem {
 
 async fn show(node: &Access, name: &str) -> Result<QueryInfo, ServerError> {
     check_name(Class::InvalidQueryId, name)?;
-    Ok(node.visible_query(name).await?.into())
+    Ok(live_query(node, name).await?.into())
 }
 
 /// Lists all queries.
 #[utoipa::path(get, path = "/v1/queries", tag = "Queries", responses((status = OK, body = [QueryInfo])))]
 async fn list_queries(calls: Calls) -> Result<Json<Vec<QueryInfo>>, Problem> {
-    Ok(Json(node(&calls)?.visible_queries().await.into_iter().map(QueryInfo::from).collect()))
+    Ok(Json(live_queries(&node(&calls)?).await.into_iter().map(QueryInfo::from).collect()))
 }
 
 /// Creates a query. It reads the records that are appended after the response.
@@ -144,8 +145,12 @@ async fn create_query(
     JsonBody(NewQuery { name, sql }): JsonBody<NewQuery>,
 ) -> Result<Json<QueryInfo>, Problem> {
     let node = node(&calls)?;
-    let makes_none =
-        |statement| !matches!(statement, Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. });
+    let makes_none = |command| {
+        !matches!(
+            command,
+            Command::Statement(Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. })
+        )
+    };
     if read(&node, &sql).is_some_and(makes_none) {
         let text = "sql: a query is made by CREATE STREAM … AS SELECT … or INSERT INTO … SELECT …; /v1/sql takes all statements";
         return Err(bad_request(text));

@@ -70,6 +70,11 @@ pub trait StreamReaders: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// Returns any store error.
     async fn reader_of(&self, stream: StreamId) -> Result<Option<String>>;
+
+    /// Tells the user how to remove the reader that [`StreamReaders::reader_of`] has just described.
+    fn advice(&self, _stream: StreamId) -> Option<String> {
+        None
+    }
 }
 
 /// The settings of a new stream.
@@ -186,6 +191,12 @@ impl Streams {
     pub fn also_read_by(&self, others: Arc<dyn StreamReaders>) {
         let known = self.others.set(others);
         debug_assert!(known.is_ok(), "it is named once");
+    }
+
+    fn still_read(&self, id: StreamId, reader: &str) -> ServerError {
+        let advice = self.others.get().and_then(|others| others.advice(id));
+        let advice = advice.map_or_else(String::new, |advice| format!("; {advice}"));
+        ServerError::new(Class::FoundSubscription, format!("{reader} reads it{advice}"))
     }
 
     async fn other_reader(&self, id: StreamId) -> Result<Option<String>> {
@@ -350,7 +361,7 @@ impl Streams {
                 return Err(ServerError::new(Class::FoundSubscription, serde_json::Value::Null));
             }
             if !force && let Some(reader) = self.other_reader(id).await? {
-                return Err(still_read(&reader));
+                return Err(self.still_read(id, &reader));
             }
             let asked = match named.stage {
                 Stage::Asked => named,
@@ -365,7 +376,7 @@ impl Streams {
                 // A reader appeared since the first check. Cancel the intent, for other deleters too.
                 self.advance(&asked, Stage::Stays).await?;
                 let found = || ServerError::new(Class::FoundSubscription, serde_json::Value::Null);
-                return Err(other.map_or_else(found, |reader| still_read(&reader)));
+                return Err(other.map_or_else(found, |reader| self.still_read(id, &reader)));
             }
             let decision = if read { Stage::Kept } else { Stage::Doomed };
             // A conflict means that a subscription was created or the stream was deleted concurrently.
@@ -516,10 +527,6 @@ fn unless_changed(outcome: Result<(), StoreError>) -> Result<()> {
         Ok(()) | Err(StoreError::Conflict { .. }) => Ok(()),
         Err(error) => Err(error.into()),
     }
-}
-
-fn still_read(reader: &str) -> ServerError {
-    ServerError::new(Class::FoundSubscription, format!("{reader} reads it"))
 }
 
 fn not_found(name: &str) -> ServerError {

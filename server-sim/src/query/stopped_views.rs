@@ -1,0 +1,91 @@
+//! Caches the state of views whose query does not run, so that only the first read replays the journal.
+
+use super::context::QueryContext;
+use super::definition::Definition;
+use hstream_query::{Failure, StoppedView};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Memory for cached views, in addition to the one that was read last.
+const MAX_CACHED_BYTES: usize = 256 << 20;
+/// A view leaves the cache this long after its last read.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
+
+/// The stopped views that were read recently, by query name.
+#[derive(Debug, Default)]
+pub(super) struct StoppedViews {
+    views: Mutex<HashMap<String, CachedView>>,
+    /// Held during a replay. One replay at a time bounds the memory, and concurrent reads of a view share it.
+    loading: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug)]
+struct CachedView {
+    definition: Arc<Definition>,
+    view: Arc<StoppedView>,
+    last_read: Instant,
+}
+
+impl StoppedViews {
+    /// Returns the last state of a view.
+    ///
+    /// # Errors
+    /// As [`StoppedView::load`].
+    pub async fn get(
+        &self,
+        context: &QueryContext,
+        definition: &Arc<Definition>,
+    ) -> Result<Arc<StoppedView>, Failure> {
+        let journal = context.journal_of(definition)?;
+        context.journals.catch_up(&[journal]).await?;
+        let tail = context.journals.tail(journal)?;
+        let cached = || {
+            let mut views = self.views.lock();
+            let is_current = |cached: &&mut CachedView| {
+                cached.definition == *definition && cached.view.journal_tail() >= tail
+            };
+            let cached = views.get_mut(&definition.id).filter(is_current)?;
+            cached.last_read = Instant::now();
+            Some(cached.view.clone())
+        };
+        if let Some(view) = cached() {
+            return Ok(view);
+        }
+        let _loading = self.loading.lock().await;
+        if let Some(view) = cached() {
+            return Ok(view);
+        }
+        self.evict(&definition.id);
+        self.make_room();
+        let view =
+            Arc::new(StoppedView::load(context.journals.clone(), journal, context.plan(definition)?).await?);
+        let cached =
+            CachedView { definition: definition.clone(), view: view.clone(), last_read: Instant::now() };
+        self.views.lock().insert(definition.id.clone(), cached);
+        Ok(view)
+    }
+
+    /// Evicts the least recently read views until the rest fit in the cache.
+    fn make_room(&self) {
+        let mut views = self.views.lock();
+        while views.values().map(|cached| cached.view.status().held_bytes).sum::<usize>() > MAX_CACHED_BYTES {
+            let oldest = views.values().map(|cached| cached.last_read).min();
+            views.retain(|_, cached| Some(cached.last_read) != oldest);
+        }
+    }
+
+    pub fn evict(&self, id: &str) {
+        let evicted = self.views.lock().remove(id);
+        // Freeing a large state takes time, so it happens outside the lock.
+        drop(evicted);
+    }
+
+    pub fn evict_idle(&self) {
+        let is_idle = |_: &String, cached: &mut CachedView| cached.last_read.elapsed() >= MAX_IDLE_TIME;
+        let evicted: Vec<_> = self.views.lock().extract_if(is_idle).collect();
+        drop(evicted);
+    }
+}

@@ -1,0 +1,268 @@
+//! Tests of what queries and views report and keep when they are stopped, replaced or lose their source.
+
+use crate::with_tokens::{ADMIN, Server};
+use crate::{TIMEOUT, results, start};
+use hstream_testkit::{Port, eventually};
+use hstreamdb::{Client, DeleteStreamOptions, Error, ErrorKind, Record, RecordBatch, plain_row};
+use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
+use hstreamdb_proto::api::{SpecialOffset, StreamOffset, TrimStreamRequest, stream_offset};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+async fn run(client: &Client, statements: &[&str]) {
+    for sql in statements {
+        client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    }
+}
+
+async fn refusal(client: &Client, sql: &str) -> String {
+    client.execute_query(sql).await.expect_err(sql).to_string()
+}
+
+async fn read(client: &Client, view: &str) -> Result<Value, Error> {
+    let rows = client.execute_view_query(&format!("SELECT * FROM {view};")).await?;
+    let mut rows: Vec<Value> = rows.into_iter().map(|row| plain_row(row).into()).collect();
+    rows.sort_by_key(Value::to_string);
+    Ok(rows.into())
+}
+
+async fn queries(client: &Client) -> Vec<Value> {
+    client.execute_query("SHOW QUERIES;").await.unwrap()[0]["queries"].as_array().unwrap().clone()
+}
+
+async fn shown(client: &Client, id: &str) -> Value {
+    queries(client).await.into_iter().find(|query| query["id"] == id).unwrap()
+}
+
+async fn until_aborted(client: &Client, id: &str) -> String {
+    let aborted = async || Some(shown(client, id).await).filter(|query| query["status"] == "TASK_ABORTED");
+    eventually("the query is aborted", TIMEOUT, aborted).await["trouble"].as_str().unwrap().to_owned()
+}
+
+const COUNTS: [&str; 4] = [
+    "CREATE STREAM s;",
+    "CREATE VIEW v AS SELECT k, COUNT(*) AS n FROM s GROUP BY k;",
+    "INSERT INTO s (k, a) VALUES ('x', 1);",
+    "INSERT INTO s (k, a) VALUES ('x', 2);",
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopped_view_answers_with_its_last_rows_also_after_a_restart_and_without_its_source() {
+    let (folder, port) = (TempDir::new().unwrap(), Port::keep());
+    let server = start(folder.path(), port.number());
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &COUNTS).await;
+    let count = |n: u64| json!([{"k": "x", "n": n}]);
+    assert_eq!(read(&client, "v").await.unwrap(), count(2));
+    run(&client, &["PAUSE QUERY v;", "INSERT INTO s (k) VALUES ('x');"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), count(2));
+    assert_eq!(shown(&client, "v").await["rowsBehind"], 1);
+    run(&client, &["RESUME QUERY v;"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), count(3));
+
+    run(&client, &["TERMINATE QUERY v;", "DROP STREAM s;"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), count(3));
+    server.kill().unwrap();
+    let _server = start(folder.path(), port.number());
+    assert_eq!(read(&client, "v").await.unwrap(), count(3));
+    let refused = refusal(&client, "RESUME QUERY v;").await;
+    assert!(refused.contains("stream s, the source of query v, was deleted"), "{refused}");
+    run(&client, &["DROP VIEW v;"]).await;
+    assert_eq!(read(&client, "v").await.unwrap_err().kind(), ErrorKind::NotFound);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_aborted_view_answers_with_its_last_rows() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let view = "CREATE VIEW v AS SELECT COUNT(*) AS n FROM s WITH (DEAD_LETTER_STREAM = wrong);";
+    run(&client, &["CREATE STREAM s;", "CREATE STREAM wrong;", view, "INSERT INTO s (a) VALUES (1);"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": 1}]));
+    run(&client, &["DROP STREAM wrong;", "INSERT INTO s VALUES CAST ('text' AS BYTEA);"]).await;
+    assert!(until_aborted(&client, "v").await.contains("dead-letter stream wrong"));
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": 1}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_source_is_an_error_after_its_last_record() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &COUNTS[..2]).await;
+    run(&client, &["CREATE STREAM r AS SELECT a FROM s;", "PAUSE QUERY r;"]).await;
+    let mut pushed = client.query("SELECT a FROM s EMIT CHANGES").await.unwrap();
+    let mut transient = server.http(ADMIN, "POST /v1/sql", "SELECT a FROM s EMIT CHANGES;").await;
+    run(&client, &COUNTS[2..]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 2}]));
+    client.delete_stream("s", DeleteStreamOptions::new().force(true)).await.unwrap();
+    run(&client, &["CREATE STREAM s;", "INSERT INTO s (k, a) VALUES ('x', 3);", "RESUME QUERY r;"]).await;
+
+    for a in [1, 2] {
+        assert_eq!(timeout(TIMEOUT, pushed.next()).await.unwrap().unwrap().unwrap()["a"], a);
+    }
+    let ended = timeout(TIMEOUT, pushed.next()).await.unwrap().unwrap_err().to_string();
+    assert!(ended.contains("stream s was deleted"), "{ended}");
+    let lines: Vec<Value> =
+        transient.rest().await.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(lines[..2], [json!({"a": 1}), json!({"a": 2})]);
+    assert_eq!((lines.len(), &lines[2]["error"]["status"]), (3, &json!(404)), "{lines:?}");
+    assert!(until_aborted(&client, "r").await.contains("source stream s was deleted"));
+    assert_eq!(results(&client, "r").await.len(), 2);
+    let refused = read(&client, "v").await.unwrap_err();
+    assert!(
+        refused.kind() == ErrorKind::NotFound && refused.to_string().contains("was deleted"),
+        "{refused}"
+    );
+
+    // Both remedies that the error names work.
+    until_aborted(&client, "v").await;
+    run(&client, &["TERMINATE QUERY v;"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 2}]));
+    run(&client, &[&COUNTS[1].replace("CREATE", "CREATE OR REPLACE"), COUNTS[2]]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 3}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_terminated_query_releases_its_source_and_a_dropped_stream_releases_the_name_of_its_query() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let create = "CREATE STREAM r AS SELECT * FROM s;";
+    run(&client, &["CREATE STREAM s;", create]).await;
+    let refused = refusal(&client, "DROP STREAM s;").await;
+    assert!(refused.contains("query r reads it; run TERMINATE QUERY r first"), "{refused}");
+    run(&client, &["DROP STREAM r;"]).await;
+    refusal(&client, "CREATE STREAM r AS SELECT * FROM missing;").await;
+    assert_eq!(queries(&client).await.len(), 1, "a refused statement deletes no query");
+    // The first round finds a running query, the second a terminated one.
+    for _ in 0..2 {
+        assert_eq!(client.execute_query(create).await.unwrap()[0]["stream_query_id"], "r");
+        run(&client, &["TERMINATE QUERY r;", "DROP STREAM r;"]).await;
+    }
+    assert_eq!(queries(&client).await.len(), 1);
+    run(&client, &["DROP STREAM s;"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_rebuilds_a_view_or_says_what_it_discards() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &COUNTS).await;
+    let replace = async |select: &str| {
+        run(&client, &[&format!("CREATE OR REPLACE VIEW v AS SELECT {select};")]).await;
+        (read(&client, "v").await.unwrap(), shown(&client, "v").await["notice"].clone())
+    };
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 2}]));
+    let (rows, notice) = replace("a, COUNT(*) AS n FROM s GROUP BY a").await;
+    assert!(
+        rows == json!([]) && notice.as_str().unwrap().contains("discarded its groups"),
+        "{rows} {notice}"
+    );
+    let sums = "k, SUM(a) AS n FROM s GROUP BY k WITH (START = EARLIEST)";
+    let rebuilt = (json!([{"k": "x", "n": 3}]), Value::Null);
+    assert_eq!(replace(sums).await, rebuilt);
+
+    let mut wire = HStreamApiClient::connect(server.url().replace("hstream://", "http://")).await.unwrap();
+    let latest = stream_offset::Offset::SpecialOffset(SpecialOffset::Latest as i32);
+    let trim = TrimStreamRequest {
+        stream_name: "s".into(),
+        trim_point: Some(StreamOffset { offset: Some(latest) }),
+    };
+    let mut trim = tonic::Request::new(trim);
+    trim.metadata_mut().insert("authorization", format!("Basic {ADMIN}").parse().unwrap());
+    wire.trim_stream(trim).await.unwrap();
+    // A rebuild would now lose the trimmed records.
+    assert_eq!(replace(sums).await, rebuilt);
+    let (rows, notice) = replace(&sums.replace("AS n", "AS total")).await;
+    assert_eq!(rows, json!([{"k": "x", "total": 3}]));
+    assert!(notice.as_str().unwrap().contains("keeps its groups"), "{notice}");
+    assert_eq!(replace("k, SUM(a) AS n FROM s GROUP BY k").await, rebuilt);
+    let refused = refusal(&client, &format!("CREATE OR REPLACE VIEW v AS SELECT {sums};")).await;
+    assert!(refused.contains("omit the option to keep the groups"), "{refused}");
+
+    run(&client, &["CREATE STREAM r AS SELECT a FROM s;"]).await;
+    let refused =
+        refusal(&client, "CREATE OR REPLACE STREAM r AS SELECT k FROM s WITH (START = EARLIEST);").await;
+    assert!(refused.contains("a second time"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_batch_with_very_many_results_is_processed_in_steps_and_exactly_once_through_a_kill() {
+    const KEYS: usize = 400;
+    const WINDOWS: usize = 24 * 60;
+    let (folder, port) = (TempDir::new().unwrap(), Port::keep());
+    let server = start(folder.path(), port.number());
+    let client = Client::connect(&server.url()).await.unwrap();
+    let hops = "CREATE STREAM r AS SELECT k, COUNT(*) AS n FROM HOP(s, INTERVAL 1 DAY, INTERVAL 1 MINUTE) GROUP BY k;";
+    run(&client, &["CREATE STREAM s;", hops]).await;
+    let mut batch = RecordBatch::with_capacity(KEYS, 1 << 16);
+    for k in 0..KEYS {
+        batch.push_record(&Record::hrecord_json(&json!({"k": k}).to_string()).unwrap());
+    }
+    let reader = client.stream_reader("r").open().await.unwrap();
+    client
+        .producer("s")
+        .build()
+        .await
+        .unwrap()
+        .append_many(batch)
+        .await
+        .unwrap()
+        .await
+        .into_result()
+        .unwrap();
+    let mut windows: HashMap<String, usize> = HashMap::new();
+    let (mut server, mut is_killed, mut seen) = (server, false, 0);
+    while seen < KEYS * WINDOWS {
+        let batch =
+            timeout(5 * TIMEOUT, reader.next_batch()).await.expect("results arrive").unwrap().unwrap();
+        for record in batch.records().unwrap() {
+            *windows.entry(record.key.to_string()).or_default() += 1;
+            seen += 1;
+        }
+        if !std::mem::replace(&mut is_killed, true) {
+            server.kill().unwrap();
+            server = start(folder.path(), port.number());
+        }
+    }
+    assert!(windows.len() == KEYS && windows.values().all(|count| *count == WINDOWS), "{windows:?}");
+    let query = shown(&client, "r").await;
+    assert_eq!((&query["rowsRead"], &query["rowsWritten"]), (&json!(KEYS), &json!(seen)), "{query}");
+    assert_eq!((&query["status"], &query["trouble"]), (&json!("TASK_RUNNING"), &Value::Null));
+    client.close(Duration::from_secs(10)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statistics_and_meta_commands_know_the_queries_that_the_caller_may_see() {
+    let server = Server::start("other read:elsewhere\n");
+    let (client, other) = (server.client(ADMIN).await, server.client("other").await);
+    run(&client, &COUNTS).await;
+    run(&client, &["INSERT INTO s VALUES CAST ('text' AS BYTEA);"]).await;
+    for _ in 0..2 {
+        read(&client, "v").await.unwrap();
+    }
+    let content = async |client: &Client, command: &str| {
+        let answer = client.admin_command(&format!("server {command}")).await.unwrap();
+        serde_json::from_str::<Value>(&answer).unwrap()["content"].clone()
+    };
+    for (command, expected) in [
+        ("stats query_counter total_input_records", "3"),
+        ("stats query_counter total_output_records", "0"),
+        ("stats query_counter total_execute_errors", "1"),
+        ("stats view_counter total_execute_queries", "2"),
+        ("meta list -r qv-relation", "v"),
+        ("meta get -r query-status -i v", "TASK_RUNNING"),
+    ] {
+        assert_eq!(content(&client, command).await["rows"], json!([["v", expected]]), "{command}");
+        assert!(content(&other, command).await["rows"].as_array().is_none_or(Vec::is_empty), "{command}");
+    }
+    for command in ["meta list -r query-info", "meta list -r view-info", "meta get -r view-info -i v"] {
+        let entry: Value = serde_json::from_str(content(&client, command).await.as_str().unwrap()).unwrap();
+        assert_eq!(entry["queryText"], COUNTS[1], "{command}");
+    }
+    assert_eq!(content(&other, "query progress").await, "{}");
+    let metrics = server.http(ADMIN, "GET /metrics", "").await.rest().await;
+    let reads = metrics.lines().find(|line| line.starts_with("hstream_exporter_view_total_execute_queries{"));
+    assert!(reads.is_some_and(|line| line.ends_with(" 2")), "{reads:?}");
+}
