@@ -1,43 +1,53 @@
 //! The server's SQL engine. It parses statements and turns rows into results, independently of storage and the server.
 //!
-//! The dialect is that of the upstream server, but follows standard SQL where upstream deviates from it:
+//! | Stage | Modules |
+//! | --- | --- |
+//! | Parse | `syntax` turns text into syntax trees. |
+//! | Bind | `binder` resolves names, checks types with `typing`, and builds a `plan`. |
+//! | Run continuously | `projection`, `group_by` and `limit` are the operators. |
+//! | Run once | `finite` reads a view, or evaluates a `SELECT` without a source. |
 //!
-//! - A comparison with NULL is NULL, so `x = NULL` matches no row. Use `x IS NULL`. `FALSE AND NULL` is FALSE, and `TRUE OR NULL`
-//!   is TRUE. A cast of NULL is NULL.
-//! - Integers have 64 bits. A result that overflows becomes a FLOAT instead of wrapping around.
-//! - A record has four columns besides its fields: `@key`, `@id`, `@time` and `@attributes`. `… AS @key` sets the key of a
-//!   result, which defaults to the key of its row. To refer to a field with such a name, quote it: `"@key"`.
-//! - `COUNT(x)` counts non-NULL values. `MIN` and `MAX` accept any ordered type. `AVG` and `TOPK` are implemented.
-//! - The key of a group's result is its comma-separated `GROUP BY` values. A group that no longer satisfies `HAVING` emits
-//!   nothing.
-//!
-//! `parser`, `functions` and `projection` list the smaller differences.
+//! `docs/sql-differences.md` lists the differences from PostgreSQL and from the upstream server.
 
 mod aggregates;
+mod binder;
 mod evaluator;
 mod explain;
 mod expression;
+mod finite;
 mod functions;
 mod group_by;
 mod interval;
+mod limit;
 mod number;
-mod parser;
+mod plan;
 mod projection;
 mod record;
 mod results;
 mod scan;
 mod select_list;
+mod sort_key;
 mod state_codec;
 mod struct_codec;
+mod suggest;
+mod syntax;
 #[cfg(test)]
 mod testing;
+mod time;
+mod typing;
 mod value;
 mod window;
 
+use binder::Purpose;
 use group_by::GroupBy;
-use hstream_query::engine::{Engine, Operator, Query, SqlError, Statement};
-use parser::Select;
+use hstream_query::engine::{Command, Context, Dialect, Engine, FunctionInfo, Operator, Query, RowSet, SqlError, Statement};
+use limit::Limit;
+use plan::Select;
 use projection::Projection;
+use results::refused;
+
+/// Maximum size of the one row of a `SELECT` without a source.
+const MAX_CONSTANT_ROW_BYTES: usize = 16 << 20;
 
 /// The SQL implementation of [`Engine`].
 #[derive(Debug, Clone, Copy, Default)]
@@ -48,31 +58,70 @@ impl Engine for Sql {
         format!("hstream-sql {}", env!("CARGO_PKG_VERSION"))
     }
 
+    fn dialect(&self) -> Dialect {
+        Dialect::STANDARD
+    }
+
     fn read(&self, text: &str) -> Result<Statement, SqlError> {
-        parser::statement(text)
+        match self.parse(text, &Context::new(self.dialect()))? {
+            Command::Statement(statement) => Ok(statement),
+            _ => Err(refused("Engine::read cannot return this kind of statement: use Engine::parse")),
+        }
     }
 
     fn begin(&self, query: &Query) -> Result<Box<dyn Operator>, SqlError> {
-        let select = runnable(query)?;
-        Ok(match select.grouping {
-            Some(_) => Box::new(GroupBy::new(select)),
-            None => Box::new(Projection::new(select)),
-        })
+        self.plan(query, &Context::new(self.dialect()))
     }
 
     fn explain(&self, query: &Query) -> Result<String, SqlError> {
-        runnable(query).map(|select| explain::explain(&select))
+        self.describe_plan(query, &Context::new(self.dialect()))
+    }
+
+    fn parse(&self, text: &str, context: &Context) -> Result<Command, SqlError> {
+        binder::statement(text, context)
+    }
+
+    fn plan(&self, query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError> {
+        let select = binder::select(query, context, Purpose::Stream)?;
+        let limit = select.limit;
+        let operator: Box<dyn Operator> = match select.grouping {
+            Some(_) => Box::new(GroupBy::new(select, binder::identity_of).with_reader(bind_read)),
+            None => Box::new(Projection::new(select)),
+        };
+        Ok(match limit {
+            Some(limit) => Box::new(Limit::new(operator, limit)),
+            None => operator,
+        })
+    }
+
+    fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
+        let select = binder::select(query, context, Purpose::Stream).or_else(|_| bind_read(query, context))?;
+        Ok(explain::explain(&select))
+    }
+
+    fn columns(&self, query: &Query, context: &Context) -> Result<Vec<(String, String)>, SqlError> {
+        binder::columns(query, context)
+    }
+
+    fn keeps_groups(&self, old: (&Query, &Context), new: (&Query, &Context)) -> bool {
+        let [old, new] = [old, new].map(|(query, context)| binder::select(query, context, Purpose::Stream));
+        old.ok().zip(new.ok()).is_some_and(|(old, new)| group_by::keeps_groups(&old, &new))
+    }
+
+    fn evaluate(&self, select: &Query, context: &Context) -> Result<Box<dyn RowSet>, SqlError> {
+        finite::run(bind_read(select, context)?, None, MAX_CONSTANT_ROW_BYTES)
+    }
+
+    fn functions(&self) -> Vec<FunctionInfo> {
+        functions::infos()
     }
 }
 
-/// Parses a query and rejects features that cannot run yet.
-fn runnable(query: &Query) -> Result<Select, SqlError> {
-    let select = parser::select(query)?;
-    match select.unsupported {
+/// Binds a `SELECT` that runs once.
+fn bind_read(query: &Query, context: &Context) -> Result<Select, SqlError> {
+    let select = binder::select(query, context, Purpose::Read)?;
+    match select.grouping.as_ref().and_then(|grouping| grouping.window.as_ref()) {
+        Some(_) => Err(refused("a view read cannot use TUMBLE, HOP or SESSION: use GROUP BY DATE_TRUNC(…)")),
         None => Ok(select),
-        Some(part) => {
-            let text = format!("queries with {part} do not run yet: a query can read only one stream");
-            Err(results::refused(&text))
-        }
     }
 }

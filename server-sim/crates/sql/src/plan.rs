@@ -1,31 +1,36 @@
-//! The parsed form of a `SELECT`.
+//! The logical plan of a `SELECT`: the output of the binder, and the input of the operators.
 
 use crate::aggregates::Function;
 use crate::expression::Expression;
 use crate::record::Column;
+pub(crate) use crate::sort_key::SortKey;
 use crate::window::Window;
-use hstream_query::engine::{Options, Query};
+use hstream_query::engine::{Dialect, Query};
 
-/// A parsed query.
+/// A bound `SELECT`.
 #[derive(Debug)]
 pub(crate) struct Select {
     pub(crate) query: Query,
-    /// Whether the query has an `EMIT …` clause.
-    pub(super) emits: bool,
-    pub(super) options: Options,
-    /// The columns that its expressions name.
+    /// It also decides the format of the stored state.
+    pub(crate) dialect: Dialect,
+    /// The source columns that its expressions name.
     pub(crate) columns: Vec<Column>,
     pub(crate) items: Vec<Item>,
     /// The condition of `WHERE`, and its text.
     pub(crate) filter: Option<(Expression, String)>,
-    /// The grouping, if any. The select list then refers to the columns of groups.
+    /// The grouping, if any. The select list and the sort keys then refer to the columns of groups.
     pub(crate) grouping: Option<Grouping>,
-    /// The first feature that parses but cannot run yet.
-    pub(crate) unsupported: Option<&'static str>,
+    /// Whether a finite result omits duplicate rows. Continuous queries use [`Grouping::is_distinct`] instead.
+    pub(crate) is_distinct: bool,
+    /// `ORDER BY`, which only finite results have.
+    pub(crate) order: Vec<SortKey>,
+    /// The number of leading rows to skip.
+    pub(crate) offset: u64,
+    pub(crate) limit: Option<u64>,
 }
 
 /// An item of the select list.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Item {
     /// `*`: every field that has no item of its own.
     All,
@@ -38,10 +43,22 @@ pub(crate) enum Item {
 #[derive(Debug)]
 pub(crate) struct Aggregate {
     pub(crate) function: Function,
-    /// The argument, evaluated for each row.
-    pub(crate) argument: Expression,
+    /// The expressions that are evaluated for each row, in the order in which the function's column reads them.
+    pub(crate) inputs: Vec<Expression>,
     /// The source text, with the name in upper case and without spaces.
     pub(crate) text: String,
+    /// A form that does not depend on spelling: it is the same for `COUNT(*)` and `COUNT(1)`.
+    pub(crate) identity: String,
+}
+
+/// A `GROUP BY` value or an event-time expression.
+#[derive(Debug, Clone)]
+pub(crate) struct GroupKey {
+    pub(crate) expression: Expression,
+    /// The name of a column, or the source text without spaces.
+    pub(crate) text: String,
+    /// A form that does not depend on spelling.
+    pub(crate) identity: String,
 }
 
 /// The columns of a windowed group that follow the `GROUP BY` values.
@@ -51,19 +68,22 @@ pub(crate) const WINDOW: [&str; 2] = ["window_start", "window_end"];
 /// aggregates.
 #[derive(Debug, Default)]
 pub(crate) struct Grouping {
-    /// The `GROUP BY` expressions and their source text.
-    pub(crate) by: Vec<(Expression, String)>,
+    pub(crate) by: Vec<GroupKey>,
     pub(crate) window: Option<Window>,
-    /// The event-time expression and its source text. `None` selects append time.
-    pub(crate) time: Option<(Expression, String)>,
+    /// The event-time expression. `None` selects append time.
+    pub(crate) time: Option<GroupKey>,
     /// Whether results are emitted only when a window closes.
     pub(crate) is_final: bool,
+    /// `SELECT DISTINCT`: a group emits one result, when it is created.
+    pub(crate) is_distinct: bool,
     /// Grace period for late rows, in milliseconds.
     pub(crate) grace: Option<i64>,
-    /// Retention of a view's closed windows, in milliseconds.
+    /// Retention of a view's windows, in milliseconds.
     pub(crate) keep: Option<i64>,
     /// How long a group without a window is kept after its last row, in milliseconds.
     pub(crate) ttl: Option<i64>,
+    /// How long a shard without rows holds back the event-time watermark, in milliseconds.
+    pub(crate) idle_timeout: Option<i64>,
     pub(crate) aggregates: Vec<Aggregate>,
     /// The condition of `HAVING`, and its text.
     pub(crate) having: Option<(Expression, String)>,

@@ -1,0 +1,152 @@
+//! Binds the `WITH (…)` options of streams and queries.
+
+use super::scope::Binder;
+use super::window::Windowed;
+use crate::plan::Grouping;
+use crate::suggest::{listed, nearest};
+use crate::syntax::ast::Setting;
+use crate::value::Value;
+use hstream_query::engine::{Options, SqlError};
+use sqlparser::ast::Expr;
+use std::time::Duration;
+
+/// The first dialect has the first eight.
+const OPTIONS: [&str; 11] = [
+    "REPLICATE",
+    "DURATION",
+    "SHARDS",
+    "START",
+    "DEAD_LETTER_STREAM",
+    "GRACE",
+    "KEEP",
+    "TTL",
+    "IDLE_TIMEOUT",
+    "TIME_ZONE",
+    "OFFSET",
+];
+
+/// The parts of a query that options can change.
+#[derive(Default)]
+pub(super) struct Configurable<'q> {
+    pub(super) grouping: Option<&'q mut Grouping>,
+    pub(super) window: Option<&'q mut Windowed>,
+    pub(super) is_view: bool,
+}
+
+impl Binder<'_> {
+    pub(super) fn options(
+        &mut self,
+        settings: &[Setting],
+        mut query: Configurable<'_>,
+    ) -> Result<Options, SqlError> {
+        let mut options = Options::default();
+        for setting in settings {
+            let (name, at) = (setting.name.to_ascii_uppercase(), setting.value.tokens.start);
+            let known = if self.is_standard() { &OPTIONS[..] } else { &OPTIONS[..8] };
+            if !known.contains(&name.as_str()) {
+                let (expected, near) = (listed(known), nearest(&name, known.iter().copied()));
+                return Err(
+                    self.error(setting.at, &format!("there is no option {name}: expected {expected}{near}"))
+                );
+            }
+            match name.as_str() {
+                "DEAD_LETTER_STREAM" => options.dead_letters = Some(self.word(setting, "a stream")?),
+                "START" => {
+                    options.from_earliest =
+                        match self.word(setting, "EARLIEST or LATEST")?.to_ascii_uppercase().as_str() {
+                            "EARLIEST" => true,
+                            "LATEST" => false,
+                            other => {
+                                let near = nearest(other, ["EARLIEST", "LATEST"]);
+                                let found = self.source.shown(at);
+                                return Err(self.error(
+                                    at,
+                                    &format!("found {found}, expected EARLIEST or LATEST{near}"),
+                                ));
+                            }
+                        }
+                }
+                "DURATION" => {
+                    let micros = u64::try_from(self.duration(at, &setting.value.expr)?.length_micros());
+                    let micros = micros.ok().filter(|micros| *micros > 0);
+                    let micros = micros.ok_or_else(|| self.error(at, "DURATION must be positive"))?;
+                    options.duration = Some(Duration::from_micros(micros));
+                }
+                "SHARDS" => options.shards = Some(self.count(&name, setting)?),
+                "REPLICATE" => options.replicate = Some(self.count(&name, setting)?),
+                _ => self.time_option(&name, setting, &mut query)?,
+            }
+        }
+        Ok(options)
+    }
+
+    /// A value that is a word. The standard dialect also takes a string.
+    fn word(&mut self, setting: &Setting, what: &str) -> Result<String, SqlError> {
+        let at = setting.value.tokens.start;
+        match &setting.value.expr {
+            Expr::Identifier(word)
+                if word.quote_style.is_none() || setting.name.eq_ignore_ascii_case("DEAD_LETTER_STREAM") =>
+            {
+                Ok(word.value.clone())
+            }
+            Expr::Identifier(word) if self.is_standard() => Ok(word.value.clone()),
+            _ => match self.evaluated(&setting.value) {
+                Ok(Value::Text(text)) if self.is_standard() => Ok(text.into_owned()),
+                _ => Err(self.error(at, &format!("found {}, expected {what}", self.source.shown(at)))),
+            },
+        }
+    }
+
+    fn count(&mut self, name: &str, setting: &Setting) -> Result<u32, SqlError> {
+        let at = setting.value.tokens.start;
+        let Value::Integer(number) = self.evaluated(&setting.value)? else {
+            return Err(self.error(at, &format!("{name} must be a whole number")));
+        };
+        let number = u32::try_from(number).ok().filter(|number| *number > 0);
+        number.ok_or_else(|| self.error(at, &format!("{name} must be 1 or more")))
+    }
+
+    /// Binds an option about groups or windows.
+    fn time_option(
+        &mut self,
+        name: &str,
+        setting: &Setting,
+        query: &mut Configurable<'_>,
+    ) -> Result<(), SqlError> {
+        let (at, expr) = (setting.value.tokens.start, &setting.value.expr);
+        let misplaced = |why: &str| Err(self.error(setting.at, &format!("{name} {why}")));
+        let Some(grouping) = query.grouping.as_deref_mut() else {
+            return misplaced("needs a query with GROUP BY");
+        };
+        match (name, query.window.as_deref_mut()) {
+            ("KEEP", _) if !query.is_view => return misplaced("is for views"),
+            ("TTL", None) => grouping.ttl = Some(self.milliseconds(name, at, expr, 1)?),
+            ("TTL", Some(_)) => {
+                return misplaced("is for groups without a time window; GRACE is for windows");
+            }
+            (_, None) => return misplaced("is for time windows; TTL is for other groups"),
+            ("GRACE", _) => grouping.grace = Some(self.milliseconds(name, at, expr, 0)?),
+            ("KEEP", _) => grouping.keep = Some(self.milliseconds(name, at, expr, 0)?),
+            ("IDLE_TIMEOUT", Some(Windowed { time: None, .. })) => {
+                return misplaced("is for windows over a time column");
+            }
+            ("IDLE_TIMEOUT", _) => grouping.idle_timeout = Some(self.milliseconds(name, at, expr, 1)?),
+            ("TIME_ZONE", Some(window)) => {
+                window.spec.zone = Some(self.word(setting, "a time zone such as 'Europe/Berlin'")?)
+            }
+            (_, Some(window)) => window.spec.offset = Some(self.duration(at, expr)?),
+        }
+        Ok(())
+    }
+
+    fn milliseconds(&mut self, name: &str, at: usize, expr: &Expr, minimum: i64) -> Result<i64, SqlError> {
+        let interval = self.duration(at, expr)?;
+        if interval.months != 0 {
+            return Err(
+                self.error(at, &format!("{name} cannot use months or years, whose length varies: give days"))
+            );
+        }
+        let length = i64::try_from(interval.length_micros() / 1000).ok().filter(|length| *length >= minimum);
+        length.ok_or_else(|| self.error(at, &format!("{name} needs a positive duration")))
+    }
+}

@@ -1,0 +1,122 @@
+//! Syntax trees of statements. Positions are token indexes into the [`Source`](super::Source).
+
+use hstream_query::engine::{Command, Kind};
+use sqlparser::ast::{Expr, OrderByExpr};
+use std::ops::Range;
+
+/// An expression and its tokens.
+#[derive(Debug)]
+pub(crate) struct Located {
+    pub(crate) expr: Expr,
+    pub(crate) tokens: Range<usize>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Statement {
+    /// A statement without expressions, which needs no binding.
+    Plain(Command),
+    Select(Box<Select>),
+    Create(Create),
+    /// `EXPLAIN`, the position of its subject, and the subject.
+    Explain(usize, Box<Statement>),
+    CreateConnector {
+        name: String,
+        is_source: bool,
+        target: String,
+        if_not_exists: bool,
+        config: Vec<Setting>,
+    },
+    InsertSelect {
+        stream: String,
+        select: Box<Select>,
+    },
+    /// `INSERT INTO stream (…) VALUES (…), …`. A column of `None` is `@key`. Each row has its position.
+    InsertRows {
+        stream: String,
+        columns: Vec<Option<String>>,
+        rows: Vec<(usize, Vec<Located>)>,
+    },
+    /// `INSERT INTO stream VALUES …`, with one object or one byte string for each record.
+    InsertRecords {
+        stream: String,
+        records: Vec<Located>,
+    },
+}
+
+/// `CREATE STREAM` or `CREATE VIEW`.
+#[derive(Debug)]
+pub(crate) struct Create {
+    pub(crate) kind: Kind,
+    pub(crate) name: String,
+    pub(crate) or_replace: bool,
+    pub(crate) if_not_exists: bool,
+    /// The options before `AS`.
+    pub(crate) options: Vec<Setting>,
+    pub(crate) select: Option<Box<Select>>,
+}
+
+/// `name = value` in a `WITH (…)` clause.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    pub(crate) at: usize,
+    pub(crate) name: String,
+    pub(crate) value: Located,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Select {
+    pub(crate) tokens: Range<usize>,
+    /// The position of `DISTINCT`.
+    pub(crate) distinct: Option<usize>,
+    pub(crate) items: Vec<Item>,
+    pub(crate) from: Option<From>,
+    pub(crate) filter: Option<Located>,
+    pub(crate) group_by: Vec<Located>,
+    /// The position of `HAVING`, and its condition.
+    pub(crate) having: Option<(usize, Located)>,
+    /// ksqlDB's `PARTITION BY`, which sets the key of the results.
+    pub(crate) partition_by: Option<Located>,
+    pub(crate) order_by: Vec<(usize, OrderByExpr)>,
+    pub(crate) limit: Option<Located>,
+    pub(crate) offset: Option<Located>,
+    pub(crate) emit: Option<(usize, Emit)>,
+    pub(crate) options: Vec<Setting>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Item {
+    /// `*` or `stream.*`
+    All {
+        at: usize,
+        qualifier: Option<String>,
+    },
+    Named {
+        value: Located,
+        alias: Option<String>,
+    },
+    /// `… AS @key`
+    Key(Located),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Emit {
+    Changes,
+    Final,
+}
+
+#[derive(Debug)]
+pub(crate) struct From {
+    pub(crate) stream: String,
+    pub(crate) alias: Option<String>,
+    pub(crate) window: Option<Window>,
+}
+
+/// A window function in `FROM`, or ksqlDB's `WINDOW` clause.
+#[derive(Debug)]
+pub(crate) struct Window {
+    pub(crate) at: usize,
+    /// `TUMBLE`, `HOP`, `SESSION` or `SLIDE`.
+    pub(crate) name: &'static str,
+    /// The arguments after the stream: an optional time, and the lengths.
+    pub(crate) arguments: Vec<Located>,
+}

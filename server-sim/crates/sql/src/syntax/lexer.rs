@@ -1,0 +1,259 @@
+//! Splits a statement into the tokens of `sqlparser`.
+//!
+//! Its own tokenizer does not fit the released dialect: `//` starts a comment there, and `a<-1` is `a < -1`.
+
+use super::source::{Source, error_at, span};
+use hstream_query::engine::SqlError;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// Maximum size of a statement.
+const MAX_BYTES: usize = 64 * 1024;
+
+/// The symbols that every dialect has.
+const SYMBOLS: [(&str, Token); 27] = [
+    ("->>", Token::LongArrow),
+    ("#>>", Token::HashLongArrow),
+    ("->", Token::Arrow),
+    ("#>", Token::HashArrow),
+    ("::", Token::DoubleColon),
+    ("<>", Token::Neq),
+    ("!=", Token::Neq),
+    ("<=", Token::LtEq),
+    (">=", Token::GtEq),
+    ("(", Token::LParen),
+    (")", Token::RParen),
+    ("[", Token::LBracket),
+    ("]", Token::RBracket),
+    ("{", Token::LBrace),
+    ("}", Token::RBrace),
+    (",", Token::Comma),
+    (";", Token::SemiColon),
+    (".", Token::Period),
+    (":", Token::Colon),
+    ("=", Token::Eq),
+    ("<", Token::Lt),
+    (">", Token::Gt),
+    ("+", Token::Plus),
+    ("-", Token::Minus),
+    ("*", Token::Mul),
+    ("/", Token::Div),
+    ("%", Token::Mod),
+];
+
+/// The symbols of the standard dialect. They are tried first. In both lists, a symbol stands before its prefixes.
+const STANDARD_SYMBOLS: [(&str, Token); 17] = [
+    ("!~*", Token::ExclamationMarkTildeAsterisk),
+    ("<=>", Token::Spaceship),
+    ("!~", Token::ExclamationMarkTilde),
+    ("~*", Token::TildeAsterisk),
+    ("||", Token::StringConcat),
+    ("==", Token::DoubleEq),
+    ("=>", Token::RArrow),
+    (":=", Token::Assignment),
+    ("<<", Token::ShiftLeft),
+    (">>", Token::ShiftRight),
+    ("@>", Token::AtArrow),
+    ("&&", Token::Overlap),
+    ("~", Token::Tilde),
+    ("^", Token::Caret),
+    ("&", Token::Ampersand),
+    ("|", Token::Pipe),
+    ("?", Token::Question),
+];
+
+/// Tokenises a statement and skips comments. The last token is [`Token::EOF`].
+pub(super) fn tokens(text: &str, is_standard: bool) -> Result<(Vec<TokenWithSpan>, Source<'_>), SqlError> {
+    if text.len() > MAX_BYTES {
+        let message = format!("the text has {} bytes, but the limit is {MAX_BYTES}", text.len());
+        return Err(SqlError { class: "Parse", at: None, text: message });
+    }
+    let (mut tokens, mut ranges, mut start, mut question_marks) = (Vec::new(), Vec::new(), 0, 0);
+    while let Some(first) = text[start..].chars().next() {
+        let rest = &text[start..];
+        if first.is_whitespace() || (is_standard && first == '\u{feff}') {
+            start += first.len_utf8();
+        } else if rest.starts_with("//") || rest.starts_with("--") {
+            start += rest.find('\n').unwrap_or(rest.len());
+        } else if let Some(comment) = rest.strip_prefix("/*") {
+            start +=
+                comment.find("*/").ok_or_else(|| error_at(text, start, "this comment is not closed"))? + 4;
+        } else {
+            let standard = is_standard.then(|| standard_token(rest, first)).flatten();
+            let found = standard.unwrap_or_else(|| token(rest, first));
+            let (mut token, length) = found.map_err(|message| error_at(text, start, &message))?;
+            if token == Token::Question {
+                question_marks += 1;
+                token = Token::Placeholder(format!("${question_marks}"));
+            }
+            tokens.push(TokenWithSpan::new(token, span(ranges.len())));
+            ranges.push(start..start + length);
+            start += length;
+        }
+    }
+    tokens.push(TokenWithSpan::new(Token::EOF, span(ranges.len())));
+    ranges.push(text.len()..text.len());
+    Ok((tokens, Source { text, ranges }))
+}
+
+/// A token and its length, or an error message.
+type Found = Result<(Token, usize), String>;
+
+fn token(rest: &str, first: char) -> Found {
+    match first {
+        '\'' => quoted(rest, first).map(|(text, length)| (Token::SingleQuotedString(text), length)),
+        '"' => quoted(rest, first).map(|(name, length)| (Token::make_word(&name, Some(first)), length)),
+        '0'..='9' => Ok(number(rest, false)),
+        _ if is_of_word(first) || first == '@' => {
+            let length = word_length(rest, first);
+            Ok((Token::make_word(&rest[..length], None), length))
+        }
+        '‘' | '’' | '“' | '”' => {
+            Err(format!("unexpected character {first}: write ' for a string and \" for a name"))
+        }
+        _ => symbol(rest, SYMBOLS).ok_or_else(|| format!("unexpected character {first}")),
+    }
+}
+
+/// Reads a token that only the standard dialect has.
+fn standard_token(rest: &str, first: char) -> Option<Found> {
+    let second = rest[first.len_utf8()..].chars().next();
+    Some(match (first, second) {
+        ('`', _) => quoted(rest, first).map(|(name, length)| (Token::make_word(&name, Some(first)), length)),
+        ('0'..='9', _) | ('.', Some('0'..='9')) => Ok(number(rest, true)),
+        ('$', Some(second)) if is_of_word(second) => {
+            let length = word_length(rest, first);
+            Ok((Token::Placeholder(rest[..length].to_owned()), length))
+        }
+        ('e' | 'E', Some('\'')) => escaped(rest),
+        ('x' | 'X', Some('\'')) => {
+            quoted(&rest[1..], '\'').map(|(digits, length)| (Token::HexStringLiteral(digits), length + 1))
+        }
+        _ => Ok(symbol(rest, STANDARD_SYMBOLS)?),
+    })
+}
+
+fn symbol<const N: usize>(rest: &str, symbols: [(&str, Token); N]) -> Option<(Token, usize)> {
+    symbols
+        .into_iter()
+        .find(|(symbol, _)| rest.starts_with(symbol))
+        .map(|(symbol, token)| (token, symbol.len()))
+}
+
+fn is_of_word(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+fn word_length(rest: &str, first: char) -> usize {
+    let after = first.len_utf8();
+    rest[after..].find(|c| !is_of_word(c)).map_or(rest.len(), |length| after + length)
+}
+
+/// Returns the unquoted content and the length including quotes. A doubled quote is an escaped quote.
+fn quoted(text: &str, quote: char) -> Result<(String, usize), String> {
+    let mut content = String::new();
+    let mut chars = text.char_indices().skip(1).peekable();
+    while let Some((offset, c)) = chars.next() {
+        if c == quote && chars.next_if(|(_, next)| *next == quote).is_none() {
+            return Ok((content, offset + 1));
+        }
+        content.push(c);
+    }
+    Err(format!("this {quote} is not closed"))
+}
+
+/// Reads `E'…'`, a string with backslash escapes.
+fn escaped(text: &str) -> Found {
+    let mut content = String::new();
+    let mut chars = text.char_indices().skip(2).peekable();
+    while let Some((offset, c)) = chars.next() {
+        content.push(match c {
+            '\'' if chars.next_if(|(_, next)| *next == '\'').is_none() => {
+                return Ok((Token::SingleQuotedString(content), offset + 1));
+            }
+            '\\' => match chars.next().map(|(_, c)| c) {
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('t') => '\t',
+                Some('b') => '\u{8}',
+                Some('f') => '\u{c}',
+                Some(c @ ('0'..='7' | 'x' | 'u' | 'U')) => {
+                    return Err(format!("the escape \\{c} is not supported: use CHR(code)"));
+                }
+                Some(other) => other,
+                None => break,
+            },
+            other => other,
+        });
+    }
+    Err("this ' is not closed".to_owned())
+}
+
+/// Reads a number such as `7`, `7.5` or `1e-9`. The standard dialect also has `.5`, `7.` and `1_000`.
+fn number(text: &str, is_standard: bool) -> (Token, usize) {
+    let bytes = text.as_bytes();
+    let is_digit = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_digit);
+    let digits = |from: usize| {
+        let is_separator =
+            |at: usize| is_standard && at > from && bytes.get(at) == Some(&b'_') && is_digit(at + 1);
+        (from..text.len()).find(|at| !is_digit(*at) && !is_separator(*at)).unwrap_or(text.len())
+    };
+    let mut end = digits(0);
+    if text[end..].starts_with('.') && (is_standard || is_digit(end + 1)) {
+        end = digits(end + 1);
+    }
+    if text[end..].starts_with(['e', 'E']) {
+        let exponent = end + 1 + usize::from(text[end + 1..].starts_with(['+', '-']));
+        if is_digit(exponent) {
+            end = digits(exponent);
+        }
+    }
+    (Token::Number(text[..end].replace('_', ""), false), end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(text: &str, is_standard: bool) -> String {
+        let (tokens, source) = tokens(text, is_standard).unwrap();
+        (0..tokens.len() - 1).map(|token| source.token(token)).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn comments_are_skipped_and_strings_kept() {
+        let text = "a // b\n-- c\n/* d\n*/ 'it''s /* no */ -- comment' \"E \"\"f\"\"\" /**/ `g` E'\\'\\n'";
+        let expected = [
+            Token::make_word("a", None),
+            Token::SingleQuotedString("it's /* no */ -- comment".into()),
+            Token::make_word("E \"f\"", Some('"')),
+            Token::make_word("g", Some('`')),
+            Token::SingleQuotedString("'\n".into()),
+            Token::EOF,
+        ];
+        let found: Vec<Token> = tokens(text, true).unwrap().0.into_iter().map(|token| token.token).collect();
+        assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn tokens_need_no_spaces() {
+        for is_standard in [false, true] {
+            assert_eq!(shown("select*from s;", is_standard), "select * from s ;");
+            assert_eq!(shown("a->>'b'::INTEGER-1.5e3", is_standard), "a ->> 'b' :: INTEGER - 1.5e3");
+            assert_eq!(shown("a[1:2].b<-1 1e", is_standard), "a [ 1 : 2 ] . b < - 1 1 e");
+            assert_eq!(shown("größe<>@key", is_standard), "größe <> @key");
+        }
+        assert_eq!(shown("a||.5+1_000*7.>$1", true), "a || .5 + 1_000 * 7. > $1");
+    }
+
+    #[test]
+    fn errors_name_line_and_column() {
+        let refused = |text: &str| tokens(text, true).unwrap_err().to_string();
+        assert_eq!(refused("a\n ü 'b"), "Parse exception at <line 2, column 4>: this ' is not closed");
+        assert_eq!(refused("a /* b"), "Parse exception at <line 1, column 3>: this comment is not closed");
+        assert_eq!(refused("a \\ b"), "Parse exception at <line 1, column 3>: unexpected character \\");
+        assert_eq!(
+            refused(&"a".repeat(MAX_BYTES + 1)),
+            "Parse exception: the text has 65537 bytes, but the limit is 65536"
+        );
+    }
+}

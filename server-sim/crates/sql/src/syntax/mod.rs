@@ -1,0 +1,44 @@
+//! Parses statements into syntax trees, without looking at their meaning.
+//!
+//! `sqlparser` parses expressions and types, with the hooks in `dialect`. The statements and the clauses of a `SELECT` are ours,
+//! because streaming clauses such as `WINDOW`, `EMIT` and `WITH (…)` stand where `sqlparser` has no hooks.
+
+pub(crate) mod ast;
+mod cursor;
+mod dialect;
+mod from;
+mod keywords;
+mod lexer;
+mod select;
+mod source;
+mod statement;
+mod unsupported;
+
+pub(crate) use keywords::interval_unit;
+pub(crate) use source::{Source, position};
+pub(crate) use unsupported::SUBQUERIES;
+
+use crate::expression::MAX_LEVELS;
+use cursor::Cursor;
+use dialect::Hooks;
+use hstream_query::engine::{Dialect, SqlError};
+
+/// Stack space for one level of nesting, in the parser and in the binder.
+const STACK_BYTES_PER_LEVEL: usize = if cfg!(debug_assertions) { 256 << 10 } else { 32 << 10 };
+/// Stack space for each token. A chain of operators is a deep tree, which is dropped recursively.
+const STACK_BYTES_PER_TOKEN: usize = 1 << 10;
+
+/// Calls `read` with a cursor at the start of a text, on a stack that is large enough. Syntax trees must not outlive the call.
+pub(crate) fn with_cursor<T>(
+    text: &str,
+    dialect: Dialect,
+    read: impl FnOnce(&mut Cursor<'_>, &Source<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let is_standard = dialect >= Dialect::STANDARD;
+    let (mut tokens, source) = lexer::tokens(text, is_standard)?;
+    keywords::mark_names(&mut tokens, is_standard);
+    let stack =
+        tokens.len().min(MAX_LEVELS + 1) * STACK_BYTES_PER_LEVEL + tokens.len() * STACK_BYTES_PER_TOKEN;
+    let hooks = Hooks::new(&tokens, is_standard);
+    stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source), &source))
+}

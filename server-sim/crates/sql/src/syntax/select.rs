@@ -1,0 +1,173 @@
+//! Parses the clauses of a `SELECT`.
+
+use super::ast::{Emit, Item, Located, Select, Setting};
+use super::cursor::Cursor;
+use super::keywords::{begins_operand, is_any_word, is_word};
+use super::unsupported::{CLAUSES, STATEMENTS};
+use hstream_query::engine::SqlError;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::Token;
+
+/// Maximum number of select items.
+const MAX_ITEMS: usize = 1000;
+
+impl Cursor<'_> {
+    /// Parses `SELECT … [EMIT …] [WITH (…)]`.
+    pub(crate) fn select(&mut self) -> Result<Box<Select>, SqlError> {
+        let start = self.at();
+        self.refuse(&STATEMENTS)?;
+        self.expect("SELECT")?;
+        let mut select = Box::new(Select { distinct: self.quantifier()?, ..Select::default() });
+        select.items = self.list(Self::item)?;
+        if select.items.len() > MAX_ITEMS {
+            return Err(self.refused_at(start, &format!("a query has at most {MAX_ITEMS} columns")));
+        }
+        if self.take("FROM") {
+            select.from = Some(self.from(&mut select.options)?);
+        } else if !self.is_standard() || !self.follows_select_list() {
+            self.refuse(&CLAUSES)?;
+            return Err(self.unexpected());
+        }
+        if self.take("WHERE") {
+            select.filter = Some(self.expression()?);
+        }
+        if self.take("GROUP") {
+            select.group_by = self.group_by()?;
+        }
+        let at = self.at();
+        if self.take("HAVING") {
+            select.having = Some((at, self.expression()?));
+        }
+        if self.take_words(&["PARTITION", "BY"]) {
+            select.partition_by = Some(self.expression()?);
+        }
+        if self.take_standard("ORDER") {
+            self.expect("BY")?;
+            select.order_by =
+                self.list(|cursor| Ok((cursor.at(), cursor.standard(Parser::parse_order_by_expr)?)))?;
+        }
+        // ksqlDB writes LIMIT after EMIT CHANGES.
+        self.limit(&mut select)?;
+        select.emit = self.emit()?;
+        self.limit(&mut select)?;
+        select.options.extend(self.options()?);
+        self.limit(&mut select)?;
+        self.refuse(&CLAUSES)?;
+        select.tokens = start..self.at();
+        Ok(select)
+    }
+
+    /// Whether the next token can follow a select list without `FROM`.
+    fn follows_select_list(&self) -> bool {
+        matches!(self.peek(0), Token::SemiColon | Token::EOF)
+            || is_any_word(self.peek(0), &["WHERE", "GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET", "EMIT"])
+    }
+
+    /// Parses `DISTINCT` or `ALL`, unless the word is a column. Returns the position of `DISTINCT`.
+    fn quantifier(&mut self) -> Result<Option<usize>, SqlError> {
+        let at = self.at();
+        let is_star =
+            *self.peek(1) == Token::Mul && (*self.peek(2) == Token::Comma || is_word(self.peek(2), "FROM"));
+        if is_word(self.peek(0), "TOP") && matches!(self.peek(1), Token::Number(..)) {
+            return Err(self.refused("TOP is not supported: end the statement with LIMIT"));
+        }
+        if !(is_star || begins_operand(self.peek(1)))
+            || self.take_words(&["ALL"])
+            || !self.take_words(&["DISTINCT"])
+        {
+            return Ok(None);
+        }
+        if is_word(self.peek(0), "ON") && *self.peek(1) == Token::LParen {
+            return Err(self.refused_at(at, "DISTINCT ON is not supported: use GROUP BY with LAST or MAX_BY"));
+        }
+        Ok(Some(at))
+    }
+
+    fn item(&mut self) -> Result<Item, SqlError> {
+        let at = self.at();
+        if *self.peek(0) == Token::Mul {
+            self.skip(1);
+            if is_any_word(self.peek(0), &["EXCEPT", "REPLACE"]) {
+                return Err(self.refused("* EXCEPT and * REPLACE are not supported: list the columns"));
+            }
+            return Ok(Item::All { at, qualifier: None });
+        }
+        if let (Token::Word(word), Token::Period, Token::Mul) = (self.peek(0), self.peek(1), self.peek(2)) {
+            let qualifier = Some(word.value.clone());
+            self.skip(3);
+            return Ok(Item::All { at, qualifier });
+        }
+        let value = self.expression()?;
+        let is_key = is_word(self.peek(usize::from(is_word(self.peek(0), "AS"))), "@key");
+        Ok(match self.alias()? {
+            Some(_) if is_key => Item::Key(value),
+            alias => Item::Named { value, alias },
+        })
+    }
+
+    fn group_by(&mut self) -> Result<Vec<Located>, SqlError> {
+        self.expect("BY")?;
+        let key = |cursor: &mut Self| {
+            let is_set = is_any_word(cursor.peek(0), &["ROLLUP", "CUBE"]) && *cursor.peek(1) == Token::LParen;
+            if is_set || (is_word(cursor.peek(0), "GROUPING") && is_word(cursor.peek(1), "SETS")) {
+                return Err(cursor
+                    .refused("GROUPING SETS, ROLLUP and CUBE are not supported: create one view for each"));
+            }
+            cursor.expression()
+        };
+        self.list(key)
+    }
+
+    /// Parses `LIMIT`, `OFFSET` and `FETCH FIRST`, in any order.
+    fn limit(&mut self, select: &mut Select) -> Result<(), SqlError> {
+        loop {
+            if select.limit.is_none() && self.take_standard("LIMIT") {
+                select.limit = if self.take_words(&["ALL"]) { None } else { Some(self.expression()?) };
+            } else if select.offset.is_none() && self.take_words(&["OFFSET"]) {
+                select.offset = Some(self.expression()?);
+                let _ = self.take_words(&["ROWS"]) || self.take_words(&["ROW"]);
+            } else if select.limit.is_none() && self.take_words(&["FETCH"]) {
+                self.one_of(&[("FIRST", ()), ("NEXT", ())])?;
+                select.limit = Some(self.expression()?);
+                self.one_of(&[("ROWS", ()), ("ROW", ())])?;
+                self.expect("ONLY")?;
+            } else {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Parses an optional `EMIT CHANGES`, `EMIT FINAL` or `EMIT ON WINDOW CLOSE`.
+    fn emit(&mut self) -> Result<Option<(usize, Emit)>, SqlError> {
+        let at = self.at();
+        if !self.take("EMIT") {
+            return Ok(None);
+        }
+        if self.take("ON") {
+            self.expect("WINDOW")?;
+            return self.expect("CLOSE").map(|()| Some((at, Emit::Final)));
+        }
+        self.one_of(&[("FINAL", Emit::Final), ("CHANGES", Emit::Changes)]).map(|emit| Some((at, emit)))
+    }
+
+    /// Parses an optional `WITH (name = value, …)`.
+    pub(super) fn options(&mut self) -> Result<Vec<Setting>, SqlError> {
+        if self.take("WITH") { self.settings() } else { Ok(Vec::new()) }
+    }
+
+    /// Parses `(name = value, …)`.
+    pub(super) fn settings(&mut self) -> Result<Vec<Setting>, SqlError> {
+        self.parenthesised(|cursor| {
+            let (at, name) = (cursor.at(), cursor.name("an option")?);
+            cursor.expect("=")?;
+            // A stream may be named like a keyword.
+            let is_stream =
+                name.eq_ignore_ascii_case("DEAD_LETTER_STREAM") && matches!(cursor.peek(0), Token::Word(_));
+            Ok(Setting {
+                at,
+                name,
+                value: if is_stream { cursor.identifier()? } else { cursor.expression()? },
+            })
+        })
+    }
+}

@@ -1,0 +1,203 @@
+//! Parses statements.
+
+use super::ast::{Create, Statement};
+use super::cursor::Cursor;
+use super::keywords::is_word;
+use super::unsupported::{OBJECTS, STATEMENTS};
+use hstream_query::engine::{self, Command, Kind, SqlError};
+use sqlparser::tokenizer::Token;
+
+const KINDS: [(&str, Kind); 4] =
+    [("STREAM", Kind::Stream), ("QUERY", Kind::Query), ("VIEW", Kind::View), ("CONNECTOR", Kind::Connector)];
+const PLURAL_KINDS: [(&str, Kind); 4] = [
+    ("STREAMS", Kind::Stream),
+    ("QUERIES", Kind::Query),
+    ("VIEWS", Kind::View),
+    ("CONNECTORS", Kind::Connector),
+];
+const PAUSABLE_KINDS: [(&str, Kind); 2] = [("QUERY", Kind::Query), ("CONNECTOR", Kind::Connector)];
+
+fn plain(statement: engine::Statement) -> Result<Statement, SqlError> {
+    Ok(Statement::Plain(Command::Statement(statement)))
+}
+
+impl Cursor<'_> {
+    /// Parses the whole text as one statement.
+    pub(crate) fn statement(&mut self) -> Result<Statement, SqlError> {
+        let at = self.at() + 1;
+        let statement = match self.take_explain() {
+            true if is_word(self.peek(0), "ANALYZE") => {
+                return Err(self.refused("EXPLAIN ANALYZE is not supported: SHOW QUERIES has the statistics"));
+            }
+            true => Statement::Explain(at, Box::new(self.command()?)),
+            false => self.command()?,
+        };
+        self.end_of_statement().map(|()| statement)
+    }
+
+    fn take_explain(&mut self) -> bool {
+        let is_next = is_word(self.peek(0), "EXPLAIN");
+        self.skip(usize::from(is_next));
+        is_next
+    }
+
+    fn command(&mut self) -> Result<Statement, SqlError> {
+        self.refuse(&STATEMENTS)?;
+        if is_word(self.peek(0), "SELECT") {
+            return self.select().map(Statement::Select);
+        }
+        self.expecting("SELECT");
+        if self.take("CREATE") {
+            return self.create();
+        }
+        if self.take("INSERT") {
+            return self.insert();
+        }
+        self.expecting("EXPLAIN");
+        if self.take("SHOW") || self.take_words(&["LIST"]) {
+            return self.show();
+        }
+        if self.take_standard("DESCRIBE") || self.take_words(&["DESC"]) {
+            let kind = if matches!(self.peek(1), Token::Word(_)) { Some(self.kind()?) } else { None };
+            return Ok(Statement::Plain(Command::Describe(kind, self.resource("a name")?)));
+        }
+        if self.take("DROP") {
+            let (kind, before) = (self.kind()?, self.existence(false)?);
+            let name = self.resource("a name")?;
+            return plain(engine::Statement::Drop {
+                kind,
+                name,
+                if_exists: before || self.existence(false)?,
+            });
+        }
+        if self.take("TERMINATE") {
+            // ksqlDB omits the word QUERY.
+            if !self.is_standard() || matches!(self.peek(1), Token::Word(_)) || is_word(self.peek(0), "QUERY")
+            {
+                self.expect("QUERY")?;
+            }
+            return plain(engine::Statement::Terminate(self.resource("a query")?));
+        }
+        if self.take("PAUSE") {
+            return plain(engine::Statement::Pause(self.one_of(&PAUSABLE_KINDS)?, self.resource("a name")?));
+        }
+        self.expect("RESUME")?;
+        plain(engine::Statement::Resume(self.one_of(&PAUSABLE_KINDS)?, self.resource("a name")?))
+    }
+
+    /// Consumes another name for a view. A table of ksqlDB is the state of a query, too.
+    fn take_view_synonym(&mut self) -> bool {
+        self.take_words(&["MATERIALIZED", "VIEW"]) || self.take_words(&["TABLE"])
+    }
+
+    fn kind(&mut self) -> Result<Kind, SqlError> {
+        if self.take_view_synonym() { Ok(Kind::View) } else { self.one_of(&KINDS) }
+    }
+
+    fn show(&mut self) -> Result<Statement, SqlError> {
+        if self.take_words(&["MATERIALIZED", "VIEWS"]) || self.take_words(&["TABLES"]) {
+            return plain(engine::Statement::Show(Kind::View));
+        }
+        match PLURAL_KINDS.into_iter().find(|(word, _)| self.take(word)) {
+            Some((_, kind)) => plain(engine::Statement::Show(kind)),
+            None if self.take_standard("FUNCTIONS") => Ok(Statement::Plain(Command::ShowFunctions)),
+            None if is_word(self.peek(0), "CREATE") => {
+                Err(self.refused("SHOW CREATE is not supported: use DESCRIBE"))
+            }
+            None => Err(self.unexpected()),
+        }
+    }
+
+    /// `IF EXISTS` or `IF NOT EXISTS`, also as `EXIST`.
+    fn existence(&mut self, is_negated: bool) -> Result<bool, SqlError> {
+        if !self.take("IF") {
+            return Ok(false);
+        }
+        if is_negated {
+            self.expect("NOT")?;
+        }
+        self.one_of(&[("EXISTS", true), ("EXIST", true)])
+    }
+
+    fn create(&mut self) -> Result<Statement, SqlError> {
+        let or_replace = self.take("OR");
+        if or_replace {
+            self.expect("REPLACE")?;
+        }
+        self.refuse(&OBJECTS)?;
+        let kind = if self.take("STREAM") {
+            Kind::Stream
+        } else if self.take("VIEW") || self.take_view_synonym() {
+            Kind::View
+        } else if or_replace {
+            return Err(self.unexpected());
+        } else {
+            return self.create_connector();
+        };
+        let (at, if_not_exists) = (self.at(), self.take_words(&["IF", "NOT", "EXISTS"]));
+        if or_replace && if_not_exists {
+            return Err(self.refused_at(at, "OR REPLACE and IF NOT EXISTS exclude each other"));
+        }
+        let name = self.resource(if kind == Kind::View { "a view" } else { "a stream" })?;
+        if *self.peek(0) == Token::LParen {
+            return Err(self.refused(match kind {
+                Kind::View => "column lists are not supported: CREATE STREAM needs none, and a view takes its columns from its SELECT",
+                _ => "a stream needs no columns: its records are JSON objects",
+            }));
+        }
+        let options = if kind == Kind::Stream || self.is_standard() { self.options()? } else { Vec::new() };
+        let select = match self.take("AS") {
+            true => Some(self.select()?),
+            false if or_replace || kind == Kind::View => return Err(self.unexpected()),
+            false => None,
+        };
+        Ok(Statement::Create(Create { kind, name, or_replace, if_not_exists, options, select }))
+    }
+
+    fn create_connector(&mut self) -> Result<Statement, SqlError> {
+        let is_source = self.one_of(&[("SOURCE", true), ("SINK", false)])?;
+        self.expect("CONNECTOR")?;
+        let before = self.existence(true)?;
+        let name = self.resource("a connector")?;
+        self.expect(if is_source { "FROM" } else { "TO" })?;
+        let target = self.resource("a connector type")?;
+        let if_not_exists = before || self.existence(true)?;
+        self.expect("WITH")?;
+        Ok(Statement::CreateConnector { name, is_source, target, if_not_exists, config: self.settings()? })
+    }
+
+    fn insert(&mut self) -> Result<Statement, SqlError> {
+        self.expect("INTO")?;
+        let stream = self.resource("a stream")?;
+        if is_word(self.peek(0), "SELECT") || is_word(self.peek(0), "WITH") {
+            return Ok(Statement::InsertSelect { stream, select: self.select()? });
+        }
+        if self.take("VALUES") {
+            let records =
+                if self.is_standard() { self.list(Self::expression)? } else { vec![self.expression()?] };
+            return Ok(Statement::InsertRecords { stream, records });
+        }
+        self.expecting("SELECT");
+        let columns = self.parenthesised(|cursor| match cursor.peek(0) {
+            token if is_word(token, "@key") => cursor.name("a column").map(|_| None),
+            Token::Word(word) if word.quote_style.is_none() && word.value.starts_with('@') => {
+                Err(cursor.refused("INSERT can set only @key and fields"))
+            }
+            _ => cursor.name("a column").map(Some),
+        })?;
+        if is_word(self.peek(0), "SELECT") {
+            return Err(
+                self.refused("a column list before SELECT is not supported: name the columns with AS")
+            );
+        }
+        self.expect("VALUES")?;
+        let row = |cursor: &mut Self| Ok((cursor.at(), cursor.parenthesised(Self::expression)?));
+        let rows = if self.is_standard() { self.list(row)? } else { vec![row(self)?] };
+        if is_word(self.peek(0), "ON") || is_word(self.peek(0), "RETURNING") {
+            return Err(self.refused(
+                "ON CONFLICT and RETURNING are not supported: INSERT appends, and returns record ids",
+            ));
+        }
+        Ok(Statement::InsertRows { stream, columns, rows })
+    }
+}

@@ -1,0 +1,69 @@
+//! Names the standard statements and clauses that this dialect lacks.
+
+pub(crate) const SUBQUERIES: &str =
+    "subqueries are not supported: use CREATE STREAM … AS for the inner query";
+pub(super) const JOINS: &str = "joins are not supported: a query can read only one stream";
+const SET_OPERATIONS: &str = "INTERSECT and EXCEPT are not supported";
+const ARRAY_ROWS: &str = "UNNEST and LATERAL are not supported: select array elements by index";
+const IMMUTABLE: &str = "UPDATE, DELETE and MERGE are not supported: a stream is append-only";
+const TRANSACTIONS: &str = "transactions are not supported: each statement takes effect by itself";
+const RIGHTS: &str = "GRANT and REVOKE are not supported: rights belong to tokens";
+
+/// The first word of a statement, and the reason for refusing it.
+pub(super) const STATEMENTS: [(&str, &str); 15] = [
+    ("WITH", "WITH queries are not supported: use CREATE STREAM … AS for each part"),
+    ("VALUES", "VALUES is supported only in INSERT"),
+    ("UPDATE", IMMUTABLE),
+    ("DELETE", IMMUTABLE),
+    ("MERGE", IMMUTABLE),
+    ("TRUNCATE", "TRUNCATE is not supported: use `hstream stream trim`"),
+    ("ALTER", "ALTER is not supported: CREATE OR REPLACE changes a query"),
+    ("BEGIN", TRANSACTIONS),
+    ("COMMIT", TRANSACTIONS),
+    ("ROLLBACK", TRANSACTIONS),
+    ("GRANT", RIGHTS),
+    ("REVOKE", RIGHTS),
+    ("SET", "SET is not supported: give options in WITH (…), such as WITH (START = EARLIEST)"),
+    ("USE", "USE is not supported: there are no databases or schemas"),
+    ("COPY", "COPY is not supported: use `hstream append` and `hstream read`"),
+];
+
+/// The word after `CREATE`, and the reason for refusing it.
+pub(super) const OBJECTS: [(&str, &str); 6] = [
+    ("INDEX", "indexes are not supported: a view finds rows by its GROUP BY values"),
+    ("FUNCTION", "user-defined functions are not supported"),
+    ("DATABASE", "databases are not supported"),
+    ("SCHEMA", "schemas are not supported"),
+    ("TEMPORARY", "temporary streams and views are not supported"),
+    ("TEMP", "temporary streams and views are not supported"),
+];
+
+/// A word in a `SELECT`, and the reason for refusing it.
+pub(super) const CLAUSES: [(&str, &str); 22] = [
+    ("JOIN", JOINS),
+    ("INNER", JOINS),
+    ("LEFT", JOINS),
+    ("RIGHT", JOINS),
+    ("FULL", JOINS),
+    ("CROSS", JOINS),
+    ("NATURAL", JOINS),
+    ("ASOF", JOINS),
+    ("UNION", "UNION is not supported: write both queries into one stream with INSERT INTO … SELECT"),
+    ("INTERSECT", SET_OPERATIONS),
+    ("EXCEPT", SET_OPERATIONS),
+    ("EXCLUDE", "* EXCLUDE is not supported: list the columns"),
+    ("UNNEST", ARRAY_ROWS),
+    ("LATERAL", ARRAY_ROWS),
+    ("QUALIFY", "QUALIFY is not supported"),
+    ("WINDOW", "named windows are not supported; WINDOW TUMBLING (…) belongs directly after FROM"),
+    ("TABLESAMPLE", "TABLESAMPLE is not supported: use WHERE RANDOM() < …"),
+    ("MATCH_RECOGNIZE", "MATCH_RECOGNIZE is not supported"),
+    ("PIVOT", "PIVOT is not supported: use aggregates with FILTER (WHERE …)"),
+    ("UNPIVOT", "UNPIVOT is not supported"),
+    ("INTO", "SELECT INTO is not supported: use CREATE STREAM … AS SELECT"),
+    ("FOR", "FOR UPDATE and FOR SYSTEM_TIME are not supported"),
+];
+
+pub(super) fn reason(word: &str, table: &[(&str, &'static str)]) -> Option<&'static str> {
+    table.iter().find(|(known, _)| known.eq_ignore_ascii_case(word)).map(|(_, reason)| *reason)
+}
