@@ -1,104 +1,105 @@
-//! The `COUNT(DISTINCT …)` aggregate.
+//! `COUNT(DISTINCT …)` in state format 1, which keeps a 64-bit hash of each value.
 
-use super::state::State;
+use super::accumulator::{Accumulator, LeftOut, Stored, argument};
+use crate::number::to_float;
 use crate::state_codec::{signed, write_signed};
 use crate::value::Value;
+use hashbrown::HashSet;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Maximum number of distinct values per group. Every change stores the whole state.
-const MAX_VALUES: usize = 10_000;
+/// Counts hashes. With a million values, about one group in 37 million has a collision.
+#[derive(Debug)]
+pub(super) struct DistinctHashes;
 
-/// The state of `COUNT(DISTINCT …)` for one group.
-#[derive(Debug, Clone)]
-pub(super) enum Distinct {
-    /// Sorted hashes of the values. With 10,000 values, about one group in 10^11 has a collision.
-    Open(Vec<u64>),
+#[derive(Debug)]
+pub(super) enum Hashes {
+    Open(HashSet<u64>),
     /// The final count.
     Finished(i64),
 }
 
-impl Default for Distinct {
+impl Default for Hashes {
     fn default() -> Self {
-        Distinct::Open(Vec::new())
+        Hashes::Open(HashSet::new())
     }
 }
 
-impl State for Distinct {
-    fn add(&mut self, value: &Value<'_>) -> Result<(), String> {
-        let (Distinct::Open(hashes), hash) = (self, hash(value)) else { return Ok(()) };
-        match hashes.binary_search(&hash) {
-            Ok(_) => Ok(()),
-            Err(_) if hashes.len() == MAX_VALUES => {
-                Err(format!("more than {MAX_VALUES} different values are not counted"))
-            }
-            Err(place) => {
-                hashes.insert(place, hash);
-                Ok(())
-            }
+impl Accumulator for DistinctHashes {
+    type State = Hashes;
+
+    fn add(&self, state: &mut Hashes, row: &[Value<'_>]) -> Result<(), LeftOut> {
+        if let Hashes::Open(hashes) = state {
+            hashes.insert(hash(argument(row)));
         }
+        Ok(())
     }
 
-    fn join(&mut self, other: &Self) {
-        if let (Distinct::Open(hashes), Distinct::Open(others)) = (self, other) {
-            hashes.extend_from_slice(others);
-            hashes.sort_unstable();
-            hashes.dedup();
-            hashes.truncate(MAX_VALUES);
-        }
-    }
-
-    fn value(&self) -> Value<'_> {
-        Value::Integer(match self {
-            Distinct::Open(hashes) => hashes.len() as i64,
-            Distinct::Finished(count) => *count,
+    fn value<'s>(&self, state: &'s Hashes) -> Value<'s> {
+        Value::Integer(match state {
+            Hashes::Open(hashes) => hashes.len() as i64,
+            Hashes::Finished(count) => *count,
         })
     }
 
-    fn finish(&mut self) {
-        if let Distinct::Open(hashes) = self {
-            *self = Distinct::Finished(hashes.len() as i64);
+    fn held_bytes(state: &Hashes) -> usize {
+        match state {
+            Hashes::Open(hashes) => hashes.allocation_size(),
+            Hashes::Finished(_) => 0,
+        }
+    }
+}
+
+impl Stored for DistinctHashes {
+    fn join(&self, state: &mut Hashes, other: &Hashes) {
+        if let (Hashes::Open(hashes), Hashes::Open(others)) = (state, other) {
+            hashes.extend(others);
         }
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
-        match self {
-            Distinct::Open(hashes) if hashes.is_empty() => {}
-            Distinct::Open(hashes) => {
+    fn finish(&self, state: &mut Hashes) {
+        if let Hashes::Open(hashes) = state {
+            *state = Hashes::Finished(hashes.len() as i64);
+        }
+    }
+
+    fn write(&self, state: &Hashes, out: &mut Vec<u8>) {
+        match state {
+            Hashes::Open(hashes) if hashes.is_empty() => {}
+            Hashes::Open(hashes) => {
+                // Release bcdba41e searches the stored hashes by bisection.
+                let mut sorted: Vec<u64> = hashes.iter().copied().collect();
+                sorted.sort_unstable();
                 out.push(1);
-                hashes.iter().for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
+                out.extend(sorted.into_iter().flat_map(u64::to_le_bytes));
             }
-            Distinct::Finished(count) => {
+            Hashes::Finished(count) => {
                 out.push(2);
                 write_signed(out, *count);
             }
         }
     }
 
-    fn read(&self, form: u8, mut stored: &[u8]) -> Option<Self> {
+    fn read(&self, form: u8, mut stored: &[u8]) -> Option<Hashes> {
         match (form, stored.as_chunks()) {
-            (1, (hashes, [])) => {
-                Some(Distinct::Open(hashes.iter().map(|hash| u64::from_le_bytes(*hash)).collect()))
-            }
-            (2, _) => signed(&mut stored).map(Distinct::Finished),
+            (1, (hashes, [])) => Some(Hashes::Open(hashes.iter().copied().map(u64::from_le_bytes).collect())),
+            (2, _) => signed(&mut stored).map(Hashes::Finished),
             _ => None,
-        }
-    }
-
-    fn held_bytes(&self) -> usize {
-        match self {
-            Distinct::Open(hashes) => hashes.capacity() * size_of::<u64>(),
-            Distinct::Finished(_) => 0,
         }
     }
 }
 
 /// Hashes a value. Hashes are stored, so this function must never change.
-fn hash(value: &Value<'_>) -> u64 {
-    match value {
-        Value::Text(text) => xxh3_64_with_seed(text.as_bytes(), 1),
-        _ => match value.as_integer() {
-            Some(number) => xxh3_64_with_seed(&number.to_le_bytes(), 2),
-            None => xxh3_64_with_seed(value.to_json().as_bytes(), 3),
-        },
+pub(super) fn hash(value: &Value<'_>) -> u64 {
+    match (value, value.as_integer()) {
+        (Value::Text(text), _) => xxh3_64_with_seed(text.as_bytes(), 1),
+        (_, Some(number)) => xxh3_64_with_seed(&number.to_le_bytes(), 2),
+        (Value::Decimal(number), _) => {
+            // A DECIMAL has the hash of the FLOAT that it equals, if there is one.
+            match Value::Float(to_float(*number)) {
+                float if float.to_decimal() == Some(*number) => hash(&float),
+                _ => xxh3_64_with_seed(number.normalize().to_string().as_bytes(), 3),
+            }
+        }
+        _ => xxh3_64_with_seed(value.to_json().as_bytes(), 3),
     }
 }

@@ -1,137 +1,169 @@
 //! The `MIN`, `MAX`, `TOPK` and `TOPKDISTINCT` aggregates.
 
-use super::state::{MAX_VALUE_BYTES, State};
+use super::accumulator::{Accumulator, LeftOut, Stored, argument};
+use super::exact_codec;
+use super::ranking::{compare, displaces, ranked};
 use crate::state_codec;
 use crate::value::Value;
+use hstream_query::engine::Dialect;
 
-/// `MAX` or `MIN` of any ordered type. NULL until the first value.
-#[derive(Debug, Clone)]
-pub(super) struct MinMax<const IS_GREATEST: bool>(Value<'static>);
-
-impl<const IS_GREATEST: bool> Default for MinMax<IS_GREATEST> {
-    fn default() -> Self {
-        MinMax(Value::Null)
+fn write_value(out: &mut Vec<u8>, value: &Value<'_>, dialect: Dialect) {
+    if dialect >= Dialect::STANDARD {
+        exact_codec::write(out, value);
+    } else {
+        state_codec::write_as(out, value, dialect);
     }
 }
 
-impl<const IS_GREATEST: bool> State for MinMax<IS_GREATEST> {
-    fn add(&mut self, value: &Value<'_>) -> Result<(), String> {
-        let value = ordered(value)?;
-        let is_next = match &self.0 {
-            Value::Null => true,
-            held if IS_GREATEST => value.order(held)?.is_gt(),
-            held => value.order(held)?.is_lt(),
-        };
-        if is_next {
-            self.0 = value.into_owned();
+/// `MAX` or `MIN` of any ordered type.
+#[derive(Debug)]
+pub(super) struct MinMax<const IS_MAX: bool>(pub(super) Dialect);
+
+/// The extreme value so far. NULL until the first value.
+#[derive(Debug)]
+pub(super) struct Extreme(Value<'static>);
+
+impl Default for Extreme {
+    fn default() -> Self {
+        Extreme(Value::Null)
+    }
+}
+
+impl<const IS_MAX: bool> MinMax<IS_MAX> {
+    #[inline(never)]
+    fn add_any(held: &mut Value<'static>, value: &Value<'_>) -> Result<(), LeftOut> {
+        let value = ranked(value)?;
+        let displaced = displaces(&value, Some(held))?;
+        let is_beyond = || if IS_MAX { compare(&value, held).is_gt() } else { compare(&value, held).is_lt() };
+        if displaced.is_some() || matches!(held, Value::Null) || is_beyond() {
+            *held = value.into_owned();
         }
-        Ok(())
+        displaced.map_or(Ok(()), Err)
+    }
+}
+
+impl<const IS_MAX: bool> Accumulator for MinMax<IS_MAX> {
+    type State = Extreme;
+
+    #[inline]
+    fn add(&self, Extreme(held): &mut Extreme, row: &[Value<'_>]) -> Result<(), LeftOut> {
+        match (&mut *held, argument(row)) {
+            (Value::Integer(held), Value::Integer(new)) => {
+                *held = if IS_MAX { *new.max(held) } else { *new.min(held) };
+                Ok(())
+            }
+            (Value::Float(held), Value::Float(new)) if (if IS_MAX { new <= held } else { new >= held }) => {
+                Ok(())
+            }
+            (_, value) => Self::add_any(held, value),
+        }
     }
 
-    fn join(&mut self, other: &Self) {
+    fn value<'s>(&self, state: &'s Extreme) -> Value<'s> {
+        state.0.borrowed()
+    }
+
+    #[inline]
+    fn held_bytes(state: &Extreme) -> usize {
+        state.0.text_bytes()
+    }
+}
+
+impl<const IS_MAX: bool> Stored for MinMax<IS_MAX> {
+    fn join(&self, state: &mut Extreme, other: &Extreme) {
         if other.0 != Value::Null {
-            // If the types differ, the first group's type wins, as it would within one group.
-            let _ = self.add(&other.0);
+            // A merge has no row under which to report values that are left out.
+            let _ = Self::add_any(&mut state.0, &other.0);
         }
     }
 
-    fn value(&self) -> Value<'_> {
-        self.0.borrowed()
-    }
-
-    fn write(&self, out: &mut Vec<u8>) {
-        if self.0 != Value::Null {
+    fn write(&self, state: &Extreme, out: &mut Vec<u8>) {
+        if state.0 != Value::Null {
             out.push(1);
-            state_codec::write(out, &self.0);
+            write_value(out, &state.0, self.0);
         }
     }
 
-    fn read(&self, form: u8, mut stored: &[u8]) -> Option<Self> {
-        let value = state_codec::read(&mut stored).filter(|_| form == 1)?;
-        Some(MinMax(value.into_owned()))
-    }
-
-    fn held_bytes(&self) -> usize {
-        self.0.text_bytes()
+    fn read(&self, form: u8, mut stored: &[u8]) -> Option<Extreme> {
+        Some(Extreme(exact_codec::read(&mut stored).filter(|_| form == 1)?.into_owned()))
     }
 }
 
 /// `TOPK` and `TOPKDISTINCT`: an array, the greatest value first.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Top {
-    most: usize,
-    is_distinct: bool,
+    pub(super) count: usize,
+    pub(super) is_distinct: bool,
+    pub(super) dialect: Dialect,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TopValues {
     values: Vec<Value<'static>>,
     text_bytes: usize,
 }
 
-impl Top {
-    pub(super) fn new(most: usize, is_distinct: bool) -> Top {
-        Top { most, is_distinct, values: Vec::new(), text_bytes: 0 }
-    }
-}
+impl Accumulator for Top {
+    type State = TopValues;
 
-impl State for Top {
-    fn add(&mut self, value: &Value<'_>) -> Result<(), String> {
-        let value = ordered(value)?;
-        if let Some(first) = self.values.first() {
-            value.order(first)?;
+    fn add(&self, state: &mut TopValues, row: &[Value<'_>]) -> Result<(), LeftOut> {
+        let value = ranked(argument(row))?;
+        let displaced = displaces(&value, state.values.first())?;
+        if displaced.is_some() {
+            *state = TopValues::default();
         }
-        let place = self.values.partition_point(|held| held.order(&value).is_ok_and(|order| order.is_gt()));
-        let is_known = self.values.get(place).is_some_and(|held| held.is(&value) == Ok(true));
-        if place < self.most && !(self.is_distinct && is_known) {
-            self.text_bytes += value.text_bytes();
-            self.values.insert(place, value.into_owned());
-            if self.values.len() > self.most {
-                self.text_bytes -= self.values.pop().map_or(0, |last| last.text_bytes());
+        let TopValues { values, text_bytes } = state;
+        let index = values.partition_point(|held| compare(held, &value).is_gt());
+        let is_equal =
+            |index: &usize| values.get(*index).is_some_and(|held| held.total_order(&value).is_eq());
+        match [index.wrapping_sub(1), index].into_iter().filter(|_| self.is_distinct).find(is_equal) {
+            // Of two equal values, keep the same form in any row order.
+            Some(equal) if equal == index && compare(&values[index], &value).is_lt() => {
+                values[index] = value.into_owned()
             }
+            None if index < self.count => {
+                *text_bytes += value.text_bytes();
+                values.insert(index, value.into_owned());
+                if values.len() > self.count {
+                    *text_bytes -= values.pop().map_or(0, |last| last.text_bytes());
+                }
+            }
+            _ => {}
         }
-        Ok(())
+        displaced.map_or(Ok(()), Err)
     }
 
-    fn join(&mut self, other: &Self) {
-        for value in &other.values {
-            // If the types differ, the first group's type wins.
-            let _ = self.add(value);
-        }
-    }
-
-    fn value(&self) -> Value<'_> {
-        if self.values.is_empty() {
+    fn value<'s>(&self, state: &'s TopValues) -> Value<'s> {
+        if state.values.is_empty() {
             Value::Null
         } else {
-            Value::array(self.values.iter().map(Value::to_json))
+            Value::array(state.values.iter().map(Value::to_json))
         }
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
-        if !self.values.is_empty() {
-            out.push(1);
-            self.values.iter().for_each(|value| state_codec::write(out, value));
-        }
-    }
-
-    fn read(&self, form: u8, mut stored: &[u8]) -> Option<Self> {
-        let mut values = Vec::new();
-        while !stored.is_empty() && form == 1 {
-            values.push(state_codec::read(&mut stored)?.into_owned());
-        }
-        let text_bytes = values.iter().map(Value::text_bytes).sum();
-        (form == 1).then_some(Top { values, text_bytes, ..*self })
-    }
-
-    fn held_bytes(&self) -> usize {
-        self.text_bytes + self.values.capacity() * size_of::<Value<'_>>()
+    fn held_bytes(state: &TopValues) -> usize {
+        state.text_bytes + state.values.capacity() * size_of::<Value<'_>>()
     }
 }
 
-/// Checks that a value is ordered and small enough to store, and normalises it.
-fn ordered<'v>(value: &'v Value<'_>) -> Result<Value<'v>, String> {
-    match value {
-        Value::Json(_) => Err(value.type_error("a value with an order")),
-        _ if value.text_bytes() > MAX_VALUE_BYTES => {
-            Err(format!("a value of {} bytes is too long to be kept", value.text_bytes()))
+impl Stored for Top {
+    fn join(&self, state: &mut TopValues, other: &TopValues) {
+        for value in &other.values {
+            // A merge has no row under which to report values that are left out.
+            let _ = self.add(state, std::slice::from_ref(value));
         }
-        _ => Ok(value.as_integer().map_or_else(|| value.borrowed(), Value::Integer)),
+    }
+
+    fn write(&self, state: &TopValues, out: &mut Vec<u8>) {
+        if !state.values.is_empty() {
+            out.push(1);
+            state.values.iter().for_each(|value| write_value(out, value, self.dialect));
+        }
+    }
+
+    fn read(&self, form: u8, stored: &[u8]) -> Option<TopValues> {
+        let values = exact_codec::read_all(stored).filter(|_| form == 1)?;
+        let text_bytes = values.iter().map(Value::text_bytes).sum();
+        Some(TopValues { values: values.into_iter().map(Value::into_owned).collect(), text_bytes })
     }
 }

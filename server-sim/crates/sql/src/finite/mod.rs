@@ -1,0 +1,122 @@
+//! Runs a `SELECT` over a finite source, such as a view, and returns a snapshot of its result.
+
+mod failures;
+mod groups;
+mod key_set;
+mod output;
+mod request;
+mod snapshot;
+mod sorter;
+
+use crate::plan::Select;
+use crate::value::Value;
+use failures::{Failures, WHERE_FAILED};
+use groups::Groups;
+use hstream_query::engine::{RowSet, SqlError};
+use output::Output;
+use request::Request;
+use std::ops::ControlFlow;
+
+/// Receives a row, and decides whether the scan continues.
+pub(crate) type RowVisitor<'f> = dyn FnMut(&[Value<'_>]) -> ControlFlow<()> + 'f;
+
+/// A finite set of rows with named columns.
+pub(crate) trait Source {
+    fn columns(&self) -> Vec<&str>;
+
+    /// Visits the rows, each with one value per column. A value may be NULL if its column is not `needed`.
+    ///
+    /// `equal` has the constants that columns must equal. The source may use them to skip rows.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    fn scan(
+        &self,
+        needed: &[bool],
+        equal: &[Option<&Value<'static>>],
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError>;
+}
+
+/// The source of a `SELECT` without `FROM`.
+struct OneRow;
+
+impl Source for OneRow {
+    fn columns(&self) -> Vec<&str> {
+        Vec::new()
+    }
+
+    fn scan(
+        &self,
+        _: &[bool],
+        _: &[Option<&Value<'static>>],
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        let _ = each(&[]);
+        Ok(())
+    }
+}
+
+/// Runs a `SELECT`. Without a source, it reads one row that has no columns.
+///
+/// # Errors
+/// A column is unknown, or the result needs more than `max_bytes` of memory. Without a source, also if an expression fails.
+pub(crate) fn run(
+    select: Select,
+    source: Option<&dyn Source>,
+    max_bytes: usize,
+) -> Result<Box<dyn RowSet>, SqlError> {
+    let rows = source.unwrap_or(&OneRow);
+    let request = Request::new(select, &rows.columns())?;
+    let (mut output, mut failures) = (Output::new(&request, max_bytes), Failures::default());
+    match &request.grouping {
+        _ if request.limit == Some(0) => {}
+        None => scan(&request, rows, &mut failures, |row, failures| output.add(row, 0, failures))?,
+        Some(grouping) => {
+            let mut groups = Groups::new(grouping, max_bytes);
+            scan(&request, rows, &mut failures, |row, failures| groups.add(row, failures))?;
+            groups.emit(&mut output, &mut failures)?;
+        }
+    }
+    match failures.first() {
+        Some(why) if source.is_none() => Err(crate::results::refused(why)),
+        _ => Ok(Box::new(output.finish(failures))),
+    }
+}
+
+/// Passes the rows that satisfy `WHERE` to `each`, until it breaks or fails.
+fn scan(
+    request: &Request,
+    source: &dyn Source,
+    failures: &mut Failures,
+    mut each: impl FnMut(&[Value<'_>], &mut Failures) -> Result<ControlFlow<()>, SqlError>,
+) -> Result<(), SqlError> {
+    let (needed, equal) = (&request.needed, request.equal());
+    let mut visit = |equal: &[Option<&Value<'static>>]| {
+        let (mut result, mut has_rows) = (Ok(()), false);
+        source.scan(needed, equal, &mut |row| {
+            has_rows = true;
+            if !failures.holds(request.filter.as_ref(), row, WHERE_FAILED) {
+                return ControlFlow::Continue(());
+            }
+            each(row, failures).unwrap_or_else(|error| {
+                result = Err(error);
+                ControlFlow::Break(())
+            })
+        })?;
+        result.map(|()| has_rows)
+    };
+    if visit(&equal)? || equal.iter().all(Option::is_none) {
+        return Ok(());
+    }
+    // A lookup finds no row if the constant has the wrong type. One row reveals that, and a full scan then counts the failures.
+    let (unrestricted, mut fails) = (vec![None; equal.len()], false);
+    source.scan(needed, &unrestricted, &mut |row| {
+        fails = request.filter.as_ref().is_some_and(|filter| filter.holds(row).is_err());
+        ControlFlow::Break(())
+    })?;
+    if fails { visit(&unrestricted).map(drop) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests;
