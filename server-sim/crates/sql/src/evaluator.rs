@@ -2,6 +2,7 @@
 
 use crate::expression::Expression;
 use crate::value::Value;
+use chrono::{SubsecRound as _, Utc};
 use std::ops::Range;
 
 /// Limits of one chunk. They bound the memory of a step, whatever the width of the query.
@@ -56,6 +57,8 @@ impl<'v> Chunk<'v> {
 pub(crate) struct Evaluator {
     filter: Option<Expression>,
     results: Vec<Expression>,
+    /// The condition and the expressions before `NOW()` was replaced, if any of them calls it.
+    with_now: Option<(Option<Expression>, Vec<Expression>)>,
 }
 
 /// The rows of a chunk for which the condition holds, and the values of the expressions for them.
@@ -92,8 +95,22 @@ pub(crate) struct Failure {
 
 impl Evaluator {
     pub(crate) fn new(filter: Option<Expression>, results: Vec<Expression>) -> Evaluator {
-        let results = results.into_iter().map(Expression::folded).collect();
-        Evaluator { filter: filter.map(Expression::folded), results }
+        let filter = filter.map(Expression::folded);
+        let results: Vec<_> = results.into_iter().map(Expression::folded).collect();
+        let uses_now = filter.iter().chain(&results).any(Expression::uses_now);
+        let with_now = uses_now.then(|| (filter.clone(), results.clone()));
+        let mut evaluator = Evaluator { filter, results, with_now };
+        evaluator.refresh_now();
+        evaluator
+    }
+
+    /// Sets `NOW()` to the current time.
+    pub(crate) fn refresh_now(&mut self) {
+        if let Some((filter, results)) = &self.with_now {
+            let now = Utc::now().trunc_subsecs(6);
+            self.filter = filter.clone().map(|filter| filter.at(now));
+            self.results = results.iter().map(|result| result.clone().at(now)).collect();
+        }
     }
 
     /// The number of rows per chunk for the given number of columns.

@@ -31,6 +31,11 @@ impl Scan {
         }
     }
 
+    /// Sets `NOW()` to the current time.
+    pub(crate) fn refresh_now(&mut self) {
+        self.evaluator.refresh_now();
+    }
+
     /// The columns that the query names.
     pub(crate) fn named(&self) -> &Columns {
         &self.named

@@ -1,7 +1,7 @@
 //! The operator for queries without grouping: a filter and a projection.
 
 use crate::evaluator::Evaluated;
-use crate::parser::Select;
+use crate::plan::Select;
 use crate::record::{self, Columns, Records};
 use crate::results::{NO_ROW, Refusal, Results, write_member};
 use crate::scan::Scan;
@@ -79,6 +79,7 @@ impl Operator for Projection {
     }
 
     fn step(&mut self, batches: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
+        self.scan.refresh_now();
         let mut results = Results::default();
         // Results are about as large as their rows. Untouched capacity uses no physical memory.
         results.reserve(batches.iter().flat_map(|batch| batch.records).map(Bytes::len).sum());

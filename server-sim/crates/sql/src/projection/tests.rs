@@ -4,13 +4,22 @@ use crate::Sql;
 use crate::testing::*;
 use bytes::Bytes;
 use hstream_query::Engine;
-use hstream_query::engine::Statement;
+use hstream_query::engine::{Command, Context, Dialect, Operator, Statement};
 use hstreamdb_proto::api::HStreamRecord;
 use proptest::prelude::*;
 use prost::Message as _;
 
 fn results(text: &str, records: &[Bytes]) -> Vec<String> {
     operator(text).step(&[batch(records)], 0).unwrap().results.iter().map(shown).collect()
+}
+
+/// Plans a query in the first dialect, which accepts calls that can never succeed.
+fn unchecked(text: &str) -> Box<dyn Operator> {
+    let context = Context::new(Dialect::FIRST);
+    match Sql.parse(&format!("{text};"), &context).unwrap() {
+        Command::Statement(Statement::Select { query, .. }) => Sql.plan(&query, &context).unwrap(),
+        other => panic!("{other:?}"),
+    }
 }
 
 #[test]
@@ -152,20 +161,35 @@ fn an_insert_gives_a_record() {
 }
 
 #[test]
-fn what_does_not_run_yet_is_refused() {
-    for (text, part) in [
-        ("SELECT COUNT(*) FROM s JOIN t USING (a) WITHIN (INTERVAL 1 DAY) GROUP BY b", "joins"),
-        ("SELECT * FROM s JOIN t ON s.a = t.a WITHIN (INTERVAL 1 DAY)", "joins"),
-    ] {
-        let Statement::Select { query, .. } = Sql.read(&format!("{text} EMIT CHANGES;")).unwrap() else {
-            panic!("{text}")
-        };
-        let expected = format!(
-            "Codegen exception: queries with {part} do not run yet: a query can read only one stream"
-        );
-        assert_eq!(Sql.begin(&query).err().unwrap().to_string(), expected);
-        assert_eq!(Sql.explain(&query).unwrap_err().to_string(), expected);
-    }
+fn decimals_and_unsigned_ids_keep_their_digits() {
+    let json = br#"{"id": 18446744073709551615, "o": {"id": 9223372036854775808}, "price": {"$numberDecimal": "12.50"}}"#;
+    let records = [record(RAW, "k", json)];
+    assert_eq!(
+        results("SELECT * FROM s", &records),
+        [
+            r#"k {"id":{"$numberDecimal":"18446744073709551615"},"o":{"id":{"$numberDecimal":"9223372036854775808"}},"price":{"$numberDecimal":"12.50"}}"#
+        ]
+    );
+    assert_eq!(
+        results("SELECT price * 4 AS total, o->>'id' AS id FROM s WHERE id > 18446744073709551614", &records),
+        [r#"k {"id":"9223372036854775808","total":{"$numberDecimal":"50.00"}}"#]
+    );
+}
+
+#[test]
+fn now_is_constant_within_a_step_and_random_is_not() {
+    let mut operator = operator("SELECT NOW() AS at, RANDOM() AS r FROM s");
+    let records = vec![object("{}"); 2];
+    let mut step = || {
+        let step = operator.step(&[batch(&records)], 0).unwrap();
+        let split =
+            |result| values(result).trim().split_once(' ').map(|(at, r)| (at.parse().unwrap(), r.to_owned()));
+        step.results.iter().filter_map(split).collect::<Vec<(chrono::DateTime<chrono::Utc>, String)>>()
+    };
+    let first = step();
+    assert!(first[0].0 == first[1].0 && first[0].1 != first[1].1, "{first:?}");
+    let before = chrono::Utc::now().timestamp_micros();
+    assert!(step()[0].0.timestamp_micros() >= before);
 }
 
 #[test]
@@ -173,7 +197,7 @@ fn the_deepest_expression_fits_a_small_stack() {
     for (open, close) in [("(1 + ", ")"), ("NOT ", ""), ("TRIM(", ")"), ("1 = ", "")] {
         let text = format!("SELECT a FROM s WHERE {}a{}", open.repeat(49), close.repeat(49));
         let run = move || {
-            let mut operator = operator(&text);
+            let mut operator = unchecked(&text);
             let step = operator.step(&[batch(&[object(r#"{"a": 1}"#), object(r#"{"a": true}"#)])], 0);
             step.unwrap().results.len()
         };
@@ -243,7 +267,7 @@ proptest! {
             .collect();
         let text = format!("SELECT a, {first} AS x, {second} AS y FROM s WHERE {filter} OR a IS NOT NULL");
         let run = |sizes: &mut dyn Iterator<Item = usize>| {
-            let (mut operator, mut rest, mut results, mut failed) = (operator(&text), records.as_slice(), Vec::new(), 0);
+            let (mut operator, mut rest, mut results, mut failed) = (unchecked(&text), records.as_slice(), Vec::new(), 0);
             while !rest.is_empty() {
                 let (now, later) = rest.split_at(sizes.next().unwrap_or(1).min(rest.len()));
                 rest = later;

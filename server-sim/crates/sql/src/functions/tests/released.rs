@@ -1,13 +1,9 @@
-//! Tests of the scalar functions, including edge cases and size limits.
+//! The functions and operators of the first dialect, and the size limits of results.
 
-use super::*;
-use crate::parser::constant;
+use super::value;
+use crate::expression::function::{MAX_BYTES, TOO_LONG};
+use crate::functions::{ARRAY, BY_NAME};
 use crate::value::Value;
-
-fn value(text: &str) -> String {
-    let expression = constant(text).unwrap();
-    expression.evaluate(&[]).map_or_else(|error| format!("error: {error}"), |value| value.to_json())
-}
 
 #[test]
 fn functions_do_what_the_reference_says() {
@@ -123,8 +119,8 @@ fn operators_and_casts_do_what_the_reference_says() {
         ("{1, 2, 3}[1]", "2"),
         ("{1, 2, 3}[7]", "null"),
         ("{1, 2, 3}[1:]", "[2,3]"),
-        ("{1, 2, 3}[:1]", "[1]"),
-        ("{1, 2, 3}[1:2]", "[2]"),
+        ("{1, 2, 3}[:1]", "[1,2]"),
+        ("{1, 2, 3}[1:2]", "[2,3]"),
         ("{1, 2, 3}[2:1]", "[]"),
         (r#"'{"a": {"b": [7, 8]}}' :: JSONB -> 'a'"#, r#"{"b":[7,8]}"#),
         (r#"('{"a": 7}' :: JSONB)->'a' + 1"#, "8"),
@@ -161,11 +157,20 @@ fn operators_and_casts_do_what_the_reference_says() {
 fn results_are_not_far_larger_than_their_arguments() {
     let elements = Value::array(vec!["1"; 4000]);
     let separator = Value::text("x".repeat(2000));
-    let join = named("array_join").unwrap();
-    assert_eq!((join.run)(&[elements, separator]), Err(TOO_LONG.into()));
+    let join = BY_NAME["ARRAY_JOIN"];
+    assert_eq!(join.run(&[elements, separator]), Err(TOO_LONG.into()));
     let long = Value::text("x".repeat(MAX_BYTES / 2));
-    assert_eq!((ARRAY.run)(&[long.clone(), long.clone(), long]), Err(TOO_LONG.into()));
+    assert_eq!(ARRAY.run(&[long.clone(), long.clone(), long]), Err(TOO_LONG.into()));
     // Each level escapes the quotes of the level inside it.
     let quoted = format!("{}'\"'{}", "TO_STR(SPLIT('@', ".repeat(40), "))".repeat(40));
-    assert_eq!(value(&quoted), format!("error: {TOO_LONG}"));
+    assert!(value(&quoted).ends_with(TOO_LONG));
+    for text in [
+        "REPEAT('ab', 9223372036854775807)",
+        "LPAD('a', 9223372036854775807)",
+        "REPLACE(REPEAT('a', 100000), 'a', REPEAT('b', 100000))",
+        r"REGEXP_REPLACE(REPEAT('a', 100000), '.*', REPEAT('\&', 100000))",
+        "GENERATE_SERIES(1, 9223372036854775807)",
+    ] {
+        assert!(value(text).ends_with(TOO_LONG), "{text}");
+    }
 }

@@ -1,0 +1,299 @@
+//! Encodes values and JSON text as the fields of a Struct.
+
+use super::wire::{nested, text};
+use crate::number::MAX_EXACT;
+use crate::value::Value;
+use hstreamdb_proto::structure::MAX_DEPTH;
+use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use std::fmt;
+
+/// Writes one field of a Struct. Numbers and non-JSON types get a type label.
+///
+/// # Errors
+/// The value is nested too deep.
+pub(crate) fn write_member(
+    out: &mut Vec<u8>,
+    name: &str,
+    value: &Value<'_>,
+) -> Result<(), serde_json::Error> {
+    nested(out, 1, |out| {
+        text(out, 1, name);
+        nested(out, 2, |out| match value {
+            Value::Json(json) => parse(out, json),
+            Value::Bytes(_) => parse(out, &value.to_json()),
+            scalar => {
+                write_scalar(out, scalar);
+                Ok(())
+            }
+        })
+    })
+}
+
+fn parse(out: &mut Vec<u8>, json: &str) -> Result<(), serde_json::Error> {
+    Tree { out, depth: 0, form: Form::Stored }.deserialize(&mut serde_json::Deserializer::from_str(json))
+}
+
+fn write_scalar(out: &mut Vec<u8>, value: &Value<'_>) {
+    match value {
+        Value::Boolean(value) => out.extend_from_slice(&[4 << 3, u8::from(*value)]),
+        Value::Text(value) => text(out, 3, value),
+        Value::Integer(value) => write_integer(out, *value),
+        _ => match value.label() {
+            Some(label) => nested(out, 5, |out| {
+                nested(out, 1, |out| {
+                    text(out, 1, label);
+                    nested(out, 2, |out| nested(out, 3, |out| write_number(out, value)));
+                });
+            }),
+            None => out.extend_from_slice(&[1 << 3, 0]),
+        },
+    }
+}
+
+/// Fast path for `{"$numberLong": "7"}`, the most common value in results.
+fn write_integer(out: &mut Vec<u8>, value: i64) {
+    let mut digits = itoa::Buffer::new();
+    let digits = digits.format(value).as_bytes();
+    let mut front = *b"\x2a\x13\x0a\x11\x0a\x0b$numberLong\x12\x02\x1a\x00";
+    // Patch the lengths of the Struct, its entry, the entry's value and its string. All of them end with the digits.
+    for offset in [1, 3, 18, 20] {
+        front[offset] += digits.len() as u8;
+    }
+    out.extend_from_slice(&front);
+    out.extend_from_slice(digits);
+}
+
+fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
+    // Writing into memory does not fail.
+    let _ = match (value.as_integer(), value) {
+        (Some(integer), Value::Float(_)) => serde_json::to_writer(out, &integer),
+        (None, Value::Float(value)) => serde_json::to_writer(out, value),
+        (_, other) => {
+            out.extend_from_slice(other.to_text().as_bytes());
+            Ok(())
+        }
+    };
+}
+
+/// Encodes the fields of a JSON object, which need not be canonical.
+///
+/// # Errors
+/// The text is not a JSON object, or is nested too deeply. Nothing is written in that case.
+pub(crate) fn write_object_of_text(out: &mut Vec<u8>, json: &[u8]) -> Result<(), serde_json::Error> {
+    write_members(out, json, Form::Stored)
+}
+
+/// Encodes only the wanted fields of a JSON object. The output is for in-process use and must not be stored.
+///
+/// # Errors
+/// As [`write_object_of_text`].
+pub(crate) fn write_wanted(
+    out: &mut Vec<u8>,
+    json: &[u8],
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> Result<(), serde_json::Error> {
+    write_members(out, json, Form::Read { is_wanted })
+}
+
+fn write_members(out: &mut Vec<u8>, json: &[u8], form: Form<'_>) -> Result<(), serde_json::Error> {
+    let start = out.len();
+    let members = Fields { out, depth: 0, form };
+    // Validating the whole text as UTF-8 once is faster than validating each string.
+    let written = match std::str::from_utf8(json) {
+        Ok(json) => members.of_whole(serde_json::Deserializer::from_str(json)),
+        Err(_) => members.of_whole(serde_json::Deserializer::from_slice(json)),
+    };
+    if written.is_err() {
+        out.truncate(start);
+    }
+    written
+}
+
+/// How JSON is written.
+#[derive(Clone, Copy)]
+enum Form<'a> {
+    /// Numbers have type labels.
+    Stored,
+    /// For in-process use. Numbers have no label unless they would lose precision, because labels are expensive.
+    Read {
+        /// Selects the top-level fields to write.
+        is_wanted: &'a dyn Fn(&str) -> bool,
+    },
+}
+
+impl Form<'_> {
+    fn write(self, out: &mut Vec<u8>, value: &Value<'_>) {
+        let number = match (self, value) {
+            (Form::Read { .. }, Value::Integer(value)) if value.unsigned_abs() <= MAX_EXACT => *value as f64,
+            (Form::Read { .. }, Value::Float(value)) => *value,
+            _ => return write_scalar(out, value),
+        };
+        out.push(2 << 3 | 1);
+        out.extend_from_slice(&number.to_le_bytes());
+    }
+}
+
+/// Writes JSON as the content of a `google.protobuf.Value`.
+struct Tree<'a> {
+    out: &'a mut Vec<u8>,
+    depth: usize,
+    form: Form<'a>,
+}
+
+impl<'de> DeserializeSeed<'de> for Tree<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Tree<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_unit<E>(self) -> Result<(), E> {
+        self.form.write(self.out, &Value::Null);
+        Ok(())
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<(), E> {
+        self.form.write(self.out, &Value::Boolean(value));
+        Ok(())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<(), E> {
+        self.form.write(self.out, &Value::Integer(value));
+        Ok(())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<(), E> {
+        self.form.write(self.out, &Value::of_unsigned(value));
+        Ok(())
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<(), E> {
+        self.form.write(self.out, &Value::of_number(value));
+        Ok(())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<(), E> {
+        self.form.write(self.out, &Value::text(value));
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
+        let (depth, form) = (deeper(self.depth)?, self.form);
+        nested(self.out, 6, |out| {
+            while nested(out, 1, |out| elements.next_element_seed(Tree { out, depth, form }))?.is_some() {}
+            // Remove the empty element that was opened after the last one.
+            out.truncate(out.len() - 2);
+            Ok(())
+        })
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<(), A::Error> {
+        let (depth, form) = (deeper(self.depth)?, self.form);
+        nested(self.out, 5, |out| Fields { out, depth, form }.visit_map(members))
+    }
+}
+
+/// Writes a JSON object as the content of a `google.protobuf.Struct`.
+struct Fields<'a> {
+    out: &'a mut Vec<u8>,
+    depth: usize,
+    form: Form<'a>,
+}
+
+impl Fields<'_> {
+    /// Encodes an object and rejects trailing input.
+    fn of_whole<'de>(
+        self,
+        mut json: serde_json::Deserializer<impl serde_json::de::Read<'de>>,
+    ) -> Result<(), serde_json::Error> {
+        self.deserialize(&mut json)?;
+        json.end()
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Fields<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
+        let Fields { out, depth, form } = self;
+        let is_wanted = match form {
+            Form::Read { is_wanted } if depth == 0 => is_wanted,
+            _ => &|_: &str| true,
+        };
+        loop {
+            let start = out.len();
+            let is_there = nested(out, 1, |out| match members.next_key_seed(Name { out, is_wanted })? {
+                Some(true) => nested(out, 2, |out| members.next_value_seed(Tree { out, depth, form }))
+                    .map(|()| Some(true)),
+                Some(false) => members.next_value::<IgnoredAny>().map(|_| Some(false)),
+                None => Ok(None),
+            });
+            match is_there? {
+                Some(true) => {}
+                Some(false) => out.truncate(start),
+                None => {
+                    out.truncate(start);
+                    return Ok(());
+                }
+            }
+        }
+    }
+}
+
+/// Writes a field name if it is wanted, and returns whether it is.
+struct Name<'a> {
+    out: &'a mut Vec<u8>,
+    is_wanted: &'a dyn Fn(&str) -> bool,
+}
+
+impl<'de> DeserializeSeed<'de> for Name<'_> {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<bool, D::Error> {
+        json.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for Name<'_> {
+    type Value = bool;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a name")
+    }
+
+    fn visit_str<E>(self, name: &str) -> Result<bool, E> {
+        let is_wanted = (self.is_wanted)(name);
+        if is_wanted {
+            text(self.out, 1, name);
+        }
+        Ok(is_wanted)
+    }
+}
+
+/// Increments the depth, up to the limit that clients can read.
+fn deeper<E: serde::de::Error>(depth: usize) -> Result<usize, E> {
+    match depth + 1 {
+        depth @ ..MAX_DEPTH => Ok(depth),
+        _ => Err(E::custom(format_args!("nested deeper than {MAX_DEPTH} levels"))),
+    }
+}

@@ -1,0 +1,11 @@
+//! Reads and writes the wire format of `google.protobuf.Struct` directly, without building the message.
+
+mod decode;
+mod encode;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub(crate) use decode::read;
+pub(crate) use encode::{write_member, write_object_of_text, write_wanted};
+pub(crate) use wire::{Field, entries, field, member, members, nested, sized, text, varint, write_varint};

@@ -1,0 +1,95 @@
+//! The types of values, and sets of types.
+
+/// The type of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Type {
+    Null,
+    Boolean,
+    Integer,
+    Float,
+    Decimal,
+    Text,
+    /// Objects and arrays.
+    Json,
+    Bytes,
+    Date,
+    Time,
+    Timestamp,
+    Interval,
+}
+
+impl Type {
+    /// Its name in SQL.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Type::Null => "NULL",
+            Type::Boolean => "BOOLEAN",
+            Type::Integer => "INTEGER",
+            Type::Float => "FLOAT",
+            Type::Decimal => "DECIMAL",
+            Type::Text => "STRING",
+            Type::Json => "JSONB",
+            Type::Bytes => "BYTEA",
+            Type::Date => "DATE",
+            Type::Time => "TIME",
+            Type::Timestamp => "TIMESTAMP",
+            Type::Interval => "INTERVAL",
+        }
+    }
+}
+
+/// The types that an expression can have. Every expression can also be NULL.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Types(u16);
+
+impl Types {
+    /// Every type but NULL.
+    pub(crate) const LIST: [Type; 11] = [
+        Type::Boolean,
+        Type::Integer,
+        Type::Float,
+        Type::Decimal,
+        Type::Text,
+        Type::Json,
+        Type::Bytes,
+        Type::Date,
+        Type::Time,
+        Type::Timestamp,
+        Type::Interval,
+    ];
+    pub(crate) const ANY: Types = Types((2 << Types::LIST.len()) - 1);
+    /// The types of an expression that is always NULL.
+    pub(crate) const NULL: Types = Types::of(Type::Null);
+    pub(crate) const NUMBER: Types =
+        Types::of(Type::Integer).or(Types::of(Type::Float)).or(Types::of(Type::Decimal));
+
+    pub(crate) const fn of(kind: Type) -> Types {
+        Types(1 << kind as u16 | 1 << Type::Null as u16)
+    }
+
+    pub(crate) const fn or(self, other: Types) -> Types {
+        Types(self.0 | other.0)
+    }
+
+    pub(crate) fn may_be(self, kind: Type) -> bool {
+        self.0 & 1 << kind as u16 != 0
+    }
+
+    /// The types in the set, without NULL.
+    pub(crate) fn iter(self) -> impl Iterator<Item = Type> {
+        Types::LIST.into_iter().filter(move |kind| self.may_be(*kind))
+    }
+
+    /// The set in words, such as `a number or STRING`.
+    pub(crate) fn names(self) -> String {
+        let is_number = self.or(Types::NUMBER) == self;
+        let others = self.iter().filter(|kind| !(is_number && Types::NUMBER.may_be(*kind))).map(Type::name);
+        let names: Vec<&str> = is_number.then_some("a number").into_iter().chain(others).collect();
+        match names.split_last() {
+            _ if self == Types::ANY => "any value".to_owned(),
+            None => "NULL".to_owned(),
+            Some((only, [])) => (*only).to_owned(),
+            Some((last, others)) => format!("{} or {last}", others.join(", ")),
+        }
+    }
+}
