@@ -4,9 +4,10 @@ use crate::{
     catalog::{RECORD_ID, Stream},
     json,
     key_value::{self, KeyValueDetector},
+    label::KeyLabel,
     schema::ColumnKind,
 };
-use std::collections::HashMap;
+use std::{borrow::Cow, collections::HashMap};
 
 /// The columns that a stream writes to, and their values in the current record.
 #[derive(Debug, Default)]
@@ -19,6 +20,8 @@ pub struct Columns {
     unwraps: bool,
     /// Declared fields whose column is created with the first record that has them.
     later: Vec<(String, ColumnKind)>,
+    /// The key columns whose stored values have a type label.
+    key_labels: Vec<(usize, KeyLabel)>,
 }
 
 impl Columns {
@@ -114,6 +117,18 @@ impl Columns {
     pub fn value<'a>(&self, record: &'a str, column: usize) -> Option<&'a str> {
         let (start, end) = (*self.values.get(column)?)?;
         record.get(start..end)
+    }
+
+    /// Registers a stored value of a key column. If it has a type label, new values get that label.
+    pub fn match_key(&mut self, column: usize, stored: &str) {
+        self.key_labels.extend(KeyLabel::of(stored).map(|label| (column, label)));
+    }
+
+    /// Like [`Columns::value`], but in the form in which the column stores its values.
+    pub fn stored_value<'a>(&self, record: &'a str, column: usize) -> Option<Cow<'a, str>> {
+        let value = self.value(record, column)?;
+        let label = self.key_labels.iter().find(|(labelled, _)| *labelled == column);
+        Some(label.and_then(|(_, label)| label.apply(value)).map_or(Cow::Borrowed(value), Cow::Owned))
     }
 }
 

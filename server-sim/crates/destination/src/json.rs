@@ -2,6 +2,7 @@
 //!
 //! Numbers keep their original text, because a conversion to doubles would lose digits.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{
     Deserialize, Deserializer as _,
     de::{MapAccess, Visitor},
@@ -50,6 +51,11 @@ pub fn text<'a>(string: &'a str, replaced: &mut u64) -> Cow<'a, str> {
     Cow::Owned(serde_json::from_str(&string).unwrap_or_else(|_| string.into_owned()))
 }
 
+/// Decodes a quoted Base64 string. Returns `None` for any other value.
+pub fn bytes(json: &str) -> Option<Vec<u8>> {
+    BASE64_STANDARD.decode(json.starts_with('"').then(|| text(json, &mut 0))?.as_bytes()).ok()
+}
+
 /// Replaces NUL and unpaired surrogates, which text columns cannot hold, with U+FFFD. Adds their
 /// number to `replaced`.
 pub fn storable<'a>(json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
@@ -81,8 +87,8 @@ pub fn storable<'a>(json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
     Cow::Owned(result)
 }
 
-/// Unwraps a number such as `{"$numberLong": "1"}`, which MongoDB and the upstream server's SQL
-/// write. Returns any other value unchanged.
+/// Unwraps a number of MongoDB's extended JSON, such as `{"$numberInt": "1"}`. Returns any other
+/// value unchanged.
 pub fn plain(value: &str) -> &str {
     const NUMBERS: [&str; 4] = ["$numberInt", "$numberLong", "$numberDouble", "$numberDecimal"];
     let is_marked = value.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with("\"$number"));

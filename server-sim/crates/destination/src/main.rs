@@ -13,6 +13,7 @@ mod failure;
 mod json;
 mod json_lines;
 mod key_value;
+mod label;
 mod message;
 mod name;
 mod permissions;

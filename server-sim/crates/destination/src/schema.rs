@@ -12,11 +12,19 @@ pub enum ColumnKind {
     Integer,
     /// Numbers of arbitrary precision.
     Number,
+    /// Double-precision numbers.
+    Float,
     /// A timestamp with a time zone.
     Timestamp,
     /// A timestamp without a time zone.
     LocalTimestamp,
     Date,
+    /// A time of day without a time zone.
+    Time,
+    /// An ISO 8601 duration.
+    Interval,
+    /// Bytes, which arrive as Base64.
+    Bytes,
     /// Objects and arrays.
     Json,
 }
@@ -29,10 +37,10 @@ impl ColumnKind {
 
     /// Returns a type that holds the values of both.
     fn with(self, other: ColumnKind) -> ColumnKind {
-        use ColumnKind::{Integer, Number, Text};
+        use ColumnKind::{Float, Integer, Number, Text};
         match (self, other) {
             _ if self == other => self,
-            (Integer, Number) | (Number, Integer) => Number,
+            (Integer | Number | Float, Integer | Number | Float) => Number,
             _ => Text,
         }
     }
@@ -67,6 +75,9 @@ fn named(name: &str, schema: &Value) -> Option<ColumnKind> {
         "null" => return None,
         "boolean" => ColumnKind::Boolean,
         "object" | "array" => ColumnKind::Json,
+        "number" if text("hstream_type") == "float" => ColumnKind::Float,
+        "string" if text("hstream_type") == "interval" => ColumnKind::Interval,
+        "string" if text("hstream_type") == "bytea" => ColumnKind::Bytes,
         "integer" | "number" => match text("airbyte_type") {
             "integer" => ColumnKind::Integer,
             "big_integer" | "big_number" => ColumnKind::Number,
@@ -77,6 +88,7 @@ fn named(name: &str, schema: &Value) -> Option<ColumnKind> {
             ("date-time", "timestamp_without_timezone") => ColumnKind::LocalTimestamp,
             ("date-time", _) => ColumnKind::Timestamp,
             ("date", _) => ColumnKind::Date,
+            ("time", "time_without_timezone") => ColumnKind::Time,
             _ => ColumnKind::Text,
         },
         _ => ColumnKind::Text,

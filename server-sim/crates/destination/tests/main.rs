@@ -5,5 +5,6 @@ mod files;
 mod kills;
 mod modes;
 mod rejected;
+mod sql_types;
 mod support;
 mod tables;

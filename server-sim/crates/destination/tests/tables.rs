@@ -8,7 +8,7 @@ fn logged(outcome: &Outcome) -> Vec<&str> {
     outcome.messages.iter().filter_map(|message| message["log"]["message"].as_str()).collect()
 }
 
-fn types(postgres: &Postgres, table: &str) -> Vec<String> {
+pub fn types(postgres: &Postgres, table: &str) -> Vec<String> {
     let sql = format!(
         "SELECT attname || ' ' || format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = '{table}'::regclass AND attnum > 0 ORDER BY attname COLLATE \"C\""
     );

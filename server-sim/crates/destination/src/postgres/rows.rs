@@ -1,7 +1,7 @@
 //! Encodes values in the text format of COPY, which the server parses by column type.
 
-use crate::json;
-use std::borrow::Cow;
+use crate::{json, label, schema::ColumnKind};
+use std::{borrow::Cow, io::Write as _};
 
 /// The category of a column's type, which determines the encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +16,10 @@ pub enum ColumnType {
     Boolean,
     /// Dates and times.
     Time,
+    /// `interval` and `double precision`. The server validates the value's text.
+    Scalar,
+    /// `bytea` for a field that is declared as Base64.
+    Bytes,
     /// Any other type. The value's text is passed as it is.
     Other,
 }
@@ -30,9 +34,11 @@ pub enum ConversionError {
 }
 
 impl ColumnType {
-    /// Categorises a type name as `format_type` returns it.
-    pub fn of(sql: &str) -> ColumnType {
+    /// Categorises a type name as `format_type` returns it, for a field of the given kind.
+    pub fn of(sql: &str, kind: ColumnKind) -> ColumnType {
         match sql {
+            "bytea" if kind == ColumnKind::Bytes => ColumnType::Bytes,
+            "interval" | "double precision" => ColumnType::Scalar,
             "json" | "jsonb" => ColumnType::Json,
             "bigint" => ColumnType::Bigint,
             "integer" | "smallint" => ColumnType::Integer,
@@ -58,6 +64,16 @@ impl ColumnType {
         };
         if self == ColumnType::Json {
             escape(row, &json::storable(value, replaced));
+            return Ok(());
+        }
+        // A server of an earlier release sends type labels, which only text columns can hold.
+        let plain = if self == ColumnType::Other { None } else { label::string_of(value) };
+        let value = plain.as_deref().unwrap_or(value);
+        if self == ColumnType::Bytes {
+            let bytes = json::bytes(value).ok_or(ConversionError::Type)?;
+            row.extend_from_slice(br"\\x");
+            // Writing to a Vec cannot fail.
+            let _ = bytes.iter().try_for_each(|byte| write!(row, "{byte:02x}"));
             return Ok(());
         }
         let first = value.as_bytes().first().copied().unwrap_or_default();
@@ -111,7 +127,9 @@ mod tests {
     fn values_by_the_type_of_their_column() {
         let push = |sql: &str, value: &str| {
             let mut row = Vec::new();
-            ColumnType::of(sql).push(&mut row, Some(value), &mut 0).map(|()| String::from_utf8(row).unwrap())
+            ColumnType::of(sql, ColumnKind::Text)
+                .push(&mut row, Some(value), &mut 0)
+                .map(|()| String::from_utf8(row).unwrap())
         };
         let row = |text: &str| Ok(text.to_owned());
         assert_eq!(push("text", r#""a\tb\\N\n""#), row(r"a\tb\\N\n"));

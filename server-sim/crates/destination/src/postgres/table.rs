@@ -127,7 +127,24 @@ impl Table {
             }
         }
         table.grow(client, &fields)?;
+        table.match_keys(client)?;
         Ok(table)
+    }
+
+    /// Reads one stored value of each key column that can hold type labels.
+    fn match_keys(&mut self, client: &mut Client) -> Result<()> {
+        let Identity::Key { columns, .. } = &self.identity else { return Ok(()) };
+        let doing = format!("look at the keys of the table {}", self.sql);
+        for column in columns {
+            if matches!(self.types[*column].1, ColumnType::Json | ColumnType::Other) {
+                let name = quoted(&self.columns.names()[*column]);
+                let sql = format!("SELECT {name}::text FROM {} WHERE {name} IS NOT NULL LIMIT 1", self.sql);
+                if let Some(row) = client.query_opt(&sql, &[]).reason(&doing)? {
+                    self.columns.match_key(*column, row.try_get(0).reason(&doing)?);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Maps fields to columns, and adds the missing ones.
@@ -148,7 +165,7 @@ impl Table {
                 added.push(format!("ADD COLUMN IF NOT EXISTS {} {sql}{collation}", quoted(&name)));
                 sql.to_owned()
             });
-            self.types.push((sql.clone(), ColumnType::of(sql)));
+            self.types.push((sql.clone(), ColumnType::of(sql, *kind)));
             self.columns.add(field, name);
         }
         if !added.is_empty() {
@@ -258,8 +275,10 @@ impl Table {
             if column > 0 {
                 self.rows.push(b'\t');
             }
-            let value = self.columns.value(record, column);
-            of_type.push(&mut self.rows, value, &mut self.replaced).map_err(|misfit| (column, misfit))?;
+            let value = self.columns.stored_value(record, column);
+            of_type
+                .push(&mut self.rows, value.as_deref(), &mut self.replaced)
+                .map_err(|misfit| (column, misfit))?;
         }
         if matches!(self.identity, Identity::Key { .. }) {
             // Writing to a Vec cannot fail.
@@ -539,7 +558,11 @@ fn sql_type(kind: ColumnKind) -> &'static str {
         ColumnKind::Number => "numeric",
         ColumnKind::Timestamp => "timestamp with time zone",
         ColumnKind::LocalTimestamp => "timestamp without time zone",
+        ColumnKind::Float => "double precision",
         ColumnKind::Date => "date",
+        ColumnKind::Time => "time without time zone",
+        ColumnKind::Interval => "interval",
+        ColumnKind::Bytes => "bytea",
         ColumnKind::Json => "jsonb",
     }
 }

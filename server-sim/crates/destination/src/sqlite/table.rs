@@ -12,7 +12,7 @@ use crate::{
     rejected::{Refused, RejectionPolicy},
     schema::ColumnKind,
 };
-use rusqlite::{Connection, ErrorCode, Statement};
+use rusqlite::{Connection, ErrorCode, OptionalExtension as _, Statement, types::Value};
 
 /// SQLite does not limit names. This limit keeps statements short.
 const MAX_NAME: usize = 255;
@@ -75,7 +75,26 @@ impl<'a> Table<'a> {
             }
         }
         table.grow(&fields)?;
+        if matches!(table.mode, Mode::Latest { .. }) {
+            table.match_keys()?;
+        }
         Ok(table)
+    }
+
+    /// Reads one stored value of each key column, which may have a type label.
+    fn match_keys(&mut self) -> Result<()> {
+        let table = quoted(&self.name);
+        for column in &self.unique {
+            let name = quoted(&self.columns.names()[*column]);
+            let sql = format!("SELECT {name} FROM {table} WHERE {name} IS NOT NULL LIMIT 1");
+            let stored = self.connection.query_row(&sql, (), |row| row.get(0)).optional();
+            if let Some(Value::Text(stored)) =
+                stored.reason(&format!("look at the keys of the table {table}"))?
+            {
+                self.columns.match_key(*column, &stored);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the table's name in the database.
@@ -108,7 +127,7 @@ impl<'a> Table<'a> {
                     declared
                 }
             };
-            self.affinities.push(Affinity::of(&declared));
+            self.affinities.push(Affinity::of(&declared, *kind));
             self.columns.add(field, name);
         }
         let unique = match &self.mode {
@@ -260,7 +279,8 @@ impl<'a> Table<'a> {
             }
         };
         for (column, affinity) in self.affinities.iter().enumerate() {
-            let Some(value) = affinity.value(self.columns.value(record, column), &mut self.replaced) else {
+            let json = self.columns.stored_value(record, column);
+            let Some(value) = affinity.value(json.as_deref(), &mut self.replaced) else {
                 return Ok(Some(column));
             };
             statement.raw_bind_parameter(column + 1, value).map_err(|error| reason(&error, &doing()))?;
@@ -334,7 +354,9 @@ fn declared(kind: ColumnKind) -> &'static str {
     match kind {
         ColumnKind::Integer => "INTEGER",
         ColumnKind::Number => "NUMERIC",
+        ColumnKind::Float => "REAL",
         ColumnKind::Boolean => "BOOLEAN",
+        ColumnKind::Bytes => "BLOB",
         _ => "TEXT",
     }
 }

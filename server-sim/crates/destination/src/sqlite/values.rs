@@ -4,7 +4,7 @@
 //! text that looks like a number, and keeps only the precision of a double. Such a column therefore
 //! gets only values that round-trip. For any other value, the table first makes the column untyped.
 
-use crate::json;
+use crate::{json, schema::ColumnKind};
 use rusqlite::types::Value;
 
 /// The conversion that a column applies to values. See "type affinity" in the SQLite manual.
@@ -17,17 +17,21 @@ pub enum Affinity {
     Text,
     /// Values are stored unchanged.
     None,
+    /// A BLOB column for a field that is declared as Base64. Other values are stored unchanged.
+    Bytes,
 }
 
 impl Affinity {
-    /// Returns the affinity of a declared type.
-    pub fn of(declared: &str) -> Affinity {
+    /// Returns the affinity of a declared type, for a field of the given kind.
+    pub fn of(declared: &str, kind: ColumnKind) -> Affinity {
         let declared = declared.to_ascii_uppercase();
         let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(part));
         if has(&["INT"]) {
             Affinity::Numeric
         } else if has(&["CHAR", "CLOB", "TEXT"]) {
             Affinity::Text
+        } else if has(&["BLOB"]) && kind == ColumnKind::Bytes {
+            Affinity::Bytes
         } else if declared.is_empty() || has(&["BLOB"]) {
             Affinity::None
         } else if has(&["REAL", "FLOA", "DOUB"]) {
@@ -41,6 +45,11 @@ impl Affinity {
     /// characters that text columns cannot hold.
     pub fn value(self, json: Option<&str>, replaced: &mut u64) -> Option<Value> {
         let Some(json) = json else { return Some(Value::Null) };
+        if self == Affinity::Bytes
+            && let Some(bytes) = json::bytes(json)
+        {
+            return Some(Value::Blob(bytes));
+        }
         let typed = matches!(self, Affinity::Numeric | Affinity::Real);
         match json.as_bytes().first() {
             Some(b'"') => {
@@ -72,7 +81,8 @@ mod tests {
     #[test]
     fn a_column_takes_what_it_gives_back() {
         let text = |text: &str| Some(Value::Text(text.to_owned()));
-        let value = |declared: &str, json: &str| Affinity::of(declared).value(Some(json), &mut 0);
+        let value =
+            |declared: &str, json: &str| Affinity::of(declared, ColumnKind::Text).value(Some(json), &mut 0);
         assert_eq!(value("INTEGER", "9223372036854775807"), Some(Value::Integer(i64::MAX)));
         assert_eq!(value("INTEGER", "9223372036854775808"), None);
         assert_eq!(value("", "9223372036854775808"), text("9223372036854775808"));
