@@ -2,9 +2,11 @@
 
 mod cluster;
 
-use cluster::{Cluster, parts};
+use cluster::{Cluster, interrupt, parts};
 use hstream_testkit::RpcProxy;
 use serde_json::Value;
+use std::io::{BufRead as _, BufReader};
+use std::time::Duration;
 
 const REFUSAL: &str = "StreamNotFound (missing)";
 
@@ -43,10 +45,89 @@ async fn a_mistake_is_marked_in_its_line() {
     let proxy = RpcProxy::start(cluster.server.port()).await.unwrap();
     let refusal = r#"{"error": 402, "message": "Parse exception at <line 2, column 4>: found FORM"}"#;
     proxy.answer("ExecuteQuery", 3, refusal);
-    cluster.file("a.sql", "\nSELECT a,\n b FORM s;");
+    cluster.file("a.sql", "\nEXPLAIN SELECT a,\n b FORM s;");
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hstream"));
     command.args(["sql", "--service-url", &proxy.url(), "-f", "a.sql"]).current_dir(cluster.dir.path());
     let (code, _, stderr) = parts(command.output().unwrap());
     let expected = "hstream: a.sql: Parse exception at <line 3, column 4>: found FORM\n b FORM s\n   ^\n";
     assert_eq!((code, stderr.as_str()), (Some(1), expected));
+}
+
+/// Starts a server with three records in `rides`, and a view in which one of them fails.
+fn with_rides() -> Cluster {
+    let cluster = Cluster::start(&[("rides", 1)]);
+    let script =
+        "CREATE TABLE IF NOT EXISTS worst AS SELECT line, MAX(600 / delay) AS `a;b` FROM rides GROUP BY line;
+                  INSERT INTO rides (line, delay) VALUES ('U1', 60), (E'U\\';', 300), ('U1', 0)";
+    let printed = cluster.printed(&["sql", "-e", script]);
+    assert!(printed.ends_with(" fills view worst.\n3 records stored.\n"), "{printed}");
+    cluster
+}
+
+/// Returns the cells of the table row that starts with `first`.
+fn cells<'a>(table: &'a str, first: &str) -> Vec<&'a str> {
+    let mut rows =
+        table.lines().map(|line| line.trim_matches('|').split('|').map(str::trim).collect::<Vec<_>>());
+    rows.find(|cells| cells[0] == first).unwrap_or_else(|| panic!("no row {first} in\n{table}"))
+}
+
+#[test]
+fn a_view_prints_its_columns_in_order_and_reports_failed_rows() {
+    let cluster = with_rides();
+    let select = "SELECT line, CAST(`a;b` AS INTEGER) AS a FROM worst ORDER BY a LIMIT 1";
+    let (code, stdout, stderr) = cluster.run(&["sql", "-e", select]);
+    assert_eq!((code, stdout.as_str()), (Some(0), "{\"line\":\"U';\",\"a\":2}\n"), "{stderr}");
+    assert!(stderr.starts_with("hstream: warning: ") && stderr.lines().count() == 1, "{stderr}");
+
+    let (_, stdout, stderr) = cluster.run(&["sql", "--json", "-e", select]);
+    assert_eq!(stdout, "{\"SELECTVIEW\":{\"a\":2,\"line\":\"U';\"}}\n");
+    assert_eq!(serde_json::from_str::<Value>(&stderr).unwrap()["warning"]["rows"], 1);
+
+    let views = cluster.printed(&["sql", "-e", "SHOW VIEWS"]);
+    assert_eq!(cells(&views, "worst")[1..5], ["running", "3", "1", "0"], "{views}");
+    assert!(views.contains("\nworst: 1 row dropped ("), "{views}");
+    let query = cells(&views, "worst")[7];
+    let queries = cluster.printed(&["sql", "-e", "SHOW QUERIES"]);
+    assert_eq!(cells(&queries, "Query")[2..7], ["Read", "Written", "Dropped", "Behind", "Lag"]);
+    assert_eq!((cells(&queries, query)[2], cells(&queries, query)[4]), ("3", "1"));
+    let stats = cluster.printed(&["stats", "query"]);
+    assert!(cells(&stats, query).contains(&"3"), "{stats}");
+
+    let (code, _, stderr) = cluster.run(&["sql", "-e", "DROP STREAM rides"]);
+    assert!(code == Some(1) && stderr.contains(&format!("TERMINATE QUERY {query}")), "{stderr}");
+    assert!(!stderr.contains("subscriptions first"), "{stderr}");
+
+    let (code, stdout, stderr) = cluster.run(&["sql", "-e", &format!("PAUSE QUERY \"{query}\"; {select}")]);
+    assert!(code == Some(0) && stdout.ends_with("\"a\":2}\n") && stderr.contains("paused"), "{stderr}");
+}
+
+#[test]
+fn constants_descriptions_and_functions_are_printed() {
+    let cluster = with_rides();
+    let sql = |sql: &str| cluster.printed(&["sql", "-e", sql]);
+    assert_eq!(sql("SELECT 1 AS z, DATE '2026-01-05' AS a"), "{\"z\":1,\"a\":\"2026-01-05\"}\n");
+    assert_eq!(cells(&sql("DESCRIBE rides"), "delay"), ["delay", "INTEGER", "3"]);
+    assert!(cells(&sql("DESCRIBE worst"), "a;b")[1].contains("MAX"));
+    assert!(sql("SHOW FUNCTIONS").contains("| COALESCE("));
+    assert_eq!(cluster.printed(&["read", "rides", "-n", "1", "-o", "csv"]), "delay,line\n60,U1\n");
+}
+
+#[test]
+fn a_push_query_ends_at_its_limit_and_warns_while_it_runs() {
+    let cluster = with_rides();
+    let limited = "SELECT line, delay FROM rides EMIT CHANGES LIMIT 1 WITH (START = EARLIEST); SELECT 2 AS n";
+    assert_eq!(cluster.printed(&["sql", "-e", limited]), "{\"line\":\"U1\",\"delay\":60}\n{\"n\":2}\n");
+    let (code, _, stderr) = cluster.run(&["sql", "-e", "SELECT line FROM rides"]);
+    assert!(code == Some(1) && stderr.contains("EMIT CHANGES"), "{stderr}");
+
+    let failing = "SELECT line FROM rides WHERE 1 / delay > 5 EMIT CHANGES WITH (START = EARLIEST)";
+    let mut child = cluster.spawn(&["sql", "-e", failing]);
+    let stderr = BufReader::new(child.stderr.take().unwrap());
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::spawn(move || stderr.lines().for_each(|line| drop(sender.send(line.unwrap()))));
+    let warning = receiver.recv_timeout(Duration::from_secs(60));
+    interrupt(&child);
+    assert_eq!(child.wait().unwrap().code(), Some(0));
+    assert!(warning.as_ref().unwrap().starts_with("hstream: warning: "), "{warning:?}");
+    assert_eq!(receiver.iter().count(), 0, "an unchanged warning is printed once");
 }

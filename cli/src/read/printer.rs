@@ -9,7 +9,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::{Args, ValueEnum};
-use hstreamdb::{PayloadKind, ReceivedRecord};
+use hstreamdb::{PayloadKind, ReceivedRecord, SqlValue, plain_row};
+use hstreamdb_proto::label::{self, has_label};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -142,6 +143,9 @@ impl<W: Write> Printer<W> {
             Out::Lines(out) => {
                 let text = match record.kind {
                     PayloadKind::Raw => Cow::Borrowed(&record.payload[..]),
+                    PayloadKind::HRecord if has_label(&record.payload) => {
+                        Cow::Owned(serde_json::to_vec(&plain_row(record.deserialize()?))?)
+                    }
                     PayloadKind::HRecord => Cow::Owned(record.to_json()?.into_bytes()),
                 };
                 let result = match self.is_terminal {
@@ -197,9 +201,7 @@ impl Columns {
         let mut cells = Vec::with_capacity(self.names.len());
         for name in &self.names {
             cells.push(match (fields.remove(name), name.as_str()) {
-                (Some(Value::String(text)), _) => self.cell(&text),
-                (Some(Value::Null), _) => String::new(),
-                (Some(value), _) => value.to_string(),
+                (Some(value), _) => self.value_cell(value),
                 (None, "@id") => record.id.to_string(),
                 (None, "@time") => time(record).unwrap_or_default(),
                 (None, "@key") => self.cell(&record.key),
@@ -220,6 +222,18 @@ impl Columns {
             Err(csv::ErrorKind::Io(error)) => written(Err(error)),
             Err(other) => Err(anyhow!("cannot write a row: {other:?}")),
             Ok(()) => Ok(()),
+        }
+    }
+
+    /// A field's value for a cell, without type labels.
+    fn value_cell(&self, value: Value) -> String {
+        if let Some(SqlValue::Decimal(digits)) = value.as_object().and_then(SqlValue::from_label) {
+            return digits;
+        }
+        match label::plain(value) {
+            Value::String(text) => self.cell(&text),
+            Value::Null => String::new(),
+            value => value.to_string(),
         }
     }
 
@@ -260,8 +274,13 @@ mod tests {
     use hstreamdb::{Record, RecordId};
 
     fn printed(style: Style, is_terminal: bool, raw: bool) -> String {
-        let payload =
-            Record::hrecord_json(r#"{"\u001b]0;":"\u001b[2J\r","list":["\u009b2J\u007f"]}"#).unwrap().payload;
+        let json = r#"{"\u001b]0;":"\u001b[2J\r","list":["\u009b2J\u007f"]}"#;
+        let fields = ["@key", "\u{1b}]0;", "list"].map(str::to_owned).to_vec();
+        print(json, is_terminal, &Output { output: style, fields, raw })
+    }
+
+    fn print(json: &str, is_terminal: bool, output: &Output) -> String {
+        let payload = Record::hrecord_json(json).unwrap().payload;
         let record = ReceivedRecord {
             id: RecordId::default(),
             key: "\u{9b}H".to_owned(),
@@ -270,9 +289,8 @@ mod tests {
             kind: PayloadKind::HRecord,
             payload,
         };
-        let fields = ["@key", "\u{1b}]0;", "list"].map(str::to_owned).to_vec();
         let mut out = Vec::new();
-        let mut printer = Printer::to(&mut out, is_terminal, style, &Output { output: style, fields, raw });
+        let mut printer = Printer::to(&mut out, is_terminal, output.output, output);
         printer.print(&record).unwrap();
         printer.finish().unwrap();
         String::from_utf8(out).unwrap()
@@ -293,6 +311,16 @@ mod tests {
         let json =
             |is_terminal| serde_json::from_str::<Value>(&printed(Style::Json, is_terminal, false)).unwrap();
         assert_eq!(json(true), json(false));
+    }
+
+    #[test]
+    fn only_json_output_keeps_type_labels() {
+        let json =
+            r#"{"a":[{"$numberLong":"2"}],"day":{"$date":"2026-01-05"},"sum":{"$numberDecimal":"-2.50"}}"#;
+        let shown = |output| print(json, false, &Output { output, ..Output::default() });
+        assert_eq!(shown(Style::Csv), "a,day,sum\n[2],2026-01-05,-2.50\n");
+        assert_eq!(shown(Style::Text), "{\"a\":[2],\"day\":\"2026-01-05\",\"sum\":-2.5}\n");
+        assert!(shown(Style::Json).contains(json));
     }
 
     #[test]

@@ -1,34 +1,35 @@
 //! Formats the responses to SQL statements. A response is a list of single-field objects, and the field name identifies the
 //! content.
 
-use super::listing;
 use super::statement::Statement;
+use super::{description, listing};
 use crate::text::plain;
 use hstreamdb::Row;
 use serde_json::Value as Json;
 
-/// The field name for the rows of a view.
-const SELECTED: &str = "SELECTVIEW";
+/// The field name for a warning.
+const WARNING: &str = "warning";
 
-/// Extracts the rows from the response to a SELECT.
-pub(super) fn selected(answer: Vec<Row>) -> Vec<Row> {
-    let selected = answer.into_iter().map(|row| match row.get(SELECTED) {
-        Some(Json::Object(selected)) if row.len() == 1 => selected.clone(),
-        _ => row,
-    });
-    selected.collect()
+/// Returns the warnings in a response.
+pub(super) fn warnings(answer: &[Row]) -> impl Iterator<Item = &str> {
+    answer.iter().filter_map(|row| row.get(WARNING)?.as_str())
 }
 
-/// Formats the response to any other statement.
+/// Formats a response, without its warnings.
 pub(super) fn text(answer: &[Row], statement: &Statement) -> String {
-    if answer.is_empty() {
-        return "Done.".to_owned();
+    if answer.len() > 1 && answer.iter().all(|row| row.contains_key("record_id")) {
+        return format!("{} records stored.", answer.len());
     }
-    let parts = answer.iter().flatten().map(|(label, value)| {
-        let table = value.as_array().and_then(|things| listing::table_of(label, things));
+    let parts = answer.iter().flatten().filter(|(label, _)| *label != WARNING).map(|(label, value)| {
+        let table = match value {
+            Json::Array(things) => listing::table_of(label, things),
+            Json::Object(described) if label == "description" => description::text(described),
+            _ => None,
+        };
         table.unwrap_or_else(|| plain(&message(label, value, statement)))
     });
-    parts.collect::<Vec<_>>().join("\n")
+    let parts: Vec<String> = parts.collect();
+    if parts.is_empty() { "Done.".to_owned() } else { parts.join("\n") }
 }
 
 fn message(label: &str, value: &Json, statement: &Statement) -> String {
@@ -89,19 +90,13 @@ mod tests {
             ("TERMINATE QUERY q1", json!([{"terminated": ["q1"]}]), "Query q1 terminated."),
             ("TERMINATE ALL", json!([{"terminated": ["q1", "q2"]}]), "Queries q1, q2 terminated."),
             ("INSERT INTO s VALUES 1", json!([{"record_id": "1-2-3"}]), "Record 1-2-3 stored."),
+            ("INSERT INTO s", json!([{"record_id": "1-2-3"}, {"record_id": "1-2-4"}]), "2 records stored."),
+            ("CREATE TABLE v", json!([{"view_query_id": "q"}, {"warning": "w"}]), "Query q fills view v."),
             ("EXPLAIN SELECT a", json!([{"explain": "read s\n  filter\n"}]), "read s\n  filter"),
             ("SHOW NEWS", json!([{"news": [1]}, {"more": "x"}]), "news: [1]\nmore: x"),
         ] {
             let statement = Statement { text: sql.to_owned(), line: 1, column: 1, input: None };
             assert_eq!(text(&rows(answer), &statement), expected, "{sql}");
         }
-    }
-
-    #[test]
-    fn rows_of_views_come_without_their_label() {
-        let answer =
-            json!([{"SELECTVIEW": {"a": 1}}, {"a": 2}, {"SELECTVIEW": 3}, {"SELECTVIEW": {}, "b": 4}]);
-        let expected = json!([{"a": 1}, {"a": 2}, {"SELECTVIEW": 3}, {"SELECTVIEW": {}, "b": 4}]);
-        assert_eq!(selected(rows(answer)), rows(expected));
     }
 }

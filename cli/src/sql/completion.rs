@@ -2,7 +2,7 @@
 
 use super::names::CachedNames;
 use super::token::{Kind, Token, tokens, written};
-use super::words::{FUNCTIONS, KEYWORDS, NEXT_KEYWORDS, STATEMENT_KEYWORDS, WINDOWS};
+use super::words::{KEYWORDS, NEXT_KEYWORDS, STATEMENT_KEYWORDS, WINDOWS};
 
 /// Maximum number of candidates, which limits scrolling.
 const MAX_CANDIDATES: usize = 1000;
@@ -13,12 +13,14 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usiz
     let pieces: Vec<Token<'_>> = tokens(text).collect();
     let typed = pieces.last().filter(|last| match last.kind {
         Kind::Word => true,
-        Kind::Quoted => last.is_open,
+        Kind::Quoted(_) => last.is_open,
         _ => false,
     });
     // Do not complete inside a string or a comment.
     let is_inside = match pieces.last() {
-        Some(last) => last.kind == Kind::LineComment || (last.is_open && last.kind != Kind::Quoted),
+        Some(last) => {
+            last.kind == Kind::LineComment || (last.is_open && !matches!(last.kind, Kind::Quoted(_)))
+        }
         None => false,
     };
     if is_inside {
@@ -26,22 +28,24 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usiz
     }
     let start = typed.map_or(text.len(), |typed| typed.start);
     let beginning = typed.and_then(Token::name).unwrap_or_default();
-    let is_quoted = typed.is_some_and(|typed| typed.kind == Kind::Quoted);
+    let is_quoted = typed.is_some_and(|typed| matches!(typed.kind, Kind::Quoted(_)));
     let before: Vec<&Token<'_>> =
         pieces.iter().filter(|token| !token.kind.is_idle() && token.start < start).collect();
     let names = names_after(&before);
-    let words = if is_quoted { Vec::new() } else { words_after(&before, names.is_some(), &beginning) };
+    let has_names = names.is_some();
     let names = names.or((!beginning.is_empty()).then_some(&[Names::Streams][..]));
+    let known = if names.is_some() { known() } else { CachedNames::default() };
+    let words =
+        if is_quoted { Vec::new() } else { words_after(&before, has_names, &beginning, &known.functions) };
     let mut proposals: Vec<String> = words
         .into_iter()
-        .filter(|word| starts_with(word, &beginning))
+        .filter(|word| starts_with(word, &beginning) && !word.contains(char::is_control))
         .map(|word| match beginning.chars().any(char::is_lowercase) {
             true => word.to_ascii_lowercase(),
             false => word.to_owned(),
         })
         .collect();
     if let Some(kinds) = names {
-        let known = known();
         let names = kinds.iter().flat_map(|kind| match kind {
             Names::Streams => &known.streams,
             Names::Views => &known.views,
@@ -78,24 +82,32 @@ fn names_after(before: &[&Token<'_>]) -> Option<&'static [Names]> {
         "FROM" | "JOIN" => Some(&[Streams, Views]),
         "INTO" | "STREAM" => Some(&[Streams]),
         "(" if before.last().filter(is_window).is_some() => Some(&[Streams]),
-        "VIEW" => Some(&[Views]),
+        "VIEW" | "TABLE" => Some(&[Views]),
+        "DESCRIBE" => Some(&[Streams, Views, Queries, Connectors]),
         "QUERY" => Some(&[Queries]),
         "CONNECTOR" => Some(&[Connectors]),
         _ => None,
     }
 }
 
-fn words_after(before: &[&Token<'_>], has_names: bool, beginning: &str) -> Vec<&'static str> {
+fn words_after<'a>(
+    before: &[&Token<'_>],
+    has_names: bool,
+    beginning: &str,
+    functions: &'a [String],
+) -> Vec<&'a str> {
     let Some(last) = before.last().filter(|last| last.text != ";") else {
         return STATEMENT_KEYWORDS.to_vec();
     };
-    if let Some((_, words)) = NEXT_KEYWORDS.iter().find(|(word, _)| last.is(word)) {
+    // In an expression, `OR` is an operator.
+    let is_operator = last.is("OR") && !matches!(before, [.., create, _] if create.is("CREATE"));
+    if let Some((_, words)) = NEXT_KEYWORDS.iter().find(|(word, _)| last.is(word) && !is_operator) {
         return words.to_vec();
     }
     // Without a prefix, there would be too many keywords to list.
     match has_names || beginning.is_empty() {
         true => Vec::new(),
-        false => KEYWORDS.split_whitespace().chain(FUNCTIONS.split_whitespace()).collect(),
+        false => KEYWORDS.split_whitespace().chain(functions.iter().map(String::as_str)).collect(),
     }
 }
 
@@ -114,6 +126,7 @@ mod tests {
             views: names(&["worst"]),
             queries: names(&["q1"]),
             connectors: names(&["crm"]),
+            functions: names(&["COUNT", "DATE_TRUNC", "DATE_\u{1b}"]),
         };
         complete(text, || known).1
     }
@@ -137,9 +150,13 @@ mod tests {
     fn keywords_come_in_the_case_of_what_was_typed() {
         assert_eq!(proposals("sel"), ["select "]);
         assert_eq!(proposals("SHOW STREAMS; SE"), ["SELECT "]);
-        assert_eq!(proposals("SHOW "), ["CONNECTORS", "QUERIES", "STREAMS", "VIEWS"]);
+        assert_eq!(proposals("SHOW "), ["CONNECTORS", "FUNCTIONS", "QUERIES", "STREAMS", "VIEWS"]);
         assert_eq!(proposals("SELECT a FROM s wher"), ["where "]);
         assert_eq!(proposals("SELECT COU"), ["COUNT "]);
+        assert_eq!(proposals("select a or date_"), ["date_trunc "]);
+        assert_eq!(proposals("CREATE OR R"), ["REPLACE "]);
+        assert_eq!(proposals("SELECT a FROM v ORDER "), ["BY "]);
+        assert_eq!(proposals("DESCRIBE `wo"), ["worst "]);
         assert_eq!(proposals("").len(), STATEMENT_KEYWORDS.len());
     }
 

@@ -5,6 +5,8 @@ use crate::table::table;
 use crate::text::plain;
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::Value as Json;
+use std::collections::HashMap;
+use std::time::Duration;
 
 /// The format of a field in the server's objects. Servers may omit fields that are 0.
 #[derive(Debug, Clone, Copy)]
@@ -15,13 +17,24 @@ enum Form {
     Time,
     /// The state of a query, such as `TASK_RUNNING`.
     State,
+    /// A list of words.
+    List,
+    /// A query's row count. Upstream servers do not report the progress of queries.
+    Rows,
+    /// A query's dropped rows, as a list of reasons.
+    Dropped,
+    /// A query's lag in milliseconds.
+    Lag,
 }
+
+/// The fields that describe the progress of a query.
+const PROGRESS: [&str; 6] = ["rowsRead", "rowsDropped", "rowsBehind", "lagMs", "trouble", "notice"];
 
 /// A column's title, field name and format.
 type Column = (&'static str, &'static str, Form);
 
 /// Streams and connectors have the columns of `hstream stream list` and `hstream connector list`.
-const LISTS: [(&str, &[Column]); 4] = [
+const LISTS: [(&str, &[Column]); 7] = [
     (
         "streams",
         &[
@@ -37,6 +50,11 @@ const LISTS: [(&str, &[Column]); 4] = [
         &[
             ("Query", "id", Form::Plain),
             ("State", "status", Form::State),
+            ("Read", "rowsRead", Form::Rows),
+            ("Written", "rowsWritten", Form::Rows),
+            ("Dropped", "rowsDropped", Form::Dropped),
+            ("Behind", "rowsBehind", Form::Rows),
+            ("Lag", "lagMs", Form::Lag),
             ("Created", "createdTime", Form::Time),
             ("Statement", "queryText", Form::Plain),
         ],
@@ -46,6 +64,10 @@ const LISTS: [(&str, &[Column]); 4] = [
         &[
             ("View", "viewId", Form::Plain),
             ("State", "status", Form::State),
+            ("Read", "rowsRead", Form::Rows),
+            ("Dropped", "rowsDropped", Form::Dropped),
+            ("Behind", "rowsBehind", Form::Rows),
+            ("Lag", "lagMs", Form::Lag),
             ("Created", "createdTime", Form::Time),
             ("Query", "queryName", Form::Plain),
             ("Statement", "sql", Form::Plain),
@@ -61,24 +83,76 @@ const LISTS: [(&str, &[Column]); 4] = [
             ("Progress", "dockerStatus", Form::Plain),
         ],
     ),
+    (
+        "functions",
+        &[
+            ("Function", "signature", Form::Plain),
+            ("Category", "category", Form::Plain),
+            ("Description", "description", Form::Plain),
+        ],
+    ),
+    (
+        "fields",
+        &[
+            ("Field", "name", Form::Plain),
+            ("Types", "types", Form::List),
+            ("Records", "records", Form::Plain),
+        ],
+    ),
+    ("columns", &[("Column", "name", Form::Plain), ("Expression", "expression", Form::Plain)]),
 ];
 
 /// Draws the table for a response label. Returns `None` for an unknown label.
 pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
     let (_, columns) = LISTS.iter().find(|(of, _)| *of == label)?;
+    let is_shown = |(_, field, form): &&Column| {
+        !matches!(form, Form::Rows | Form::Dropped | Form::Lag)
+            || things.iter().any(|thing| thing.get(field).is_some())
+    };
+    let columns: Vec<&Column> = columns.iter().filter(is_shown).collect();
     let rows = things.iter().map(|thing| {
         let cells =
             columns.iter().map(|(_, field, form)| cell(thing.get(field).unwrap_or(&Json::Null), *form));
         cells.collect::<Vec<_>>()
     });
     let drawn = table(columns.iter().map(|(title, ..)| *title).collect::<Vec<_>>(), rows);
-    Some(things.iter().filter_map(failure_reason).fold(drawn, |text, line| format!("{text}\n{line}")))
+    Some(things.iter().flat_map(notes).fold(drawn, |text, line| text + "\n" + &line))
 }
 
-/// The reason why a query is not running, as a line to print below the table.
-fn failure_reason(query: &Json) -> Option<String> {
-    let why = query.get("trouble").filter(|why| !why.is_null())?;
-    Some(format!("{}: {}", cell(query.get("id")?, Form::Plain), plain(why.as_str()?)))
+/// Copies the progress of each view's query into the view.
+pub(super) fn add_progress(views: &mut [Json], queries: &[Json]) {
+    let by_id: HashMap<_, _> =
+        queries.iter().filter_map(|query| Some((query.get("id")?.as_str()?, query))).collect();
+    for view in views.iter_mut().filter_map(Json::as_object_mut) {
+        if let Some(query) = view.get("queryName").and_then(|name| by_id.get(name.as_str()?)) {
+            view.extend(
+                PROGRESS.iter().filter_map(|field| Some(((*field).to_owned(), query.get(field)?.clone()))),
+            );
+        }
+    }
+}
+
+/// The lines to print below the table for a query or view: why it waits, and why it has dropped rows.
+fn notes(thing: &Json) -> Vec<String> {
+    let text = |of: &Json, field: &str| {
+        of.get(field).and_then(Json::as_str).filter(|text| !text.is_empty()).map(plain)
+    };
+    let Some(name) = text(thing, "id").or_else(|| text(thing, "viewId")) else { return Vec::new() };
+    let dropped = thing.get("rowsDropped").and_then(Json::as_array).into_iter().flatten().map(|dropped| {
+        let rows = match dropped_rows(dropped) {
+            1 => "1 row".to_owned(),
+            rows => format!("{rows} rows"),
+        };
+        let last = text(dropped, "last").map(|id| format!(", last {id}")).unwrap_or_default();
+        let why = text(dropped, "why").map(|why| format!(": {why}")).unwrap_or_default();
+        format!("{rows} dropped ({}){last}{why}", text(dropped, "reason").unwrap_or_default())
+    });
+    let notes = text(thing, "trouble").into_iter().chain(dropped).chain(text(thing, "notice"));
+    notes.map(|note| format!("{name}: {note}")).collect()
+}
+
+fn dropped_rows(reason: &Json) -> u64 {
+    reason.get("rows").and_then(Json::as_u64).unwrap_or(0)
 }
 
 fn cell(json: &Json, form: Form) -> String {
@@ -86,7 +160,17 @@ fn cell(json: &Json, form: Form) -> String {
     // Protobuf's JSON mapping encodes 64-bit numbers as strings.
     let number = json.as_i64().or_else(|| json.as_str()?.parse().ok());
     match form {
-        Form::Plain => plain(),
+        Form::Plain | Form::Rows => plain(),
+        Form::List => json.as_array().map_or_else(plain, |words| {
+            words.iter().map(|word| cell(word, Form::Plain)).collect::<Vec<_>>().join(", ")
+        }),
+        Form::Dropped => json.as_array().map_or_else(plain, |reasons| {
+            reasons.iter().map(dropped_rows).fold(0, u64::saturating_add).to_string()
+        }),
+        Form::Lag => json.as_u64().map_or_else(plain, |millis| {
+            let rounded = if millis < 1000 { millis } else { millis / 1000 * 1000 };
+            humantime::format_duration(Duration::from_millis(rounded)).to_string()
+        }),
         Form::Retention => match number.unwrap_or(0) {
             0 => "without limit".to_owned(),
             seconds => format!("{seconds} seconds"),
@@ -145,6 +229,21 @@ mod tests {
         ];
         let drawn = table_of("queries", &queries).unwrap();
         assert!(drawn.ends_with("+\nq2: c may not read\\u{1b} orders"), "{drawn}");
+    }
+
+    #[test]
+    fn queries_and_views_show_their_progress() {
+        let dropped = json!([{"reason": "late", "rows": 5, "last": "1-2-3", "why": "its window has closed"},
+                             {"reason": "expression", "rows": 1}]);
+        let query = json!({"id": "q", "status": "TASK_RUNNING", "rowsRead": 90, "rowsWritten": 7,
+                           "rowsDropped": dropped, "rowsBehind": 12, "lagMs": 61_500});
+        assert_eq!(cells("queries", query.clone()), ["q", "running", "90", "7", "6", "12", "1m 1s", "", ""]);
+        let mut views = [json!({"viewId": "v", "status": "TASK_RUNNING", "queryName": "q"})];
+        add_progress(&mut views, &[query]);
+        assert_eq!(cells("views", views[0].clone()), ["v", "running", "90", "6", "12", "1m 1s", "", "q", ""]);
+        let notes =
+            "+\nv: 5 rows dropped (late), last 1-2-3: its window has closed\nv: 1 row dropped (expression)";
+        assert!(table_of("views", &views).unwrap().ends_with(notes));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! A table that is drawn incrementally as rows arrive.
 
+use super::column_order::ColumnOrder;
 use crate::table::{framed, shortened, table};
 use crate::text::plain;
 use comfy_table::{Cell, CellAlignment, ColumnConstraint, Width};
-use hstreamdb::Row;
+use hstreamdb::{SqlValue, TypedRow};
 use serde_json::Value as Json;
 use unicode_width::UnicodeWidthStr as _;
 
@@ -15,8 +16,7 @@ const MIN_COLUMN_WIDTH: usize = 8;
 /// Draws rows as they arrive. When a value does not fit, its column grows and the header is redrawn.
 #[derive(Debug, Default)]
 pub(super) struct LiveTable {
-    /// Column names in SELECT order, without spaces.
-    selected: Vec<String>,
+    order: ColumnOrder,
     columns: Vec<Column>,
     /// The most recently drawn widths. Empty before the first row.
     widths: Vec<usize>,
@@ -30,12 +30,12 @@ struct Column {
 }
 
 impl LiveTable {
-    pub fn new(selected: Vec<String>) -> Self {
-        LiveTable { selected, ..LiveTable::default() }
+    pub fn new(order: ColumnOrder) -> Self {
+        LiveTable { order, ..LiveTable::default() }
     }
 
     /// Renders more rows for a terminal of the given width.
-    pub fn rows(&mut self, rows: &[Row], terminal: Option<usize>) -> String {
+    pub fn rows(&mut self, rows: &[TypedRow], terminal: Option<usize>) -> String {
         if rows.is_empty() {
             return String::new();
         }
@@ -44,13 +44,7 @@ impl LiveTable {
             self.measure(name, width(&text_of(value)), is_first);
         }
         if is_first {
-            // Use SELECT order. Other columns go at the position of `*`, or last.
-            let all = self.selected.iter().position(|name| name == "*").unwrap_or(usize::MAX);
-            let index = |column: &Column| {
-                let name: String = column.name.split_whitespace().collect();
-                self.selected.iter().position(|selected| *selected == name).unwrap_or(all)
-            };
-            self.columns.sort_by_key(index);
+            self.columns.sort_by_cached_key(|column| self.order.position(&column.name));
         }
         let wanted: Vec<usize> = self.columns.iter().map(|column| column.wanted).collect();
         match shared(&wanted, terminal) {
@@ -86,7 +80,7 @@ impl LiveTable {
         }
     }
 
-    fn draw(&mut self, rows: &[Row], widths: Vec<usize>) -> String {
+    fn draw(&mut self, rows: &[TypedRow], widths: Vec<usize>) -> String {
         let mut table = framed();
         let has_header = self.widths != widths;
         if has_header {
@@ -94,7 +88,7 @@ impl LiveTable {
         }
         for row in rows {
             table.add_row(
-                self.columns.iter().map(|column| cell(row.get(&column.name).unwrap_or(&Json::Null))),
+                self.columns.iter().map(|column| cell(column.value_in(row).unwrap_or(&SqlValue::Null))),
             );
         }
         for (column, width) in table.column_iter_mut().zip(&widths) {
@@ -109,9 +103,18 @@ impl LiveTable {
         lines.iter().flat_map(|line| [*line, "\n"]).collect()
     }
 
-    fn draw_alone(&self, row: &Row) -> String {
-        let fields = self.columns.iter().filter_map(|column| row.get_key_value(&column.name));
-        table(["Column", "Value"], fields.map(|(name, value)| [plain(name), text_of(value)]))
+    fn draw_alone(&self, row: &TypedRow) -> String {
+        let fields = self
+            .columns
+            .iter()
+            .filter_map(|column| Some([plain(&column.name), text_of(column.value_in(row)?)]));
+        table(["Column", "Value"], fields)
+    }
+}
+
+impl Column {
+    fn value_in<'a>(&self, row: &'a TypedRow) -> Option<&'a SqlValue> {
+        row.iter().find(|(name, _)| *name == self.name).map(|(_, value)| value)
     }
 }
 
@@ -122,28 +125,30 @@ fn shared(wanted: &[usize], terminal: Option<usize>) -> Option<Vec<usize>> {
     let mut left = terminal.checked_sub(COLUMN_PADDING * wanted.len() + 1)?;
     let mut sorted = wanted.to_vec();
     sorted.sort_unstable();
-    let mut most = usize::MAX;
+    let mut limit = usize::MAX;
     for (at, width) in sorted.iter().enumerate() {
         let share = left / (sorted.len() - at);
         if *width > share {
-            most = share;
+            limit = share;
             break;
         }
         left -= width;
     }
-    (most >= MIN_COLUMN_WIDTH).then(|| wanted.iter().map(|width| *width.min(&most)).collect())
+    (limit >= MIN_COLUMN_WIDTH).then(|| wanted.iter().map(|width| *width.min(&limit)).collect())
 }
 
-fn cell(value: &Json) -> Cell {
+fn cell(value: &SqlValue) -> Cell {
     let cell = Cell::new(text_of(value));
-    if value.is_number() { cell.set_alignment(CellAlignment::Right) } else { cell }
+    let is_number = matches!(value, SqlValue::Integer(_) | SqlValue::Float(_) | SqlValue::Decimal(_));
+    if is_number { cell.set_alignment(CellAlignment::Right) } else { cell }
 }
 
-fn text_of(value: &Json) -> String {
-    let text = match value {
-        Json::Null => return "NULL".to_owned(),
-        Json::String(text) => plain(text),
-        other => plain(&other.to_string()),
+fn text_of(value: &SqlValue) -> String {
+    let text = match (value, value.to_plain()) {
+        (SqlValue::Decimal(digits), _) => return digits.clone(),
+        (_, Json::Null) => return "NULL".to_owned(),
+        (_, Json::String(text)) => plain(&text),
+        (_, other) => plain(&other.to_string()),
     };
     // The width of a tab is not known.
     shortened(text.replace('\t', "    "))
@@ -158,12 +163,15 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn rows(json: Json) -> Vec<Row> {
-        serde_json::from_value(json).unwrap()
+    fn rows(json: Json) -> Vec<TypedRow> {
+        let rows: Vec<hstreamdb::Row> = serde_json::from_value(json).unwrap();
+        rows.into_iter()
+            .map(|row| row.into_iter().map(|(name, value)| (name, value.into())).collect())
+            .collect()
     }
 
     fn table_of(selected: &[&str]) -> LiveTable {
-        LiveTable::new(selected.iter().map(|name| (*name).to_owned()).collect())
+        LiveTable::new(ColumnOrder::new(selected.iter().map(|name| (*name).to_owned()).collect()))
     }
 
     #[test]
@@ -203,6 +211,13 @@ mod tests {
             drawn.contains("| n        | new  |\n") && drawn.ends_with("|        1 | true |\n"),
             "{drawn}"
         );
+    }
+
+    #[test]
+    fn sql_values_are_plain_and_decimals_keep_their_scale() {
+        let row = json!([{"day": {"$date": "2026-01-05"}, "the price": {"$numberDecimal": "2.50"}}]);
+        let drawn = table_of(&["the price", "day"]).rows(&rows(row), Some(80));
+        assert!(drawn.ends_with("|      2.50 | 2026-01-05 |\n"), "{drawn}");
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! `hstream sql`: runs SQL statements interactively or from scripts.
 
 mod answer;
+mod column_order;
 mod command;
 mod completion;
+mod description;
 mod diagnostic;
 mod editor;
 mod history;
@@ -15,6 +17,7 @@ mod session;
 mod shell;
 mod statement;
 mod token;
+mod warnings;
 mod words;
 
 use crate::interrupt::{INTERRUPTED, Interrupt};
@@ -73,7 +76,7 @@ impl Sql {
             let Some(statement) = next.transpose()? else { return Ok(code) };
             match session.run(&statement, interrupt.asked()).await {
                 Ok(Outcome::Done) => {}
-                // A push query can only end by interruption, so this is a success if it was the last statement.
+                // Interruption is the normal end of a push query, so this is a success if it was the last statement.
                 Ok(Outcome::Ended)
                     if statements.try_recv().is_err_and(|error| error == TryRecvError::Disconnected) =>
                 {

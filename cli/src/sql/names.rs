@@ -1,4 +1,4 @@
-//! Fetches resource names from the server for completion.
+//! Fetches resource and function names from the server for completion.
 
 use hstreamdb::Client;
 use std::cell::{Cell, RefCell};
@@ -16,6 +16,8 @@ pub(super) struct CachedNames {
     pub views: Vec<String>,
     pub queries: Vec<String>,
     pub connectors: Vec<String>,
+    /// Empty if the server has no `SHOW FUNCTIONS`.
+    pub functions: Vec<String>,
 }
 
 /// Looks up names from outside the async runtime.
@@ -46,13 +48,14 @@ impl Names {
 
     fn ask(&self) -> Receiver<CachedNames> {
         let (known, answer) = channel();
-        let client = self.client.clone();
+        let (client, functions) = (self.client.clone(), self.known.borrow().functions.clone());
         self.runtime.spawn(async move {
-            let (streams, views, queries, connectors) = tokio::join!(
+            let (streams, views, queries, connectors, functions) = tokio::join!(
                 client.list_streams(),
                 client.list_views(),
                 client.list_queries(),
                 client.list_connectors(),
+                async { if functions.is_empty() { function_names(&client).await } else { functions } },
             );
             // A server may not support all of these calls.
             let _ = known.send(CachedNames {
@@ -60,10 +63,17 @@ impl Names {
                 views: names(views, |view| view.id),
                 queries: names(queries, |query| query.id),
                 connectors: names(connectors, |connector| connector.name),
+                functions,
             });
         });
         answer
     }
+}
+
+async fn function_names(client: &Client) -> Vec<String> {
+    let answer = client.execute_query("SHOW FUNCTIONS;").await.unwrap_or_default();
+    let functions = answer.iter().filter_map(|row| row.get("functions")?.as_array()).flatten();
+    functions.filter_map(|function| Some(function.get("name")?.as_str()?.to_owned())).collect()
 }
 
 /// Extracts the names, omitting the temporary resources of push queries.

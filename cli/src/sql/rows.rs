@@ -1,46 +1,83 @@
 //! Prints query rows as a table or as JSON lines.
 
+use super::column_order::ColumnOrder;
 use super::live_table::LiveTable;
 use super::statement::Statement;
 use crate::show::Show;
 use crate::stdout::written;
 use crate::text::plain_json;
 use anyhow::Result;
-use hstreamdb::Row;
+use hstreamdb::{ReceivedRecord, Row, Rows};
+use serde::Serializer as _;
 use std::io::{IsTerminal as _, Write as _, stdout};
+
+/// The field that `--json` prints around each row of a view, as in the server's response to `ExecuteQuery`.
+const VIEW_ROW: &str = "SELECTVIEW";
 
 /// Prints the rows of one SELECT as they arrive.
 pub(super) enum RowPrinter {
-    Lines,
+    /// One object per line, with its fields in column order.
+    Lines(ColumnOrder),
+    /// The output of `--json`.
+    Json {
+        is_push: bool,
+    },
     Table(LiveTable),
 }
 
 impl RowPrinter {
-    pub fn new(statement: &Statement, show: Show) -> Self {
-        match show.json || !stdout().is_terminal() {
-            true => RowPrinter::Lines,
-            false => RowPrinter::Table(LiveTable::new(statement.selected())),
+    pub fn new(rows: &Rows, statement: &Statement, show: Show) -> Self {
+        if show.json {
+            return RowPrinter::Json { is_push: rows.is_push() };
+        }
+        let columns = rows.columns();
+        let order = ColumnOrder::new(if columns.is_empty() { statement.selected() } else { columns });
+        if stdout().is_terminal() {
+            RowPrinter::Table(LiveTable::new(order))
+        } else {
+            RowPrinter::Lines(order)
         }
     }
 
     /// # Errors
-    /// Writing to stdout failed.
-    pub fn print(&mut self, rows: &[Row]) -> Result<()> {
+    /// A row cannot be decoded, or writing to stdout failed.
+    pub fn print(&mut self, records: &[ReceivedRecord]) -> Result<()> {
+        let lines = |line: &dyn Fn(Row) -> Result<String>| -> Result<String> {
+            records.iter().map(|record| Ok(line(record.to_plain()?)? + "\n")).collect()
+        };
         let text = match self {
-            RowPrinter::Lines => rows.iter().map(|row| json_line(row) + "\n").collect(),
-            RowPrinter::Table(table) => table.rows(rows, terminal_width()),
+            RowPrinter::Lines(order) => lines(&|row| ordered_line(&row, order))?,
+            RowPrinter::Json { is_push: true } => lines(&|row| Ok(json_line(row)))?,
+            RowPrinter::Json { is_push: false } => {
+                lines(&|row| Ok(json_line(Row::from_iter([(VIEW_ROW.to_owned(), row.into())]))))?
+            }
+            RowPrinter::Table(table) => {
+                let rows = records.iter().map(ReceivedRecord::to_typed).collect::<Result<Vec<_>, _>>()?;
+                table.rows(&rows, terminal_width())
+            }
         };
         write(&text)
     }
 
+    /// Closes the table. `is_empty` says that the result is complete and has no rows.
+    ///
     /// # Errors
     /// Writing to stdout failed.
-    pub fn finish(self) -> Result<()> {
+    pub fn finish(self, is_empty: bool) -> Result<()> {
         match self {
-            RowPrinter::Lines => Ok(()),
+            RowPrinter::Table(_) if is_empty => write("No rows.\n"),
             RowPrinter::Table(table) => write(&table.end()),
+            _ => Ok(()),
         }
     }
+}
+
+fn ordered_line(row: &Row, order: &ColumnOrder) -> Result<String> {
+    let mut fields: Vec<_> = row.iter().collect();
+    fields.sort_by_cached_key(|(name, _)| order.position(name));
+    let mut line = Vec::new();
+    serde_json::Serializer::new(&mut line).collect_map(fields)?;
+    Ok(plain_json(&String::from_utf8(line)?))
 }
 
 fn write(text: &str) -> Result<()> {
@@ -54,8 +91,8 @@ fn terminal_width() -> Option<usize> {
 }
 
 /// An object as JSON, without control characters.
-pub(super) fn json_line(row: &Row) -> String {
-    plain_json(&serde_json::Value::Object(row.clone()).to_string())
+pub(super) fn json_line(row: Row) -> String {
+    plain_json(&serde_json::Value::Object(row).to_string())
 }
 
 #[cfg(test)]
@@ -66,7 +103,7 @@ mod tests {
     #[test]
     fn json_has_no_control_characters_and_says_the_same() {
         let json = json!({"a": "\u{9b}2J\u{1b}\u{7f}ü", "b": [1]});
-        let line = json_line(json.as_object().unwrap());
+        let line = json_line(json.as_object().unwrap().clone());
         assert_eq!(line, r#"{"a":"\u009b2J\u001b\u007fü","b":[1]}"#);
         assert_eq!(serde_json::from_str::<serde_json::Value>(&line).unwrap(), json);
     }

@@ -1,19 +1,25 @@
 //! Runs statements, one at a time.
 
 use super::answer;
+use super::listing;
 use super::rows::{RowPrinter, json_line};
 use super::statement::Statement;
+use super::warnings::{WarningLog, warn};
 use crate::show::Show;
 use crate::stdout::{ReaderGone, print_line, reader_gone};
 use crate::text::plain;
 use anyhow::Result;
-use hstreamdb::{Client, plain_row};
+use hstreamdb::{Client, Parameters, Row, Rows, plain_row};
+use serde_json::Value as Json;
 use std::io::{IsTerminal as _, stdout};
 use std::pin::pin;
 use std::time::Duration;
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
 /// Timeout for the server to end a push query after its reader stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between checks for new warnings of a push query.
+const WARNING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The client and the options for running statements.
 pub(super) struct Session<'a> {
@@ -39,8 +45,8 @@ impl Session<'_> {
     /// # Errors
     /// The statement or writing to stdout failed.
     pub async fn run(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
-        if statement.is_push_query() {
-            return self.follow(statement, stop).await;
+        if statement.is_select() {
+            return self.select(statement, stop).await;
         }
         let sql = statement.sql();
         let answer = tokio::select! {
@@ -50,72 +56,101 @@ impl Session<'_> {
                 eprintln!("hstream: interrupted; the server may have carried out the statement");
                 return Ok(Outcome::GivenUp);
             }
-            answer = self.client.execute_query(&sql) => answer?,
+            answer = self.execute(&sql) => answer?,
         };
-        let answer: Vec<_> = answer.into_iter().map(plain_row).collect();
         if self.show.json {
-            answer.iter().try_for_each(|object| print_line(json_line(object)))?;
-        } else if statement.is_select() {
-            let mut printer = RowPrinter::new(statement, self.show);
-            let rows = answer::selected(answer);
-            if rows.is_empty() && stdout().is_terminal() {
-                print_line("No rows.")?;
-            }
-            printer.print(&rows)?;
-            printer.finish()?;
+            answer.into_iter().try_for_each(|object| print_line(json_line(object)))?;
         } else {
             print_line(answer::text(&answer, statement))?;
+            answer::warnings(&answer).for_each(warn);
         }
         Ok(Outcome::Done)
     }
 
-    async fn follow(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
-        let (mut stop, mut gone) = (pin!(stop), pin!(reader_gone()));
+    /// Runs a statement other than SELECT. For a table, listed views get the progress of their queries.
+    async fn execute(&self, sql: &str) -> Result<Vec<Row>> {
+        let mut answer: Vec<Row> = self.client.execute_query(sql).await?.into_iter().map(plain_row).collect();
+        if let Some(Json::Array(views)) = answer.first_mut().and_then(|row| row.get_mut("views"))
+            && !self.show.json
+            && !views.is_empty()
+            // Without the queries, the table only lacks the columns for progress.
+            && let Ok(mut queries) = self.client.execute_query("SHOW QUERIES;").await
+            && let Some(Json::Array(queries)) = queries.pop().and_then(|row| plain_row(row).remove("queries"))
+        {
+            listing::add_progress(views, &queries);
+        }
+        Ok(answer)
+    }
+
+    /// Prints the rows of a view or a push query as they arrive.
+    async fn select(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
+        let (mut stop, is_push) = (pin!(stop), statement.is_push_query());
+        let interrupted = if is_push { Outcome::Ended } else { Outcome::GivenUp };
         let sql = statement.sql();
+        let open = async {
+            match is_push {
+                true => self.client.query(&sql).await,
+                false => self.client.select(&sql, &Parameters::default()).await,
+            }
+        };
         let mut rows = tokio::select! {
             biased;
-            () = &mut stop => return Ok(Outcome::Ended),
-            rows = self.client.query(&sql) => rows?,
+            () = &mut stop => return Ok(interrupted),
+            rows = open => rows?,
         };
-        if stdout().is_terminal() {
+        if rows.is_push() && stdout().is_terminal() {
             eprintln!("Rows appear as records are appended; Ctrl-C stops the query.");
         }
-        let mut printer = RowPrinter::new(statement, self.show);
-        let mut left = self.count.map_or(usize::MAX, |count| usize::try_from(count).unwrap_or(usize::MAX));
-        let outcome = loop {
-            if left == 0 {
-                break Ok(Outcome::Done);
+        let mut printer = RowPrinter::new(&rows, statement, self.show);
+        let mut warnings = WarningLog::default();
+        let printed = tokio::select! {
+            biased;
+            () = &mut stop => {
+                leave_line();
+                Ok(None)
             }
-            let batch = tokio::select! {
-                biased;
-                () = &mut stop => {
-                    leave_line();
-                    break Ok(Outcome::Ended);
-                }
-                () = &mut gone => break Err(ReaderGone.into()),
-                batch = rows.next_batch() => batch,
-            };
-            match batch {
-                Ok(Some(mut batch)) => {
-                    batch.truncate(left);
-                    left -= batch.len();
-                    if let Err(error) = printer.print(&batch) {
-                        break Err(error);
-                    }
-                }
-                Ok(None) => break Ok(Outcome::Done),
-                Err(error) => break Err(error.into()),
-            }
+            () = reader_gone() => Err(ReaderGone.into()),
+            count = self.print_rows(&mut rows, &mut printer, &mut warnings) => count.map(Some),
         };
-        if !matches!(&outcome, Err(error) if error.is::<ReaderGone>()) {
-            printer.finish()?;
+        if !matches!(&printed, Err(error) if error.is::<ReaderGone>()) {
+            printer.finish(matches!(printed, Ok(Some(0))))?;
         }
-        match tokio::time::timeout(CLOSE_TIMEOUT, rows.close()).await {
+        warnings.report(rows.warnings(), true, self.show);
+        match timeout(CLOSE_TIMEOUT, rows.close()).await {
             Ok(Err(error)) => eprintln!("hstream: {}", plain(&error.to_string())),
             Ok(Ok(())) => {}
             Err(_) => eprintln!("hstream: the server has not confirmed the end of the query"),
         }
-        outcome
+        Ok(printed?.map_or(interrupted, |_| Outcome::Done))
+    }
+
+    /// Prints rows up to the end of the result or the row limit, and returns their number.
+    async fn print_rows(
+        &self,
+        rows: &mut Rows,
+        printer: &mut RowPrinter,
+        warnings: &mut WarningLog,
+    ) -> Result<usize> {
+        let limit = self.count.filter(|_| rows.is_push()).and_then(|count| usize::try_from(count).ok());
+        let (limit, mut count) = (limit.unwrap_or(usize::MAX), 0);
+        let mut checks = interval(WARNING_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while count < limit {
+            tokio::select! {
+                biased;
+                // The warnings of a view follow its rows.
+                _ = checks.tick(), if rows.is_push() => warnings.report(rows.warnings(), false, self.show),
+                batch = rows.next_records() => {
+                    let Some(mut batch) = batch? else { break };
+                    batch.truncate(limit - count);
+                    count += batch.len();
+                    printer.print(&batch)?;
+                }
+            }
+            // Rows may always be ready, and the caller must get a chance to stop.
+            tokio::task::yield_now().await;
+        }
+        Ok(count)
     }
 }
 

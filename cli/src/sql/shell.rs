@@ -14,12 +14,14 @@ use std::process::ExitCode;
 
 const HELP: &str = "\
 Statements end with a semicolon and may have several lines:
-  SHOW STREAMS;                                            also QUERIES, VIEWS, CONNECTORS
+  SHOW STREAMS;                                            also QUERIES, VIEWS, CONNECTORS, FUNCTIONS
   CREATE STREAM rides;
   INSERT INTO rides (line, delay) VALUES ('U2', 410);
   SELECT * FROM rides EMIT CHANGES;                        live rows, until Ctrl-C
   CREATE STREAM late AS SELECT line FROM rides WHERE delay > 300;
-  TERMINATE QUERY name;   DROP STREAM name;   EXPLAIN SELECT ...;
+  CREATE VIEW worst AS SELECT line, MAX(delay) AS top FROM rides GROUP BY line;
+  SELECT * FROM worst ORDER BY top DESC LIMIT 3;
+  DESCRIBE name;   TERMINATE QUERY name;   DROP STREAM name;   EXPLAIN SELECT ...;
 Tab completes words and names. Ctrl-C discards the input or stops the running statement.
 exit, \\q and Ctrl-D end the shell.";
 

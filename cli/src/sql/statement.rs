@@ -24,11 +24,12 @@ impl Statement {
         format!("{};", self.text)
     }
 
-    /// Whether the statement emits rows until the reader stops.
+    /// Whether the statement emits rows until the reader stops or its `LIMIT` is reached.
     pub fn is_push_query(&self) -> bool {
         let words: Vec<Token<'_>> = code(&self.text).collect();
-        self.is_select()
-            && words.windows(2).any(|pair| matches!(pair, [a, b] if a.is("EMIT") && b.is("CHANGES")))
+        // `ON` starts `ON WINDOW CLOSE`.
+        let is_mode = |token: &Token<'_>| ["CHANGES", "FINAL", "ON"].iter().any(|mode| token.is(mode));
+        self.is_select() && words.windows(2).any(|pair| matches!(pair, [a, b] if a.is("EMIT") && is_mode(b)))
     }
 
     pub fn is_select(&self) -> bool {
@@ -38,13 +39,13 @@ impl Statement {
     /// The stream or view that it creates or writes into.
     pub fn target(&self) -> Option<String> {
         let behind = code(&self.text)
-            .skip_while(|token| !["STREAM", "VIEW", "INTO"].iter().any(|word| token.is(word)));
+            .skip_while(|token| !["STREAM", "VIEW", "TABLE", "INTO"].iter().any(|word| token.is(word)));
         let mut names =
             behind.skip(1).skip_while(|token| ["IF", "NOT", "EXISTS"].iter().any(|word| token.is(word)));
         names.next()?.name()
     }
 
-    /// The column names in the select list, without spaces.
+    /// The column names in the select list, for servers that do not report them. Expressions have no spaces.
     pub fn selected(&self) -> Vec<String> {
         let mut names = Vec::new();
         let mut item: Vec<Token<'_>> = Vec::new();
@@ -55,7 +56,8 @@ impl Statement {
                 ")" | "]" | "}" => depth -= 1,
                 _ => {}
             }
-            let is_last = depth == 0 && token.is("FROM");
+            let is_operator = matches!(item.as_slice(), [_, .., last] if last.is("DISTINCT"));
+            let is_last = depth == 0 && token.is("FROM") && !is_operator;
             if is_last || (depth == 0 && token.text == ",") {
                 names.push(name_of(&item));
                 item.clear();
@@ -134,9 +136,9 @@ impl Splitter {
             rest = behind;
         }
         if self.text.len() > MAX_BYTES {
-            let (line, most) = (self.position.0, MAX_BYTES >> 20);
+            let (line, limit) = (self.position.0, MAX_BYTES >> 20);
             return Err(self.error_message(&format!(
-                "the statement that begins in line {line} has no end within {most} MiB"
+                "the statement that begins in line {line} has no end within {limit} MiB"
             )));
         }
         Ok(statements)
@@ -174,8 +176,8 @@ impl Splitter {
     /// A quote or a comment is not closed. It may hide statements that were meant to run.
     pub fn finish(mut self) -> Result<Option<Statement>, String> {
         let sign = match self.open {
-            Some((Kind::Text, line)) => Some(('\'', line)),
-            Some((Kind::Quoted, line)) => Some(('"', line)),
+            Some((Kind::Text | Kind::EscapedText, line)) => Some(('\'', line)),
+            Some((Kind::Quoted(quote), line)) => Some((quote, line)),
             Some((Kind::BlockComment, line)) => {
                 return Err(
                     self.error_message(&format!("the comment that begins in line {line} is not closed"))
@@ -242,6 +244,15 @@ mod tests {
     }
 
     #[test]
+    fn backquotes_and_escaped_strings_hide_semicolons() {
+        let first = "SELECT `a;'``b`, E'\\';''\\\n;\\\\', CASE WHEN a = $1 THEN ? END, DATE'\\'";
+        let found = split(&format!("{first}; SELECT 1")).unwrap();
+        assert_eq!(found.iter().map(|found| found.text.as_str()).collect::<Vec<_>>(), [first, "SELECT 1"]);
+        assert_eq!(split("SELECT `a;").unwrap_err(), "a.sql: a ` in line 1 is not closed");
+        assert_eq!(split(r"SELECT e'\';").unwrap_err(), "a.sql: a ' in line 1 is not closed");
+    }
+
+    #[test]
     fn a_statement_has_a_longest_length() {
         let mut splitter = Splitter::default();
         splitter.push("SELECT 'a").unwrap();
@@ -253,6 +264,8 @@ mod tests {
     fn push_queries_are_told_from_other_selects() {
         assert!(one("select * from s emit /* all */ changes").is_push_query());
         assert!(one("SELECT a FROM s EMIT CHANGES WITH (START = EARLIEST)").is_push_query());
+        assert!(one("SELECT a FROM s EMIT CHANGES LIMIT 3").is_push_query());
+        assert!(one("SELECT a FROM TUMBLE(s, INTERVAL 1 DAY) GROUP BY a EMIT FINAL").is_push_query());
         assert!(!one("SELECT 'EMIT CHANGES' FROM v").is_push_query());
         assert!(!one("EXPLAIN SELECT a FROM s EMIT CHANGES").is_push_query());
         assert!(one("Select a FROM v").is_select());
@@ -263,6 +276,9 @@ mod tests {
         assert_eq!(one("create or replace stream \"a b\" as select 1").target().as_deref(), Some("a b"));
         assert_eq!(one("INSERT INTO late SELECT a FROM s").target().as_deref(), Some("late"));
         assert_eq!(one("CREATE VIEW IF NOT EXISTS v AS SELECT 1").target().as_deref(), Some("v"));
+        assert_eq!(one("CREATE TABLE `a``b` AS SELECT 1").target().as_deref(), Some("a`b"));
+        assert_eq!(one("CREATE MATERIALIZED VIEW v AS SELECT 1").target().as_deref(), Some("v"));
+        assert_eq!(one("SELECT a IS DISTINCT FROM b AS c, * FROM s").selected(), ["c", "*"]);
         assert_eq!(one("SHOW STREAMS").target(), None);
         let select = "SELECT line, s.car, COUNT( * ), SUM(a, b) AS \"n m\", a -> 'FROM' FROM s, t";
         assert_eq!(one(select).selected(), ["line", "car", "COUNT(*)", "n m", "a->'FROM'"]);

@@ -10,8 +10,10 @@ pub(super) enum Kind {
     BlockComment,
     /// `'a text'`
     Text,
-    /// `"a name"`
-    Quoted,
+    /// `E'a text'`, with backslash escapes.
+    EscapedText,
+    /// A name between these quotes, which are double quotes or backquotes.
+    Quoted(char),
     /// A keyword, a name or a number.
     Word,
     Symbol,
@@ -35,7 +37,8 @@ impl Kind {
             _ if text.starts_with("--") || text.starts_with("//") => (Kind::LineComment, 2),
             _ if text.starts_with("/*") => (Kind::BlockComment, 2),
             Some('\'') => (Kind::Text, 1),
-            Some('"') => (Kind::Quoted, 1),
+            Some(_) if text.starts_with("E'") || text.starts_with("e'") => (Kind::EscapedText, 2),
+            Some(quote @ ('"' | '`')) => (Kind::Quoted(quote), 1),
             Some(first) if first.is_whitespace() => (Kind::Blank, 0),
             Some(first) if is_of_word(first) => (Kind::Word, 0),
             first => (Kind::Symbol, first.map_or(0, char::len_utf8)),
@@ -51,7 +54,8 @@ impl Kind {
             Kind::LineComment => until(|character| character == '\n'),
             Kind::BlockComment => text.find("*/").map(|end| end + 2),
             Kind::Text => closing(text, '\''),
-            Kind::Quoted => closing(text, '"'),
+            Kind::EscapedText => escaped_closing(text),
+            Kind::Quoted(quote) => closing(text, quote),
             Kind::Symbol => Some(0),
         }
     }
@@ -71,6 +75,19 @@ fn closing(text: &str, quote: char) -> Option<usize> {
     let mut quotes = text.match_indices(quote).map(|(index, _)| index + 1).peekable();
     while let Some(end) = quotes.next() {
         if quotes.next_if_eq(&(end + 1)).is_none() {
+            return Some(end);
+        }
+    }
+    None
+}
+
+/// Finds the end of a string in which a backslash escapes the next character.
+fn escaped_closing(text: &str) -> Option<usize> {
+    let mut bytes = text.bytes().zip(1..).peekable();
+    while let Some((byte, end)) = bytes.next() {
+        if byte == b'\\' {
+            bytes.next();
+        } else if byte == b'\'' && bytes.next_if(|(next, _)| *next == b'\'').is_none() {
             return Some(end);
         }
     }
@@ -105,10 +122,10 @@ impl Token<'_> {
     pub fn name(&self) -> Option<String> {
         match self.kind {
             Kind::Word => Some(self.text.to_owned()),
-            Kind::Quoted => {
-                let inside = self.text.strip_prefix('"').unwrap_or(self.text);
-                let inside = if self.is_open { inside } else { inside.strip_suffix('"').unwrap_or(inside) };
-                Some(inside.replace("\"\"", "\""))
+            Kind::Quoted(quote) => {
+                let inside = self.text.strip_prefix(quote).unwrap_or(self.text);
+                let inside = if self.is_open { inside } else { inside.strip_suffix(quote).unwrap_or(inside) };
+                Some(inside.replace(&format!("{quote}{quote}"), &quote.to_string()))
             }
             _ => None,
         }
@@ -137,7 +154,7 @@ mod tests {
 
     #[test]
     fn what_has_no_end_is_open() {
-        for (text, kind) in [("'a''", Kind::Text), ("\"", Kind::Quoted), ("/* *", Kind::BlockComment)] {
+        for (text, kind) in [("'a''", Kind::Text), ("\"", Kind::Quoted('"')), ("/* *", Kind::BlockComment)] {
             let last = tokens(text).last().unwrap();
             assert_eq!((last.kind, last.is_open), (kind, true), "{text}");
         }
@@ -156,7 +173,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_pieces_of_a_text_are_all_of_it(text in "[a-zü0-9'\"/*; \n-]{0,30}") {
+        fn the_pieces_of_a_text_are_all_of_it(text in "[a-zü0-9'\"`\\\\/*; \n-]{0,30}") {
             let mut end = 0;
             for token in tokens(&text) {
                 prop_assert_eq!(token.start, end);
