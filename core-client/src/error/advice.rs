@@ -4,13 +4,18 @@ use super::ErrorKind;
 use crate::spelling;
 use hstreamdb_proto::api::ErrorCode;
 
-/// Returns the remedy for an error, or `None` if the message needs none or there is none.
-pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool) -> Option<String> {
+/// Returns the remedy for an error, or `None` if the message needs none or there is none. `detail` is the server's
+/// explanation.
+pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool, detail: &str) -> Option<String> {
     let code = code.and_then(|code| ErrorCode::try_from(code).ok());
     let advice = match (kind, code) {
         (ErrorKind::Unauthenticated, _) => Some("check {auth_token}[, or {username} and {password}]"),
         (ErrorKind::PermissionDenied, _) => Some("use credentials that allow it"),
         (ErrorKind::Unimplemented, _) => Some("use a server that offers it"),
+        // The reader is a query. Only earlier releases do not name the statement that ends it.
+        (_, Some(ErrorCode::StreamFoundSubscription)) if detail.contains(" reads it") => {
+            (!detail.contains("; ")).then_some("terminate and drop the query first")
+        }
         (_, Some(ErrorCode::StreamFoundSubscription)) => Some("delete its subscriptions first, or use force"),
         (_, Some(ErrorCode::SubscriptionFoundActiveConsumers)) => {
             Some("stop its consumers first, or use force")

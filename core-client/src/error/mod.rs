@@ -270,12 +270,13 @@ impl fmt::Display for Error {
             Some(other) => write!(f, " ({other})")?,
             None => {}
         }
+        let detail = inner.extra.as_ref().and_then(Value::as_str).unwrap_or(&inner.message);
         if inner.may_have_been_applied {
             // The server's message may already say so.
             let is_said = inner.message.contains(APPLIED);
             f.write_str(if is_said { "; " } else { "; it may have been applied, " })?;
             f.write_str("check before repeating it")?;
-        } else if let Some(advice) = advice::advice(inner.kind, inner.code, inner.status.is_some()) {
+        } else if let Some(advice) = advice::advice(inner.kind, inner.code, inner.status.is_some(), detail) {
             write!(f, "; {advice}")?;
         }
         Ok(())
