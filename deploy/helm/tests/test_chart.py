@@ -76,11 +76,11 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         ({"store": {"type": "disk"}}, ["/store/type", "must be one of 'nats', 'external', 'volume'"]),
         ({"nats": {"replicaCount": 2}}, ["/nats/replicaCount", "must be one of 1, 3, 5"]),
         ({"nats": {"volume": {"size": "20GB"}}}, ["/nats/volume/size", "(Mi|Gi|Ti)"]),
-        ({"store": {"type": "volume"}}, ["replicaCount: 3 nodes cannot share the volume of one. Set replicaCount: 1"]),
-        ({"store": {"type": "external"}}, ["store.external.url", "say where NATS is"]),
+        ({"store": {"type": "volume"}}, ["replicaCount: 3 nodes cannot share one volume. Set replicaCount: 1"]),
+        ({"store": {"type": "external"}}, ["store.external.url", "required with store.type: external"]),
         (
             {"store": {"type": "external", "external": {"url": "nats://me:secret@nats"}}},
-            ["store.external.url", "into a Secret as `url`"],
+            ["store.external.url", "into a Secret under the key `url`"],
         ),
         (
             {"store": {"type": "external", "external": {"url": "nats://nats/orders"}}},
@@ -109,7 +109,7 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         ({"connectors": {"images": [{"name": "faker"}]}}, ["/connectors/images/0", "'image', 'path'"]),
         (
             {"replicaCount": 1, "store": {"type": "volume"}, "connectors": {"volume": {"emptyDir": {}}}},
-            ["connectors.volume", "the node has its volume"],
+            ["connectors.volume", "on the store's volume"],
         ),
     ],
     ids=str,
