@@ -26,7 +26,7 @@ const FIRST_BINARY: &str = "ARRAY_CONTAIN ARRAY_CONTAINS ARRAY_EXCEPT ARRAY_INTE
     CHUNKSOF DATETOSTRING DROP DROPEND IFNULL NULLIF SPLIT STRINGTODATE TAKE TAKEEND TOPK TOPKDISTINCT";
 
 /// Functions that do not evaluate every argument, or that catch its failure.
-const CONDITIONAL: [&str; 5] = ["COALESCE", "IFNULL", "NVL", "IF", "IIF"];
+const CONDITIONAL: [&str; 6] = ["COALESCE", "IFNULL", "NVL", "IF", "IIF", "TRY"];
 /// Functions whose first argument is a unit of time, which may be a bare word.
 const WITH_UNIT: [&str; 7] =
     ["TIMESTAMPADD", "TIMESTAMPDIFF", "DATEADD", "DATEDIFF", "DATE_DIFF", "DATE_PART", "DATE_TRUNC"];

@@ -194,3 +194,18 @@ fn columns_are_named_as_they_are_written() {
     assert_eq!(names, ["a", "b+1", "@time", "c", "d e", "ABS(a)", "a AND b", "(f)", "i", "k", "*"]);
     assert_eq!((columns[1].1.as_str(), columns[9].1.as_str()), ("b + 1", "j"));
 }
+
+#[test]
+fn the_statements_of_the_manual_are_valid() {
+    let context = Context::new(Dialect::STANDARD);
+    for page in ["sql", "sql-expressions", "sql-windows"] {
+        let path = format!("{}/../../../docs/{page}.md", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(path).unwrap();
+        let blocks = text.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
+        let statements: Vec<_> = blocks.flat_map(|block| block.split_terminator(";\n")).collect();
+        assert!(!statements.is_empty(), "{page}");
+        for text in statements {
+            statement(text, &context).unwrap_or_else(|error| panic!("{text}: {error}"));
+        }
+    }
+}
