@@ -46,7 +46,7 @@ WORKS = [
     Work(
         "TUMBLE … GROUP BY",
         "CREATE STREAM {0} AS SELECT car, " + TOTALS + " FROM TUMBLE({1}, at, " + WINDOW + ") GROUP BY car EMIT FINAL "
-        "WITH (START = EARLIEST, GRACE = INTERVAL 1 SECOND);",
+        "WITH (START = EARLIEST, GRACE = INTERVAL 1 SECOND, IDLE_TIMEOUT = INTERVAL 1 SECOND);",
         "INSERT INTO busy SELECT car, " + TOTALS + " FROM TUMBLE(TABLE timed, DESCRIPTOR(t), " + FLINK_WINDOW + ") "
         "GROUP BY window_start, window_end, car",
         rows.groups,
