@@ -19,6 +19,8 @@ const MAX_OPERATIONS: usize = 200_000;
 const MAX_PARAMETER_BYTES: usize = 4 << 20;
 /// Maximum total size of the constants that a statement computes, as with `REPEAT`. It bounds the time and memory for binding.
 const MAX_COMPUTED_BYTES: usize = 64 << 20;
+/// Maximum number of regular expressions in a statement. Each can take megabytes once it is compiled.
+const MAX_PATTERNS: usize = 64;
 const MAX_NAME_CHARS: usize = 255;
 /// A qualifier of this length that differs from the stream's name by one character is taken as a typing error.
 const MIN_MISSPELT_CHARS: usize = 4;
@@ -83,6 +85,7 @@ pub(super) struct Binder<'a> {
     operations: usize,
     parameter_bytes: usize,
     computed_bytes: Cell<usize>,
+    patterns: Cell<usize>,
 }
 
 impl<'a> Binder<'a> {
@@ -107,6 +110,7 @@ impl<'a> Binder<'a> {
             operations: 0,
             parameter_bytes: 0,
             computed_bytes: Cell::new(0),
+            patterns: Cell::new(0),
         })
     }
 
@@ -142,6 +146,7 @@ impl<'a> Binder<'a> {
         operation: Operation,
         arguments: Vec<Bound>,
     ) -> Result<Bound, SqlError> {
+        self.count_patterns(at, usize::from(has_pattern(&operation)))?;
         let (arguments, types): (Vec<_>, Vec<_>) =
             arguments.into_iter().map(|one| (one.expression, one.types)).unzip();
         let types = match self.checks_types {
@@ -176,8 +181,20 @@ impl<'a> Binder<'a> {
         }
     }
 
+    fn count_patterns(&self, at: usize, patterns: usize) -> Result<(), SqlError> {
+        self.patterns.set(self.patterns.get() + patterns);
+        match self.patterns.get() {
+            ..=MAX_PATTERNS => Ok(()),
+            _ => Err(self.error(
+                at,
+                &format!("a statement has at most {MAX_PATTERNS} regular expressions: combine them with |"),
+            )),
+        }
+    }
+
     /// Copies the expression of an alias. This is limited, since copies multiply the size of a statement.
     pub(super) fn copy(&mut self, at: usize, bound: &Bound) -> Result<Bound, SqlError> {
+        self.count_patterns(at, patterns(&bound.expression))?;
         self.operations += size(&bound.expression);
         match self.operations {
             ..=MAX_OPERATIONS => Ok(bound.clone()),
@@ -288,6 +305,17 @@ impl<'a> Binder<'a> {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether an operation compiles a regular expression.
+fn has_pattern(operation: &Operation) -> bool {
+    let is_regular = |name: &str| name.starts_with("REGEXP") || matches!(name, "~" | "~*" | "SIMILAR TO");
+    operation.function().is_some_and(|function| is_regular(function.name))
+}
+
+fn patterns(expression: &Expression) -> usize {
+    let Expression::Call { operation, arguments, .. } = expression else { return 0 };
+    usize::from(has_pattern(operation)) + arguments.iter().map(patterns).sum::<usize>()
 }
 
 /// The cost of copying an expression, in operations.

@@ -231,6 +231,11 @@ fn a_short_statement_cannot_take_much_time_or_memory() {
     assert!(refused(&text).ends_with("too large once its aliases are replaced"));
     let text = format!("INSERT INTO s (a) VALUES (''){}", ", (REPEAT('x', 4000000))".repeat(2000));
     assert!(refused(&text).contains("the constants of this statement have more than"));
+    read(&format!("SELECT a FROM s WHERE a LIKE 'x%'{}", " OR a ~ 'x+'".repeat(64)));
+    for condition in [" OR a ~ 'x+'", " OR x"] {
+        let text = format!("SELECT a ~ 'x+' AS x FROM s WHERE FALSE{}", condition.repeat(64));
+        assert!(refused(&text).contains("at most 64 regular expressions"));
+    }
     for open in ["POSITION(", "CAST(", "CASE WHEN ", "a IN (SELECT ", "f(a => ", "INTERVAL ("] {
         refused(&format!("SELECT {}", open.repeat(90)));
         refused(&format!("SELECT {}", open.repeat(4000)));
