@@ -75,9 +75,9 @@ impl Results {
         }
     }
 
-    /// The payload of each record, encoded as a Struct.
-    pub(crate) fn into_structs(self) -> Vec<Bytes> {
-        self.into_step(Vec::new()).results.iter().map(|result| record::payload(&result.record)).collect()
+    /// Total size of the records.
+    pub(crate) fn bytes(&self) -> usize {
+        self.out.len()
     }
 
     pub(crate) fn into_step(self, changes: Vec<(Bytes, Option<Bytes>)>) -> Step {

@@ -1,7 +1,7 @@
 //! The compiled select list of a query.
 
 use crate::expression::Expression;
-use crate::parser::Item;
+use crate::plan::Item;
 use crate::record;
 use crate::value::Value;
 

@@ -68,6 +68,13 @@ pub(crate) fn restarted(
     before: &dyn Operator,
     states: &States,
 ) -> Box<dyn Operator> {
+    assert_parts_match(before, states);
+    states.iter().for_each(|(key, state)| assert!(operator.restore(key, state).unwrap()));
+    operator
+}
+
+/// Asserts that compaction would store the same entries as the steps did.
+pub(crate) fn assert_parts_match(before: &dyn Operator, states: &States) {
     let mut found = BTreeMap::new();
     for part in 0..PARTS {
         before.part(part, &mut |key, state| {
@@ -78,14 +85,12 @@ pub(crate) fn restarted(
     // Ignore the time entry, which advances without being stored. Nothing is stored before the first change.
     let without_time = |states: &States| {
         let mut states = states.clone();
-        states.retain(|key, _| key[0] != 1);
+        states.retain(|key, _| key[0] != 1 || key.len() > 2);
         states
     };
     if !states.is_empty() {
         assert_eq!(without_time(&found), without_time(states));
     }
-    states.iter().for_each(|(key, state)| assert!(operator.restore(key, state).unwrap()));
-    operator
 }
 
 /// Like [`batch`], with the given append time.
@@ -100,7 +105,12 @@ pub(crate) fn plain(result: &Output) -> String {
 
 /// Formats only the values of a result.
 pub(crate) fn values(result: &Output) -> String {
-    members(&payload(&result.record)).iter().map(|(_, value)| format!(" {value}")).collect()
+    field_values(&payload(&result.record))
+}
+
+/// Formats only the values of an encoded Struct.
+pub(crate) fn field_values(fields: &[u8]) -> String {
+    members(fields).iter().map(|(_, value)| format!(" {value}")).collect()
 }
 
 /// Formats the fields of an encoded Struct.

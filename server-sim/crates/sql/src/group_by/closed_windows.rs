@@ -1,30 +1,30 @@
 //! Retains a view's closed windows in their encoded form, which uses the least memory.
 
-use super::state_schema::Changes;
+use super::changes::Changes;
 use crate::state_codec::{sized, write_sized};
 use std::collections::BTreeMap;
 
 /// Approximate size of a part. A part expires as a whole.
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 
-/// The groups of closed windows, by expiry time. Times are in milliseconds since the Unix epoch.
+/// The groups of closed windows, by the time of closing. Times are on the wall clock, in milliseconds since the Unix epoch.
 #[derive(Debug)]
 pub(super) struct ClosedWindows {
     /// How long a group is retained after its window closes.
-    lasting: i64,
-    /// Length-prefixed keys and states, by expiry second and part number.
+    keep: i64,
+    /// Length-prefixed keys and states, by the second of closing and the part number.
     parts: BTreeMap<(i64, u32), Vec<u8>>,
     bytes: usize,
 }
 
 impl ClosedWindows {
-    pub(super) fn new(lasting: i64) -> ClosedWindows {
-        ClosedWindows { lasting, parts: BTreeMap::new(), bytes: 0 }
+    pub(super) fn new(keep: i64) -> ClosedWindows {
+        ClosedWindows { keep, parts: BTreeMap::new(), bytes: 0 }
     }
 
     /// Adds a group whose window closed at `closed`.
     pub(super) fn add(&mut self, closed: i64, key: &[u8], state: &[u8]) {
-        let second = closed.saturating_add(self.lasting).saturating_add(999).div_euclid(1000);
+        let second = closed.saturating_add(999).div_euclid(1000);
         let last = self.parts.range((second, 0)..=(second, u32::MAX)).next_back();
         let part = last.map_or(0, |((_, part), groups)| part + u32::from(groups.len() >= PART_BYTES));
         let groups = self.parts.entry((second, part)).or_default();
@@ -39,14 +39,17 @@ impl ClosedWindows {
         self.parts.values().flat_map(|groups| entries(groups))
     }
 
-    /// The next expiry time.
-    pub(super) fn next(&self) -> Option<i64> {
-        self.parts.first_key_value().map(|((second, _), _)| second.saturating_mul(1000))
+    /// The next expiry time. No window counts as closed before `oldest`.
+    pub(super) fn next(&self, oldest: i64) -> Option<i64> {
+        let ((second, _), _) = self.parts.first_key_value()?;
+        Some(second.saturating_mul(1000).max(oldest).saturating_add(self.keep))
     }
 
-    /// Removes one expired part. [`ClosedWindows::next`] shows whether more are due.
-    pub(super) fn remove(&mut self, time: i64, changes: &mut Changes) {
-        if self.next().is_some_and(|next| next <= time)
+    /// Removes expired groups of about the size of one part. [`ClosedWindows::next`] shows whether more are due.
+    pub(super) fn remove(&mut self, (time, oldest): (i64, i64), changes: &mut Changes) {
+        let before = self.bytes;
+        while before - self.bytes < PART_BYTES
+            && self.next(oldest).is_some_and(|next| next <= time)
             && let Some((_, groups)) = self.parts.pop_first()
         {
             self.bytes -= groups.len();

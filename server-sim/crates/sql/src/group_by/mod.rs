@@ -1,6 +1,13 @@
 //! The operator for grouped queries.
 
+mod changes;
+mod clock;
 mod closed_windows;
+mod event_time;
+mod eviction;
+mod identity;
+mod input;
+mod options;
 mod output;
 mod rows;
 mod state_schema;
@@ -9,221 +16,326 @@ mod view;
 mod watermark;
 mod window;
 
-use crate::evaluator::MAX_CHUNK_ROWS;
-use crate::parser::{self, Select};
-use crate::record::Records;
-use crate::results::{NO_ROW, Results, refused};
-use crate::scan::Scan;
-use crate::state_codec::{signed, write_signed};
+pub(crate) use identity::keeps_groups;
+pub(crate) use options::describe_time;
+
+use crate::finite;
+use crate::plan::Select;
+use crate::results::{Results, refused};
+use crate::struct_codec::varint;
+use crate::window::Span;
 use bytes::Bytes;
+use changes::Changes;
+use clock::Clock;
 use closed_windows::ClosedWindows;
-use hstream_query::engine::{self, Operator, Query, SqlError, Step};
+use eviction::Retention;
+use hstream_query::engine::{self, Context, Dialect, Operator, Query, RowSet, ShardProgress, SqlError, Step};
 use hstream_query::part_of;
+use identity::IdentityOf;
+use input::{Input, Target};
+use options::{GRACE_MS, KEEP_MS, accepts_any_order};
 use output::Output;
-use rows::Rows;
-use state_schema::{Changes, GROUP, StateSchema, TIME};
+use state_schema::{GROUP, SCHEMA, StateSchema, TIME, closed_at};
 use std::time::Duration;
 use table::Table;
-use view::View;
-use watermark::{Watermark, time_of};
+use view::{View, ViewRows};
 use window::Windows;
 
 /// Minimum interval between steps, because each step emits a result for every changed group.
 const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
-/// Default grace period for late rows, in milliseconds.
-pub(crate) const GRACE_MS: i64 = 60_000;
-/// Default retention of a view's closed windows, in milliseconds.
-pub(crate) const KEEP_MS: i64 = 24 * 3_600_000;
-/// Maximum number of groups closed in one step, which bounds the size of a step.
-const MAX_CLOSED: usize = if cfg!(test) { 100 } else { 64 << 10 };
+/// Memory limit for the groups of one query.
+const MAX_HELD_BYTES: usize = 2 << 30;
+/// A step aims to keep its new groups, and its results, below this fraction of the memory limit.
+const STEPS_PER_LIMIT: usize = 32;
+/// Maximum number of groups that expire in one step, unless the step has changed more.
+const MAX_EXPIRED: usize = if cfg!(test) { 100 } else { 64 << 10 };
+/// Number of final results after which a step checks their size.
+const FINAL_RESULTS_PER_CHECK: usize = 128;
+
+/// Binds a `SELECT` over a view.
+type Bind = fn(&Query, &Context) -> Result<Select, SqlError>;
+
+/// The groups for which a query emits results.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Emit {
+    Changed,
+    Created,
+    Closed,
+    /// The query maintains a view.
+    Never,
+}
 
 /// Assigns rows to groups and windows, updates their aggregates, and emits the changed groups.
 #[derive(Debug)]
 pub(crate) struct GroupBy {
-    /// Evaluates the `GROUP BY` expressions, then the aggregate arguments, then the event time.
-    scan: Scan,
-    /// Number of `GROUP BY` expressions.
-    by: usize,
+    input: Input,
     schema: StateSchema,
-    /// For event-time windows: the text of the time expression, and the watermark.
-    time: Option<(String, Watermark)>,
+    clock: Clock,
     windows: Windows,
-    is_final: bool,
-    rows: Rows,
     table: Table,
+    emit: Emit,
     output: Output,
-    /// Set if the query maintains a view, in which case it emits no results.
     view: Option<View>,
+    bind: Option<Bind>,
     /// Set for a windowed view.
     closed_windows: Option<ClosedWindows>,
+    /// Set for a view that accepts rows in any order.
+    retention: Option<Retention>,
+    /// Whether pages were restored. A stored group may then refer to them.
+    has_pages: bool,
+    /// See [`Operator::due_ms`].
+    due: Option<i64>,
+    max_held_bytes: usize,
+    /// Dates changes for `KEEP`. Append time cannot, because it lies in the past while a query reads a backlog.
+    wall_clock: fn() -> i64,
 }
 
 impl GroupBy {
     /// Creates the operator. The query must have a grouping.
-    pub(crate) fn new(mut select: Select) -> GroupBy {
+    pub(crate) fn new(mut select: Select, identity_of: IdentityOf) -> GroupBy {
         let grouping = select.grouping.take().unwrap_or_default();
-        let arguments = grouping.aggregates.iter().map(|aggregate| &aggregate.argument);
-        let expressions = grouping.by.iter().map(|(expression, _)| expression).chain(arguments);
-        let expressions = expressions.chain(grouping.time.iter().map(|(expression, _)| expression));
-        let filter = select.filter.map(|(condition, _)| condition);
-        let (rows, schema) = (Rows::default(), StateSchema::new(&grouping));
-        let mut table = Table::new(&grouping, rows.hasher().clone());
-        table.begin_keys(schema.key(GROUP));
-        let is_view = select.query.is_view;
-        let having = || grouping.having.as_ref().map(|(condition, _)| condition.clone());
+        let (is_view, shape) = (select.query.is_view, grouping.window.as_ref().map(|window| window.shape));
+        let input = Input::new(&select, &grouping);
+        let schema = StateSchema::new(&grouping, select.dialect, identity_of);
+        let windows = Windows::new(shape, grouping.grace.unwrap_or(GRACE_MS), grouping.ttl);
+        let keep = grouping.keep.unwrap_or(KEEP_MS);
+        let retention = shape.filter(|_| accepts_any_order(&grouping, is_view));
+        let retention = retention.map(|shape| Retention::new(shape, keep, windows.end(Span::at(0))));
+        let mut table = Table::new(&grouping, select.dialect, retention.is_some(), input.hasher());
+        table.set_prefix(schema.key(GROUP));
         GroupBy {
-            view: is_view.then(|| View::new(having(), &select.items)),
-            closed_windows: (is_view && grouping.window.is_some())
-                .then(|| ClosedWindows::new(grouping.keep.unwrap_or(KEEP_MS))),
-            scan: Scan::new(&select.columns, filter, expressions.cloned().collect()),
-            by: grouping.by.len(),
-            windows: Windows::new(grouping.window, grouping.grace.unwrap_or(GRACE_MS), grouping.ttl),
+            input,
             schema,
+            clock: Clock::new(&grouping, is_view),
+            windows,
             table,
-            rows,
+            emit: match () {
+                () if is_view => Emit::Never,
+                () if grouping.is_final => Emit::Closed,
+                () if grouping.is_distinct => Emit::Created,
+                () => Emit::Changed,
+            },
+            view: is_view.then(|| View::new(&grouping, &select.items)),
             output: Output::new(&grouping, select.items),
-            is_final: grouping.is_final,
-            time: grouping.time.map(|(_, text)| (text, Watermark::default())),
+            bind: None,
+            closed_windows: (is_view && shape.is_some()).then(|| ClosedWindows::new(keep)),
+            retention,
+            has_pages: false,
+            due: None,
+            max_held_bytes: MAX_HELD_BYTES,
+            wall_clock: if cfg!(test) { || 0 } else { || chrono::Utc::now().timestamp_millis() },
         }
     }
 
-    /// Stores the time up to which windows are closed, if the query has windows.
+    /// Enables reads of the view.
+    pub(crate) fn with_reader(self, bind: Bind) -> GroupBy {
+        GroupBy { bind: Some(bind), ..self }
+    }
+
     fn write_time(&self, changes: &mut Changes) {
-        let Some(closed) = self.windows.closed() else { return };
-        let behind = self.time.as_ref().and_then(|(_, watermark)| watermark.behind);
-        let state = |out: &mut Vec<u8>| {
-            write_signed(out, closed);
-            behind.into_iter().for_each(|behind| write_signed(out, behind));
-        };
-        changes.set(|out| out.extend_from_slice(&self.schema.key(TIME)), state);
+        if self.windows.is_windowed() {
+            let key = self.schema.key(TIME);
+            changes.set(|out| out.extend_from_slice(&key), |out| self.clock.write(&self.windows, out));
+        }
     }
 
-    fn restore_time(&mut self, mut state: &[u8]) -> Option<()> {
-        self.windows.restore_closed(signed(&mut state)?);
-        if let (Some((_, watermark)), false) = (&mut self.time, state.is_empty()) {
-            watermark.behind = Some(signed(&mut state)?);
+    /// Returns whether an entry is still needed, or `None` if it cannot be decoded.
+    fn restore_entry(&mut self, stored: &[u8], state: &[u8]) -> Option<bool> {
+        if stored == [SCHEMA] {
+            self.schema.restore(state)?;
+            self.table.set_prefix(self.schema.key(GROUP));
+            return Some(true);
         }
-        Some(())
+        match self.schema.split(stored)? {
+            (false, ..) => return Some(false),
+            (_, TIME, []) => self.clock.restore(&mut self.windows, state)?,
+            (_, TIME, mut key) => {
+                let Some(aggregate) = self.schema.position(varint(&mut key)?, 0) else { return Some(false) };
+                self.has_pages = true;
+                self.table.restore_page(aggregate, key, state)?;
+            }
+            (_, GROUP, key) => self.restore_group(stored, key, state)?,
+            _ => return None,
+        }
+        Some(true)
     }
 
     /// Restores a stored group. `key` is the part of the stored key after the generation.
     fn restore_group(&mut self, stored: &[u8], key: &[u8], state: &[u8]) -> Option<()> {
         if let Some(closed_windows) = &mut self.closed_windows {
+            // The first step finds out when the restored groups expire.
+            self.due = Some(0);
             let span = self.table.stored_span(key, state)?;
-            if self.windows.has_closed(span) {
-                closed_windows.add(self.windows.end(span), stored, state);
+            let unmarked = if self.clock.is_append_time() { self.windows.end(span) } else { 0 };
+            let is_final = self.windows.has_closed(span) && !self.has_pages;
+            if let Some(time) = closed_at(state).or(is_final.then_some(unmarked)) {
+                closed_windows.add(time, stored, state);
                 return Some(());
             }
         }
-        let span = self.table.restore(key, self.by, state, &self.schema.aggregates)?;
-        self.windows.restore(span);
+        let span = self.table.restore(key, state, &self.schema)?;
+        self.windows.expect(span);
+        self.due = self.windows.next().map(|_| 0);
         Some(())
     }
 
-    /// Removes expired groups. A view retains those that had a window.
-    fn close(&mut self, closed: &[u32]) -> Changes {
-        let Some(closed_windows) = &mut self.closed_windows else {
-            closed.iter().for_each(|group| self.table.remove(*group));
-            return self.table.take_gone();
+    fn used_bytes(&self) -> usize {
+        self.held_bytes().saturating_sub(self.table.free_bytes())
+    }
+
+    fn memory_error(&self) -> SqlError {
+        let limit = match self.max_held_bytes {
+            MAX_HELD_BYTES => "2 GiB".to_owned(),
+            bytes => format!("{bytes} bytes"),
         };
-        let mut changes = self.table.take_gone();
-        for group in closed {
-            self.table.finish(*group);
-            self.table.write(*group, &self.schema.aggregates, &mut changes);
-            if let Some((key, state)) = changes.last() {
-                closed_windows.add(self.windows.end(self.table.span(*group)), key, state);
+        let advice = match (self.windows.is_windowed(), &self.view) {
+            (false, _) => "expire old groups using WITH (TTL = …)",
+            (true, Some(_)) => "evict old windows sooner using WITH (KEEP = …)",
+            (true, None) => "close windows sooner using WITH (GRACE = …, IDLE_TIMEOUT = …)",
+        };
+        refused(&format!(
+            "the groups of this query take more than {limit}: {advice}, or group by fewer distinct values"
+        ))
+    }
+
+    /// Adds rows to their groups. They may exceed the memory limit by a quarter, until expired groups are removed.
+    fn add(&mut self, batches: &[engine::Rows<'_>], results: &mut Results) -> Result<(), SqlError> {
+        let closed_bytes = self.closed_windows.as_ref().map_or(0, ClosedWindows::held_bytes);
+        // Restored groups can be above the limit already, because a new TTL makes each of them larger.
+        let limit = self.max_held_bytes.max(self.used_bytes()) + self.max_held_bytes / 4;
+        let limit = limit.saturating_sub(closed_bytes);
+        let error = self.memory_error();
+        let check = |table: &Table| match table.held_bytes().saturating_sub(table.free_bytes()) <= limit {
+            true => Ok(()),
+            false => Err(error.clone()),
+        };
+        let GroupBy { input, table, windows, clock, schema, .. } = self;
+        input.add(batches, Target { table, windows, watermark: clock.watermark(), schema }, results, check)
+    }
+
+    /// Emits the final results of closed groups, and postpones those that do not fit into this step.
+    fn emit_final(&mut self, closed: &mut Vec<u32>, results: &mut Results) -> Result<(), SqlError> {
+        let mut count = 0;
+        for groups in closed.chunks(FINAL_RESULTS_PER_CHECK) {
+            if results.bytes() > self.max_held_bytes / STEPS_PER_LIMIT {
+                break;
+            }
+            self.output.write(&self.table, groups, results)?;
+            count += groups.len();
+        }
+        closed.drain(count..).for_each(|group| self.windows.expect(self.table.span(group)));
+        Ok(())
+    }
+
+    /// Removes expired groups from the table. A view retains those that had a window.
+    fn retire(&mut self, expired: &[u32], wall: i64) -> Changes {
+        match self.closed_windows {
+            Some(_) => expired.iter().for_each(|group| self.table.finish(*group)),
+            None => expired.iter().for_each(|group| self.table.remove(*group)),
+        }
+        let mut changes = self.table.take_deletions();
+        self.table.take_pages(&self.schema, &mut changes);
+        let Some(closed_windows) = &mut self.closed_windows else { return changes };
+        for group in expired {
+            let time =
+                if self.clock.is_append_time() { self.windows.end(self.table.span(*group)) } else { wall };
+            let before = changes.len();
+            self.table.write(*group, &self.schema, Some(time), &mut changes);
+            if let Some((key, state)) = changes.last().filter(|_| changes.len() > before) {
+                closed_windows.add(time, key, state);
             }
             self.table.take_out(*group);
-        }
-        if let Some(closed) = self.windows.closed() {
-            closed_windows.remove(closed, &mut changes);
         }
         changes
     }
 
-    /// Adds rows to their groups.
-    fn add(&mut self, batches: &[engine::Rows<'_>], results: &mut Results) -> Result<(), SqlError> {
-        let records = Records::read(batches, Some(self.scan.named()), |place, why| {
-            results.leave_out(NO_ROW, place, why)
-        });
-        let GroupBy { scan, by, schema, time, windows, rows, table, closed_windows, .. } = self;
-        let closed_windows = closed_windows.as_ref().map_or(0, ClosedWindows::held_bytes);
-        let aggregates = &schema.aggregates;
-        let mut groups = Vec::new();
-        scan.read(&records, results, |evaluated, results| {
-            let place_of = |place: usize| records.place(evaluated.rows[place]);
-            let appended = |place: usize| i64::try_from(records.time_ms(evaluated.rows[place])).unwrap_or(0);
-            let time = |place| match time {
-                None => Ok(appended(place)),
-                Some((text, watermark)) => {
-                    let value = evaluated.result(*by + aggregates.len(), place);
-                    let time = time_of(&value).map_err(|why| ("no time", format!("{text}: {why}")))?;
-                    watermark.note(place_of(place).0, appended(place), time);
-                    Ok(time)
-                }
-            };
-            rows.read(evaluated, *by, time, |place, (reason, why)| {
-                results.leave_out(reason, place_of(place), why)
-            });
-            for back in 0..windows.per_row() {
-                windows.assign(table, rows, back, &mut groups, |place| {
-                    let why =
-                        "its window has closed; WITH (GRACE = INTERVAL …) keeps windows open for longer";
-                    results.leave_out("late", place_of(place), why.to_owned());
-                });
-                table.add(evaluated, *by, &groups, |place, aggregate, why| {
-                    // Report the error once: the row's other windows reject the same value.
-                    if let (0, Some((_, text))) = (back, aggregates.get(aggregate)) {
-                        results.leave_out(
-                            "left out of an aggregate",
-                            place_of(place),
-                            format!("{text}: {why}"),
-                        );
-                    }
-                });
-                table.check(closed_windows)?;
-            }
-            Ok(())
-        })
+    /// Returns the wall-clock time of the next eviction from a view.
+    fn next_eviction(&self) -> Option<i64> {
+        let closed = self.closed_windows.as_ref().and_then(|closed| closed.next(self.clock.oldest()));
+        let open = self.retention.as_ref().and_then(Retention::next);
+        [closed, open, self.windows.evicted.has_partial().then_some(0)].into_iter().flatten().min()
+    }
+
+    fn view_rows(&self) -> Option<ViewRows<'_>> {
+        let GroupBy { table, schema, windows, .. } = self;
+        let (view, closed_windows) = (self.view.as_ref()?, self.closed_windows.as_ref());
+        Some(ViewRows { view, table, evicted: &windows.evicted, closed_windows, schema })
     }
 }
 
 impl Operator for GroupBy {
     fn restore(&mut self, stored: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        let is_taken = match stored {
-            [state_schema::SCHEMA] => self.schema.restore(state).map(|()| {
-                self.table.begin_keys(self.schema.key(GROUP));
-                true
-            }),
-            _ => self.schema.has(stored).and_then(|(is_ours, first, key)| match first {
-                _ if !is_ours => Some(false),
-                TIME => self.restore_time(state).map(|()| true),
-                GROUP => self.restore_group(stored, key, state).map(|()| true),
-                _ => None,
-            }),
-        };
-        is_taken.ok_or_else(|| {
+        self.restore_entry(stored, state).ok_or_else(|| {
             refused("a stored state of this query cannot be read: perhaps a later release has written it")
         })
     }
 
+    fn observe_shards(&mut self, shards: &[ShardProgress]) {
+        self.clock.watermark().into_iter().for_each(|watermark| watermark.observe(shards));
+    }
+
+    fn max_step_rows(&self) -> usize {
+        let group_bytes = self.table.slot_bytes().max(self.output.result_bytes());
+        (self.max_held_bytes / STEPS_PER_LIMIT / group_bytes / self.windows.per_row() as usize).max(1)
+    }
+
     fn step(&mut self, batches: &[engine::Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
+        let millis = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
+        let now = millis(watermark_ms);
+        let wall = now.max((self.wall_clock)());
+        let is_first = self.clock.start(wall);
+        // A retry after a failure has the same rows, so it gives restored groups the same age.
+        self.table.date(batches.iter().map(|batch| millis(batch.time_ms)).fold(now, i64::min));
+        self.output.refresh_now();
+
         let mut results = Results::default();
         self.add(batches, &mut results)?;
-        let changed = self.table.take_changed();
-        if self.view.is_none() && !self.is_final {
-            self.output.write(&self.table, &changed, &mut results)?;
+        let (changed, created) = self.table.take_changed();
+        match self.emit {
+            Emit::Changed => self.output.write(&self.table, &changed, &mut results)?,
+            Emit::Created => self.output.write(&self.table, &created, &mut results)?,
+            Emit::Closed | Emit::Never => {}
         }
-        let now = i64::try_from(watermark_ms).unwrap_or(i64::MAX);
-        self.table.date(now);
-        let now = self.time.as_mut().map_or(Some(now), |(_, watermark)| watermark.at(now));
-        let closed = now.map(|now| self.windows.close(&self.table, now, MAX_CLOSED)).unwrap_or_default();
-        if self.view.is_none() && self.is_final {
-            self.output.write(&self.table, &closed, &mut results)?;
+
+        // At the memory limit, TTL and KEEP do not wait for the backlog.
+        let is_full = self.used_bytes() > self.max_held_bytes;
+        let ages = (if is_full { wall } else { now }, self.clock.oldest());
+        let mut budget = MAX_EXPIRED.max(changed.len());
+        self.windows.evicted.continue_removal(&mut self.table, &mut budget);
+        if let Some(retention) = &mut self.retention {
+            retention.note(&mut self.table, &changed, wall);
+            retention.evict((&mut self.table, &mut self.windows.evicted), ages, &mut budget);
         }
-        let mut changes = self.close(&closed);
-        changed.into_iter().for_each(|group| self.table.write(group, &self.schema.aggregates, &mut changes));
-        if !changes.is_empty() {
+        self.clock.advance(&mut self.windows, &self.table, now);
+        let expiry = if self.windows.is_windowed() { self.windows.closed } else { ages.0 };
+        let mut expired = self.windows.expired(&self.table, expiry, budget);
+        if !self.windows.is_windowed() && is_full {
+            let early =
+                expired.iter().filter(|group| self.windows.end(self.table.span(**group)) > now).count();
+            if early > 0 {
+                let why =
+                    format!("{early} groups expired by the wall clock before the query had read its backlog");
+                results.leave_out_group("expired at the memory limit", why);
+            }
+        }
+        if self.emit == Emit::Closed {
+            self.emit_final(&mut expired, &mut results)?;
+        }
+        let mut changes = self.retire(&expired, wall);
+        self.closed_windows.iter_mut().for_each(|closed| closed.remove(ages, &mut changes));
+
+        let next_eviction = self.next_eviction();
+        let will_shrink = self.windows.next().is_some_and(|next| next <= expiry)
+            || next_eviction.is_some_and(|next| next <= ages.0);
+        if !batches.is_empty() && !will_shrink && self.used_bytes() > self.max_held_bytes {
+            return Err(self.memory_error());
+        }
+        self.due = self.clock.due(&self.windows, now).into_iter().chain(next_eviction).min();
+
+        changed.into_iter().for_each(|group| self.table.write(group, &self.schema, None, &mut changes));
+        let has_dated_groups = is_first && self.due.is_some();
+        let has_moved = !batches.is_empty() && self.clock.watermark().is_some();
+        if !changes.is_empty() || has_dated_groups || has_moved || self.schema.is_outdated() {
             self.write_time(&mut changes);
             self.schema.store(&mut changes);
         }
@@ -232,49 +344,43 @@ impl Operator for GroupBy {
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
         let mut states = Changes::default();
-        states.set(|out| out.push(state_schema::SCHEMA), |out| self.schema.write(out));
-        self.write_time(&mut states);
-        let is_here = |(key, _): &(Bytes, _)| part_of(key) == part;
-        let of_all = states.finish().into_iter().filter(is_here);
+        self.table.part(part).for_each(|group| self.table.write(group, &self.schema, None, &mut states));
+        states.finish().into_iter().for_each(|(key, state)| each(&key, &state.unwrap_or_default()));
+        let mut if_in_part = |key: &[u8], state: &[u8]| {
+            if part_of(key) == part {
+                each(key, state);
+            }
+        };
         let mut states = Changes::default();
-        self.table.part(part).for_each(|group| self.table.write(group, &self.schema.aggregates, &mut states));
-        let states = of_all.chain(states.finish());
-        states.for_each(|(key, state)| each(&key, &state.unwrap_or_default()));
-        let closed_windows = self.closed_windows.iter().flat_map(ClosedWindows::iter);
-        closed_windows.filter(|(key, _)| part_of(key) == part).for_each(|(key, state)| each(key, state));
+        states.set(|out| out.push(SCHEMA), |out| self.schema.write(out));
+        self.write_time(&mut states);
+        states.finish().into_iter().for_each(|(key, state)| if_in_part(&key, &state.unwrap_or_default()));
+        self.table.pages(&self.schema, &mut if_in_part);
+        self.closed_windows
+            .iter()
+            .flat_map(ClosedWindows::iter)
+            .for_each(|(key, state)| if_in_part(key, state));
     }
 
     fn select(&self, select: &Query) -> Result<Vec<Bytes>, SqlError> {
-        let view =
-            self.view.as_ref().ok_or_else(|| refused("only a view can be read without EMIT CHANGES"))?;
-        let request = view.request(parser::select(select)?)?;
-        let wanted = request.key(self.by);
-        let output = self.output.for_request(request);
-        let mut results = Results::default();
-        if !self.is_final {
-            output.write(&self.table, &self.table.with_key(wanted.as_deref()), &mut results)?;
-        }
-        let mut table = self.table.another();
-        for (key, state) in self.closed_windows.iter().flat_map(ClosedWindows::iter) {
-            let Some((_, _, key)) = self.schema.has(key) else { continue };
-            let values = table.take_apart(key).map(|(_, values)| values);
-            if wanted.is_none() || wanted.as_deref() == values {
-                table.restore(key, self.by, state, &self.schema.aggregates);
-            }
-            if table.len() == MAX_CHUNK_ROWS {
-                output.write(&table, &table.with_key(None), &mut results)?;
-                table = self.table.another();
-            }
-        }
-        output.write(&table, &table.with_key(None), &mut results)?;
-        Ok(results.into_structs())
+        let mut snapshot = self.snapshot(select, &Context::new(Dialect::STANDARD), self.max_held_bytes)?;
+        let pages = std::iter::from_fn(|| Some(snapshot.next_page(1 << 20)).filter(|page| !page.is_empty()));
+        Ok(pages.flatten().collect())
+    }
+
+    fn snapshot(
+        &self,
+        select: &Query,
+        context: &Context,
+        max_bytes: usize,
+    ) -> Result<Box<dyn RowSet>, SqlError> {
+        let (rows, bind) = (self.view_rows().zip(self.bind))
+            .ok_or_else(|| refused("only a view can be read without EMIT CHANGES"))?;
+        finite::run(bind(select, context)?, Some(&rows), max_bytes)
     }
 
     fn due_ms(&self) -> Option<u64> {
-        let behind = self.time.as_ref().map_or(Some(0), |(_, watermark)| watermark.behind);
-        let closed_windows = self.closed_windows.as_ref().and_then(ClosedWindows::next);
-        let next = self.windows.next().into_iter().chain(closed_windows).min()?;
-        Some(next.saturating_add(behind?).try_into().unwrap_or(0))
+        self.due.map(|due| due.try_into().unwrap_or(0))
     }
 
     fn pace(&self) -> Duration {

@@ -1,10 +1,8 @@
 //! Turns groups into results by applying `HAVING` and the select list.
 
 use super::table::Table;
-use super::view::Request;
 use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
-use crate::expression::Expression;
-use crate::parser::{Grouping, Item};
+use crate::plan::{Grouping, Item};
 use crate::record;
 use crate::results::{NO_VALUE, Refusal, Results, refused, write_member};
 use crate::select_list::{SelectList, Source};
@@ -13,37 +11,71 @@ use crate::window::Span;
 use chrono::DateTime;
 use hstream_query::engine::SqlError;
 
+/// The columns of a group: the `GROUP BY` values, the window bounds if any, and the aggregates.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct GroupColumns {
+    pub(super) by: usize,
+    pub(super) first_aggregate: usize,
+    pub(super) count: usize,
+}
+
+impl GroupColumns {
+    pub(super) fn new(grouping: &Grouping) -> GroupColumns {
+        let first_aggregate = grouping.first_aggregate();
+        GroupColumns {
+            by: grouping.by.len(),
+            first_aggregate,
+            count: first_aggregate + grouping.aggregates.len(),
+        }
+    }
+
+    /// Reads the wanted columns of a group.
+    pub(super) fn read<'t>(self, table: &'t Table, group: u32, wanted: &[bool], values: &mut Vec<Value<'t>>) {
+        values.clear();
+        if wanted.iter().take(self.by).any(|is_wanted| *is_wanted) {
+            values.extend(table.by(group));
+        }
+        values.resize(self.by, Value::Null);
+        if self.first_aggregate > self.by {
+            let Span { first, last } = table.span(group);
+            let time = |time| DateTime::from_timestamp_millis(time).map_or(Value::Null, Value::Timestamp);
+            values.extend([time(first), time(last)]);
+        }
+        let aggregates = wanted.iter().skip(self.first_aggregate).enumerate();
+        values.extend(aggregates.map(|(aggregate, is_wanted)| match is_wanted {
+            true => table.value(group, aggregate),
+            false => Value::Null,
+        }));
+    }
+}
+
 /// The compiled `HAVING` condition and select list.
 #[derive(Debug)]
 pub(super) struct Output {
-    /// Number of `GROUP BY` values, which are the first columns of a group.
-    by: usize,
-    first_aggregate: usize,
+    columns: GroupColumns,
     /// The columns that conditions and expressions need.
     needed: Vec<bool>,
     evaluator: Evaluator,
-    members: SelectList,
+    fields: SelectList,
 }
 
 impl Output {
     pub(super) fn new(grouping: &Grouping, items: Vec<Item>) -> Output {
         let having = grouping.having.as_ref().map(|(condition, _)| condition.clone());
-        let first_aggregate = grouping.first_aggregate();
-        let columns = first_aggregate + grouping.aggregates.len();
-        Output::of((grouping.by.len(), first_aggregate, columns), having, items)
-    }
-
-    fn of(columns: (usize, usize, usize), having: Option<Expression>, items: Vec<Item>) -> Output {
-        let (by, first_aggregate, columns) = columns;
-        let (members, expressions) = SelectList::new(items, columns);
-        let mut needed = vec![false; columns];
+        let columns = GroupColumns::new(grouping);
+        let (fields, expressions) = SelectList::new(items, columns.count);
+        let mut needed = vec![false; columns.count];
         having.iter().chain(&expressions).for_each(|expression| expression.mark(&mut needed));
-        Output { by, first_aggregate, needed, evaluator: Evaluator::new(having, expressions), members }
+        Output { columns, needed, evaluator: Evaluator::new(having, expressions), fields }
     }
 
-    /// Creates the output for a view read over the same groups.
-    pub(super) fn for_request(&self, Request { filter, items }: Request) -> Output {
-        Output::of((self.by, self.first_aggregate, self.needed.len()), filter, items)
+    pub(super) fn refresh_now(&mut self) {
+        self.evaluator.refresh_now();
+    }
+
+    /// Estimates the size of a result with short values.
+    pub(super) fn result_bytes(&self) -> usize {
+        64 + self.fields.iter().map(|(name, _)| name.len() + 48).sum::<usize>()
     }
 
     /// Adds the results of some groups.
@@ -61,7 +93,7 @@ impl Output {
             let mut rows = Chunk::new(self.needed.len(), chunk_rows);
             let (mut values, mut count, mut bytes) = (Vec::new(), 0, 0);
             for group in groups.iter().take(chunk_rows) {
-                self.read(table, *group, &self.needed, &mut values);
+                self.columns.read(table, *group, &self.needed, &mut values);
                 bytes += values.iter().map(Value::text_bytes).sum::<usize>();
                 rows.push(&mut values);
                 count += 1;
@@ -75,9 +107,9 @@ impl Output {
                 results.leave_out_group(reason, named(table, now[failure.row], &failure.why));
             });
             let evaluated = evaluated.map_err(|error| refused(&error))?;
-            for (place, row) in evaluated.rows.iter().enumerate() {
-                self.read(table, now[*row], &self.members.copied, &mut values);
-                if let Err((reason, why)) = self.add(table, now[*row], &values, (&evaluated, place), results)
+            for (index, row) in evaluated.rows.iter().enumerate() {
+                self.columns.read(table, now[*row], &self.fields.copied, &mut values);
+                if let Err((reason, why)) = self.add(table, now[*row], &values, (&evaluated, index), results)
                 {
                     results.leave_out_group(reason, named(table, now[*row], &why));
                 }
@@ -88,40 +120,21 @@ impl Output {
         Ok(())
     }
 
-    /// Reads the wanted columns of a group.
-    fn read<'t>(&self, table: &'t Table, group: u32, wanted: &[bool], values: &mut Vec<Value<'t>>) {
-        values.clear();
-        if wanted.iter().take(self.by).any(|is_wanted| *is_wanted) {
-            values.extend(table.by(group));
-        }
-        values.resize(self.by, Value::Null);
-        if self.first_aggregate > self.by {
-            let Span { first, last } = table.span(group);
-            let time = |time| DateTime::from_timestamp_millis(time).map_or(Value::Null, Value::Timestamp);
-            values.extend([time(first), time(last)]);
-        }
-        let aggregates = wanted.iter().skip(self.first_aggregate).enumerate();
-        values.extend(aggregates.map(|(aggregate, is_wanted)| match is_wanted {
-            true => table.value(group, aggregate),
-            false => Value::Null,
-        }));
-    }
-
     fn add(
         &self,
         table: &Table,
         group: u32,
         copied: &[Value<'_>],
-        (evaluated, place): (&Evaluated<'_>, usize),
+        (evaluated, index): (&Evaluated<'_>, usize),
         results: &mut Results,
     ) -> Result<(), Refusal> {
         let value = |source: Source| match source {
             Source::Column(column) => copied[column].borrowed(),
-            Source::Expression(expression) => evaluated.result(expression, place),
+            Source::Expression(expression) => evaluated.result(expression, index),
         };
-        let key = self.members.key(value).unwrap_or_else(|| key_of(table, group));
+        let key = self.fields.key(value).unwrap_or_else(|| key_of(table, group));
         results.add(key, |out| {
-            self.members.iter().try_for_each(|(name, source)| write_member(out, name, &value(source)))
+            self.fields.iter().try_for_each(|(name, source)| write_member(out, name, &value(source)))
         })
     }
 }

@@ -4,14 +4,16 @@ use crate::evaluator::Evaluated;
 use crate::results::Refusal;
 use crate::state_codec;
 use hashbrown::DefaultHashBuilder;
+use hstream_query::engine::Dialect;
 use std::hash::BuildHasher as _;
 
 /// Maximum size of the encoded `GROUP BY` values.
 const MAX_KEY_BYTES: usize = 64 << 10;
 
 /// The group keys and times of a chunk of rows.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Rows {
+    dialect: Dialect,
     hasher: DefaultHashBuilder,
     /// The concatenated keys.
     keys: Vec<u8>,
@@ -29,6 +31,10 @@ pub(super) struct Row<'a> {
 }
 
 impl Rows {
+    pub(super) fn new(dialect: Dialect) -> Rows {
+        Rows { dialect, hasher: DefaultHashBuilder::default(), keys: Vec::new(), rows: Vec::new() }
+    }
+
     pub(super) fn hasher(&self) -> &DefaultHashBuilder {
         &self.hasher
     }
@@ -44,18 +50,20 @@ impl Rows {
     ) {
         self.keys.clear();
         self.rows.clear();
-        for place in 0..evaluated.rows.len() {
+        for index in 0..evaluated.rows.len() {
             let start = self.keys.len();
-            (0..by).for_each(|column| state_codec::write(&mut self.keys, &evaluated.result(column, place)));
+            for column in 0..by {
+                state_codec::write_as(&mut self.keys, &evaluated.result(column, index), self.dialect);
+            }
             let key = self.keys.get(start..).unwrap_or_default();
             let time = match key.len() {
-                ..=MAX_KEY_BYTES => time(place),
+                ..=MAX_KEY_BYTES => time(index),
                 bytes => Err(("too long for a group", format!("the values of GROUP BY have {bytes} bytes"))),
             };
             self.rows.push(match time {
                 Ok(time) => Some((self.keys.len(), self.hasher.hash_one(key), time)),
                 Err(refusal) => {
-                    failed(place, refusal);
+                    failed(index, refusal);
                     self.keys.truncate(start);
                     None
                 }

@@ -1,172 +1,155 @@
-//! Plans `SELECT … FROM view` by rewriting its condition and select list in terms of the view's groups.
+//! Presents the groups of a view as the rows of a finite `SELECT`.
 
-use crate::expression::{Comparison, Expression, Operation};
-use crate::parser::{self, Item, Select, nearest};
-use crate::record::Column;
+use super::closed_windows::ClosedWindows;
+use super::eviction::Evicted;
+use super::output::GroupColumns;
+use super::state_schema::StateSchema;
+use super::table::Table;
+use crate::evaluator::MAX_CHUNK_ROWS;
+use crate::expression::Expression;
+use crate::finite::{RowVisitor, Source};
+use crate::plan::{Grouping, Item};
 use crate::results::refused;
 use crate::state_codec;
-use crate::value::{Type, Value};
+use crate::value::Value;
+use crate::window::Span;
+use chrono::Utc;
 use hstream_query::engine::SqlError;
-
-/// Maximum number of operations in a request, after the view's expressions are substituted.
-const MAX_OPERATIONS: usize = 100_000;
+use std::ops::ControlFlow;
 
 /// The condition and select list of a view's query.
 #[derive(Debug)]
 pub(super) struct View {
+    group_columns: GroupColumns,
     having: Option<Expression>,
     /// Name and expression of each view column.
-    members: Vec<(String, Expression)>,
-}
-
-/// A request to a view.
-#[derive(Debug)]
-pub(super) struct Request {
-    pub(super) filter: Option<Expression>,
-    pub(super) items: Vec<Item>,
+    columns: Vec<(String, Expression)>,
+    /// Whether only closed windows are visible.
+    is_final: bool,
 }
 
 impl View {
-    pub(super) fn new(having: Option<Expression>, items: &[Item]) -> View {
-        let members = items.iter().filter_map(|item| match item {
+    pub(super) fn new(grouping: &Grouping, items: &[Item]) -> View {
+        let columns = items.iter().filter_map(|item| match item {
             Item::Member(name, expression) => Some((name.clone(), expression.clone())),
             Item::All | Item::Key(_) => None,
         });
-        View { having, members: members.collect() }
-    }
-
-    /// # Errors
-    /// The request uses an unsupported clause or an unknown column.
-    pub(super) fn request(&self, select: Select) -> Result<Request, SqlError> {
-        if select.grouping.is_some() || select.unsupported.is_some() {
-            let said = "a view read cannot use GROUP BY, aggregates or joins: create another view for that";
-            return Err(refused(said));
-        }
-        let view = select.query.sources.first().map_or("", String::as_str);
-        let columns = select.columns.iter().map(|column| self.column(column, view));
-        let columns = columns.collect::<Result<Vec<_>, _>>()?;
-        let mut left = MAX_OPERATIONS;
-        let mut over_groups = |expression: &Expression| replaced(expression, &columns, &mut left);
-        let own = select.filter.map(|(condition, _)| over_groups(&condition)).transpose()?;
-        let filter = match (&self.having, own) {
-            (None, filter) => filter,
-            (Some(having), None) => Some(having.clone()),
-            (Some(having), Some(own)) => Some(call(Operation::And, vec![having.clone(), own])?),
-        };
-        let is_named = |name: &str| {
-            select.items.iter().any(|item| matches!(item, Item::Member(other, _) if other == name))
-        };
-        let mut items = Vec::new();
-        for item in &select.items {
-            match item {
-                Item::All => {
-                    let others = self.members.iter().filter(|(name, _)| !is_named(name));
-                    items.extend(others.map(|(name, value)| Item::Member(name.clone(), value.clone())));
-                }
-                Item::Member(name, expression) => {
-                    items.push(Item::Member(name.clone(), over_groups(expression)?));
-                }
-                // A view read returns no records, so a key has no effect.
-                Item::Key(_) => {}
-            }
-        }
-        Ok(Request { filter, items })
-    }
-
-    /// Resolves a column of the view to its expression.
-    fn column(&self, column: &Column, view: &str) -> Result<Expression, SqlError> {
-        let name = column.name();
-        let known = match column {
-            Column::Member(_) => self.members.iter().find(|(known, _)| known == name),
-            _ => None,
-        };
-        match known {
-            Some((_, value @ (Expression::Column(_) | Expression::Constant(_)))) => Ok(value.clone()),
-            // A failed expression is NULL in the view.
-            Some((_, value)) => call(Operation::OrNull, vec![value.clone()]),
-            None => {
-                let known = || self.members.iter().map(|(name, _)| name.as_str());
-                let listed = known().collect::<Vec<_>>().join(", ");
-                let near = nearest(name, known());
-                let text = format!("the view {view} has no column {name}: it has {listed}{near}");
-                Err(SqlError { class: "Bind", at: None, text })
-            }
+        View {
+            group_columns: GroupColumns::new(grouping),
+            having: grouping.having.as_ref().map(|(condition, _)| condition.clone()),
+            columns: columns.collect(),
+            is_final: grouping.is_final,
         }
     }
-}
 
-/// Substitutes expressions for columns, within the remaining operation budget.
-fn replaced(
-    expression: &Expression,
-    columns: &[Expression],
-    left: &mut usize,
-) -> Result<Expression, SqlError> {
-    Ok(match expression {
-        Expression::Constant(_) => expression.clone(),
-        Expression::Column(column) => {
-            let column = columns.get(*column).unwrap_or(&Expression::Constant(Value::Null));
-            *left = left.checked_sub(operations(column)).ok_or_else(too_large)?;
-            column.clone()
-        }
-        Expression::Call { operation, arguments, .. } => {
-            let arguments = arguments.iter().map(|argument| replaced(argument, columns, left));
-            call(*operation, arguments.collect::<Result<_, _>>()?)?
-        }
-    })
-}
-
-fn operations(expression: &Expression) -> usize {
-    match expression {
-        Expression::Constant(_) | Expression::Column(_) => 1,
-        Expression::Call { arguments, .. } => 1 + arguments.iter().map(operations).sum::<usize>(),
-    }
-}
-
-fn call(operation: Operation, arguments: Vec<Expression>) -> Result<Expression, SqlError> {
-    parser::call(operation, arguments).ok_or_else(too_large)
-}
-
-fn too_large() -> SqlError {
-    refused("the request is too large together with the query of the view")
-}
-
-impl Request {
-    /// Returns the encoded group key if the condition fixes every `GROUP BY` value, which allows a lookup instead of a scan.
-    pub(super) fn key(&self, by: usize) -> Option<Vec<u8>> {
-        let mut wanted = vec![None; by];
-        find(self.filter.as_ref()?, &mut wanted);
+    /// Returns the encoded group key if `equal` fixes every `GROUP BY` value, which allows a lookup instead of a scan.
+    fn key(&self, equal: &[Option<&Value<'static>>]) -> Option<Vec<u8>> {
         let mut key = Vec::new();
-        wanted.into_iter().try_for_each(|value| value.map(|value| state_codec::write(&mut key, value)))?;
+        for by in 0..self.group_columns.by {
+            let value = self.columns.iter().zip(equal).find_map(|((_, expression), value)| {
+                value.filter(|_| *expression == Expression::Column(by))
+            })?;
+            state_codec::write(&mut key, value);
+        }
         Some(key)
     }
 }
 
-/// Finds values that columns must have for a condition to hold.
-fn find<'e>(condition: &'e Expression, wanted: &mut [Option<&'e Value<'static>>]) {
-    let Expression::Call { operation, arguments, .. } = condition else { return };
-    match (operation, arguments.as_slice()) {
-        (Operation::And, all) => all.iter().for_each(|condition| find(condition, wanted)),
-        (
-            Operation::Compare(Comparison::Equal),
-            [Expression::Column(column), Expression::Constant(value)]
-            | [Expression::Constant(value), Expression::Column(column)],
-        ) => {
-            if let Some(wanted) = wanted.get_mut(*column).filter(|_| has_one_form(value)) {
-                *wanted = Some(value);
+/// A view and its current groups.
+pub(super) struct ViewRows<'a> {
+    pub(super) view: &'a View,
+    pub(super) table: &'a Table,
+    pub(super) evicted: &'a Evicted,
+    pub(super) closed_windows: Option<&'a ClosedWindows>,
+    pub(super) schema: &'a StateSchema,
+}
+
+impl Source for ViewRows<'_> {
+    fn columns(&self) -> Vec<&str> {
+        self.view.columns.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    fn scan(
+        &self,
+        needed: &[bool],
+        equal: &[Option<&Value<'static>>],
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        let (view, table) = (self.view, self.table);
+        let (reader, key) = (RowReader::new(view, needed), view.key(equal));
+        // An aggregate without GROUP BY has one row, also over no input.
+        if view.group_columns.first_aggregate == 0 && table.len() == 0 {
+            let mut empty = table.another();
+            let group = empty.begin(empty.row(&[]), Span::default());
+            let _ = reader.read(&empty, [group].into_iter(), each);
+            return Ok(());
+        }
+        let is_visible = |group: &u32| !self.evicted.is_partial(table.span(*group).first);
+        let flow = match &key {
+            _ if view.is_final => ControlFlow::Continue(()),
+            Some(key) => reader.read(table, table.with_key(key).into_iter().filter(is_visible), each),
+            None => reader.read(table, table.groups().filter(is_visible), each),
+        };
+        let Some(closed_windows) = self.closed_windows.filter(|_| flow.is_continue()) else { return Ok(()) };
+        let damaged = || refused("a closed window of this view cannot be decoded");
+        let mut chunk = table.another();
+        for (stored, state) in closed_windows.iter() {
+            let (_, _, stored) = self.schema.split(stored).ok_or_else(damaged)?;
+            if key.is_none() || key.as_deref() == table.split_key(stored).map(|(_, values)| values) {
+                chunk.restore(stored, state, self.schema).ok_or_else(damaged)?;
+            }
+            if chunk.len() == MAX_CHUNK_ROWS {
+                if reader.read(&chunk, chunk.groups(), each).is_break() {
+                    return Ok(());
+                }
+                chunk = table.another();
             }
         }
-        _ => {}
+        let _ = reader.read(&chunk, chunk.groups(), each);
+        Ok(())
     }
 }
 
-/// Whether equality with this value implies equal encodings. A string can also equal the date that it spells.
-fn has_one_form(value: &Value<'_>) -> bool {
-    match value {
-        Value::Boolean(_) | Value::Integer(_) | Value::Float(_) => true,
-        Value::Text(text) => {
-            let temporal = [Type::Date, Type::Time, Type::Timestamp, Type::Interval];
-            !temporal.iter().any(|kind| kind.read(text).is_ok())
+/// Evaluates the columns of a view that one read needs.
+struct RowReader {
+    group_columns: GroupColumns,
+    /// The columns of a group that the expressions use.
+    wanted: Vec<bool>,
+    having: Option<Expression>,
+    /// `None` for a column that the read does not need.
+    expressions: Vec<Option<Expression>>,
+}
+
+impl RowReader {
+    fn new(view: &View, needed: &[bool]) -> RowReader {
+        let now = Utc::now();
+        let having = view.having.clone().map(|condition| condition.at(now));
+        let columns = view.columns.iter().zip(needed);
+        let expressions: Vec<_> = columns
+            .map(|((_, expression), is_needed)| is_needed.then(|| expression.clone().at(now)))
+            .collect();
+        let mut wanted = vec![false; view.group_columns.count];
+        having.iter().chain(expressions.iter().flatten()).for_each(|expression| expression.mark(&mut wanted));
+        RowReader { group_columns: view.group_columns, wanted, having, expressions }
+    }
+
+    fn read(
+        &self,
+        table: &Table,
+        groups: impl Iterator<Item = u32>,
+        each: &mut RowVisitor<'_>,
+    ) -> ControlFlow<()> {
+        let mut values = Vec::new();
+        for group in groups {
+            self.group_columns.read(table, group, &self.wanted, &mut values);
+            if self.having.as_ref().is_none_or(|condition| condition.holds(&values) == Ok(true)) {
+                // A failed expression is NULL in the view.
+                let row = self.expressions.iter().map(|expression| {
+                    expression.as_ref().and_then(|expression| expression.evaluate(&values).ok())
+                });
+                each(&row.map(|value| value.unwrap_or(Value::Null)).collect::<smallvec::SmallVec<[_; 8]>>())?;
+            }
         }
-        _ => false,
+        ControlFlow::Continue(())
     }
 }

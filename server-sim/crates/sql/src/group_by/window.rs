@@ -1,37 +1,54 @@
 //! Assigns rows to time windows and decides when groups expire.
 
+use super::eviction::Evicted;
 use super::rows::{Row, Rows};
 use super::table::{NO_GROUP, Table};
-use crate::window::{Span, Window};
+use crate::window::{Calendar, Shape, Span};
+
+/// Groups without a window may expire late by this fraction of their TTL, which limits how often all groups are scanned.
+const SCANS_PER_TTL: i64 = 64;
+
+/// The reason why a row is late.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Late {
+    Closed,
+    Evicted,
+}
 
 /// The window assignment and expiry state of a query.
 #[derive(Debug)]
 pub(super) struct Windows {
-    window: Option<Window>,
+    shape: Option<Shape>,
     /// How long a group is kept after its span ends. `None` if groups never expire.
-    lingers: Option<i64>,
-    /// Groups that expired at or before this time accept no more rows.
-    closed: i64,
+    linger: Option<i64>,
+    /// Windows that expired at or before this time accept no more rows.
+    pub(super) closed: i64,
     /// Lower bound for the next expiry.
     next: i64,
+    pub(super) evicted: Evicted,
     /// Scratch buffer for the sessions that a row merges.
     joined: Vec<u32>,
 }
 
 impl Windows {
     /// Windows accept late rows for `grace`. Groups without a window expire after `ttl` without rows.
-    pub(super) fn new(window: Option<Window>, grace: i64, ttl: Option<i64>) -> Windows {
-        let lingers = match window {
-            Some(Window::Hop { .. }) => Some(grace),
-            Some(Window::Session { gap }) => Some(gap + grace),
+    pub(super) fn new(shape: Option<Shape>, grace: i64, ttl: Option<i64>) -> Windows {
+        let linger = match shape {
+            Some(Shape::Session { gap }) => Some(gap.saturating_add(grace)),
+            Some(_) => Some(grace),
             None => ttl,
         };
-        Windows { window, lingers, closed: i64::MIN, next: i64::MAX, joined: Vec::new() }
+        let evicted = Evicted::default();
+        Windows { shape, linger, closed: i64::MIN, next: i64::MAX, evicted, joined: Vec::new() }
     }
 
-    /// See [`Window::per_row`].
+    pub(super) fn is_windowed(&self) -> bool {
+        self.shape.is_some()
+    }
+
+    /// See [`Shape::per_row`].
     pub(super) fn per_row(&self) -> i64 {
-        self.window.map_or(1, Window::per_row)
+        self.shape.map_or(1, Shape::per_row)
     }
 
     /// Assigns each row to its newest window, or to the window `back` steps earlier. Late rows are reported to `late`.
@@ -41,82 +58,78 @@ impl Windows {
         rows: &Rows,
         back: i64,
         groups: &mut Vec<u32>,
-        mut late: impl FnMut(usize),
+        mut late: impl FnMut(usize, Late),
     ) {
         groups.clear();
-        for (place, row) in rows.iter().enumerate() {
-            let Some(row) = row else {
-                groups.push(NO_GROUP);
-                continue;
-            };
-            let group = match self.window {
+        // Consecutive rows usually have the same window.
+        let mut cached = (0..0, None);
+        for (index, row) in rows.iter().enumerate() {
+            let group = row.map_or(Ok(NO_GROUP), |row| match self.shape {
                 None => {
-                    let span = Span { first: row.time, last: row.time };
-                    self.next = self.next.min(self.end(span));
-                    table.group(row, span)
+                    self.expect(Span::at(row.time));
+                    Ok(table.group(row, Span::at(row.time)))
                 }
-                Some(Window::Hop { size, step }) => {
-                    let first = (row.time.div_euclid(step) - back) * step;
-                    let span = Span { first, last: first + size };
-                    if span.last <= row.time {
-                        NO_GROUP
-                    } else if self.end(span) > self.closed {
-                        self.next = self.next.min(self.end(span));
-                        table.group(row, span)
-                    } else {
-                        // A row that is late for several windows counts once.
-                        if span.last - step <= row.time {
-                            late(place);
-                        }
-                        NO_GROUP
+                Some(Shape::Fixed { size, step, origin }) => {
+                    let first = ((row.time - origin).div_euclid(step) - back) * step + origin;
+                    self.window(table, row, Span { first, last: first + size })
+                }
+                Some(Shape::Calendar(calendar)) => {
+                    if !cached.0.contains(&row.time) {
+                        cached = calendar_window(&calendar, row.time, back);
                     }
+                    cached.1.map_or(Ok(NO_GROUP), |span| self.window(table, row, span))
                 }
-                Some(Window::Session { gap }) => self.session(table, row, gap, groups).unwrap_or_else(|| {
-                    late(place);
-                    NO_GROUP
-                }),
-            };
-            groups.push(group);
+                Some(Shape::Session { gap }) => self.session(table, row, gap),
+            });
+            groups.push(group.unwrap_or_else(|reason| {
+                late(index, reason);
+                NO_GROUP
+            }));
+        }
+        table.resolve_merged(groups);
+    }
+
+    #[inline]
+    fn window(&mut self, table: &mut Table, row: Row<'_>, span: Span) -> Result<u32, Late> {
+        if span.last <= row.time {
+            Ok(NO_GROUP)
+        } else if self.has_closed(span) {
+            Err(Late::Closed)
+        } else if self.evicted.has_window(table, span.first) {
+            Err(Late::Evicted)
+        } else {
+            self.expect(span);
+            Ok(table.group(row, span))
         }
     }
 
-    /// Finds a row's session, merging sessions if needed. `groups` holds the groups of the preceding rows. Returns `None` for a
-    /// late row.
-    fn session(&mut self, table: &mut Table, row: Row<'_>, gap: i64, groups: &mut [u32]) -> Option<u32> {
-        let span = Span { first: row.time, last: row.time };
+    /// Finds a row's session, merging sessions if needed.
+    fn session(&mut self, table: &mut Table, row: Row<'_>, gap: i64) -> Result<u32, Late> {
+        let span = Span::at(row.time);
         let mut joined = std::mem::take(&mut self.joined);
-        joined.clear();
-        joined.extend(table.sessions(row).filter_map(|(group, known)| {
-            let is_near = known.first <= row.time + gap && row.time - gap <= known.last;
-            (is_near && self.end(known) > self.closed).then_some(group)
-        }));
+        table.sessions_near(row, gap, |span| !self.has_closed(span), &mut joined);
         self.joined = joined;
-        let Some((group, others)) = self.joined.split_first() else {
-            let end = self.end(span);
-            self.next = self.next.min(end);
-            return (end > self.closed).then(|| table.begin(row, span));
-        };
-        table.widen(*group, span);
-        for other in others {
-            table.join(*group, *other);
-            groups.iter_mut().filter(|group| *group == other).for_each(|other| *other = *group);
+        let is_inside =
+            |group: &u32| (table.span(*group).first..=table.span(*group).last).contains(&row.time);
+        if self.evicted.covers(row.time) && !self.joined.iter().any(is_inside) {
+            return Err(Late::Evicted);
         }
-        Some(*group)
+        // The earliest session keeps its stored key.
+        let Some(group) = self.joined.last().copied() else {
+            if self.has_closed(span) {
+                return Err(Late::Closed);
+            }
+            self.expect(span);
+            return Ok(table.begin(row, span));
+        };
+        self.joined.iter().filter(|other| **other != group).for_each(|other| table.merge(group, *other));
+        table.widen(group, span);
+        Ok(group)
     }
 
     /// The expiry time of a group.
     pub(super) fn end(&self, span: Span) -> i64 {
-        self.lingers.map_or(i64::MAX, |lingers| span.last.saturating_add(lingers))
-    }
-
-    /// The time up to which windows are closed, if the query has windows.
-    pub(super) fn closed(&self) -> Option<i64> {
-        (self.window.is_some() && self.closed > i64::MIN).then_some(self.closed)
-    }
-
-    /// Restores the time up to which windows are closed.
-    pub(super) fn restore_closed(&mut self, closed: i64) {
-        self.closed = closed;
+        self.linger.map_or(i64::MAX, |linger| span.last.saturating_add(linger))
     }
 
     /// Whether the window of a group has closed.
@@ -124,8 +137,8 @@ impl Windows {
         self.end(span) <= self.closed
     }
 
-    /// Accounts for the expiry of a restored group.
-    pub(super) fn restore(&mut self, span: Span) {
+    /// Accounts for the expiry of a group.
+    pub(super) fn expect(&mut self, span: Span) {
         self.next = self.next.min(self.end(span));
     }
 
@@ -134,25 +147,61 @@ impl Windows {
         (self.next < i64::MAX).then_some(self.next)
     }
 
-    /// Returns up to `most` groups that have expired at `time`. [`Windows::next`] shows whether more are due.
-    pub(super) fn close(&mut self, table: &Table, time: i64, most: usize) -> Vec<u32> {
+    /// Closes the windows that expire by `time`.
+    pub(super) fn advance(&mut self, time: i64) {
         self.closed = self.closed.max(time);
-        let mut closed = Vec::new();
-        if self.next <= self.closed {
-            self.next = i64::MAX;
-            for (group, span) in table.spans() {
-                let end = self.end(span);
-                if end <= self.closed && closed.len() < most {
-                    closed.push(group);
-                } else {
-                    self.next = self.next.min(end);
+    }
+
+    /// Like [`Windows::advance`], but leaves the windows after the last group open.
+    pub(super) fn flush(&mut self, table: &Table, time: i64) {
+        if self.next > time {
+            return;
+        }
+        let (mut next, mut closed) = (i64::MAX, self.closed);
+        for end in table.spans().map(|(_, span)| self.end(span)) {
+            (next, closed) = (next.min(end), if end <= time { closed.max(end) } else { closed });
+        }
+        (self.next, self.closed) = (next, closed);
+    }
+
+    /// Returns up to `max` groups that have expired at `time`. [`Windows::next`] shows whether more are due.
+    ///
+    /// The caller removes the groups, or passes their spans to [`Windows::expect`].
+    pub(super) fn expired(&mut self, table: &Table, time: i64, max: usize) -> Vec<u32> {
+        let mut expired = Vec::new();
+        if self.next > time {
+            return expired;
+        }
+        self.next = i64::MAX;
+        if matches!(self.shape, Some(Shape::Fixed { .. } | Shape::Calendar(_))) {
+            for (span, _) in table.windows().filter(|(span, _)| !self.evicted.is_partial(span.first)) {
+                let mut groups = table.window_groups(span.first);
+                if self.end(span) <= time {
+                    expired.extend(groups.by_ref().take(max - expired.len()));
+                }
+                if groups.next().is_some() {
+                    self.next = self.end(span);
+                    break;
                 }
             }
-            // Scanning all groups is expensive, and groups without a window need not expire punctually.
-            if let (None, Some(lingers)) = (self.window, self.lingers) {
-                self.next = self.next.max(self.closed.saturating_add(lingers / 64));
+            return expired;
+        }
+        for (group, span) in table.spans() {
+            if self.end(span) <= time && expired.len() < max {
+                expired.push(group);
+            } else {
+                self.expect(span);
             }
         }
-        closed
+        if let (None, Some(ttl), true) = (self.shape, self.linger, self.next > time) {
+            self.next = self.next.max(time.saturating_add(ttl / SCANS_PER_TTL));
+        }
+        expired
     }
+}
+
+/// Returns the times that have the same newest window as `time`, and the window `back` steps earlier.
+fn calendar_window(calendar: &Calendar, time: i64, back: i64) -> (std::ops::Range<i64>, Option<Span>) {
+    let index = calendar.index(time);
+    (calendar.start(index)..calendar.start(index + 1), calendar.window(index - back))
 }

@@ -1,7 +1,11 @@
 //! Tests of grouped queries, windows and views.
 
+mod calendar;
 mod differential;
+mod event_time;
+mod limits;
 mod restore;
+mod simulation;
 
 use crate::Sql;
 use crate::testing::*;
@@ -184,8 +188,7 @@ fn groups_without_a_window_go_after_a_time_without_rows() {
 
 #[test]
 fn windows_by_a_column_go_by_the_times_of_the_rows() {
-    let text =
-        "SELECT COUNT(*) AS n FROM SESSION(rides, at, INTERVAL 1 MINUTE) WHERE at IS NOT NULL EMIT FINAL";
+    let text = "SELECT COUNT(*) AS n FROM SESSION(rides, at, INTERVAL 1 MINUTE) WHERE at IS NOT NULL EMIT FINAL WITH (IDLE_TIMEOUT = INTERVAL 2 MINUTES)";
     let mut operator = operator(text);
     // The rows' event times are far in the past.
     let now = 1_700_000_000_000;
@@ -201,7 +204,7 @@ fn windows_by_a_column_go_by_the_times_of_the_rows() {
     let (reason, index, why) = dropped(&step)[0];
     assert_eq!((reason, index), ("no time", Some(8)));
     assert!(why.starts_with("at: 1577880060 looks like seconds since 1970"), "{why}");
-    // One row merges the sessions of the other two. The window ends a minute after it and stays open for another minute.
+    // One row merges the sessions of the other two. The idle timeout closes the merged session.
     assert_eq!(operator.due_ms(), Some(now + 120_000));
     assert_eq!(
         at(&mut *operator, now + 120_000, &[]),
@@ -252,28 +255,12 @@ fn a_view_answers_from_its_groups() {
     ] {
         assert_eq!(selected(&*view, text).unwrap(), expected, "{text}");
     }
-    for (text, expected) in [
-        (
-            "SELECT tpo FROM v",
-            "Bind exception: the view v has no column tpo: it has line, top, share; did you mean top?",
-        ),
-        (
-            "SELECT COUNT(*) FROM v",
-            "Codegen exception: a view read cannot use GROUP BY, aggregates or joins: create another view for that",
-        ),
-    ] {
-        assert_eq!(selected(&*view, text).unwrap_err(), expected);
-    }
+    assert_eq!(selected(&*view, "SELECT COUNT(*) AS n FROM v").unwrap(), [" n=4"]);
+    assert_eq!(
+        selected(&*view, "SELECT tpo FROM v").unwrap_err(),
+        "Bind exception: the view v has no column tpo: it has line, top, share; did you mean top?"
+    );
     assert!(selected(&*operator("SELECT COUNT(*) FROM rides"), "SELECT * FROM v").is_err());
-}
-
-#[test]
-fn a_request_does_not_multiply_the_query_of_its_view() {
-    let view = view(&format!("SELECT {{{}}} AS all FROM s", vec!["COUNT(*)"; 5000].join(", ")));
-    let request = |count| format!("SELECT {{{}}} AS x FROM v", vec!["all"; count].join(", "));
-    assert_eq!(selected(&*view, &request(10)), Ok(Vec::new()));
-    let expected = "Codegen exception: the request is too large together with the query of the view";
-    assert_eq!(selected(&*view, &request(10_000)).unwrap_err(), expected);
 }
 
 #[test]
@@ -328,4 +315,28 @@ fn closed_windows_of_a_view_stay_for_a_while() {
     }
     assert_eq!(selected(&*operator, "SELECT * FROM v").unwrap(), [""; 0]);
     assert!(states.keys().all(|key| key[0] < 2), "{states:?}");
+}
+
+#[test]
+fn a_view_without_group_by_has_one_row_before_any_input() {
+    let text = "SELECT COUNT(*) AS n, SUM(delay) AS sum FROM rides";
+    let mut total = view(text);
+    assert_eq!(selected(&*total, "SELECT * FROM v").unwrap(), [" n=0 sum=NULL"]);
+    results(&mut *total, &RIDES);
+    assert_eq!(selected(&*total, "SELECT * FROM v").unwrap(), [" n=4 sum=3"]);
+    for other in [" HAVING COUNT(*) > 0", " GROUP BY line"] {
+        assert_eq!(selected(&*view(&format!("{text}{other}")), "SELECT * FROM v").unwrap(), [""; 0]);
+    }
+}
+
+#[test]
+fn select_distinct_emits_each_row_once() {
+    let (text, mut states) = ("SELECT DISTINCT line FROM rides EMIT CHANGES", States::new());
+    let mut first = operator(text);
+    let initial = step(&mut *first, &RIDES[..1]);
+    assert_eq!(initial.results.iter().map(plain).collect::<Vec<_>>(), ["U2: line=U2"]);
+    change(&mut states, initial);
+    let mut second = restarted(operator(text), &*first, &states);
+    assert_eq!(results(&mut *second, &RIDES), ["U3: line=U3"]);
+    assert_eq!(results(&mut *second, &RIDES), [""; 0]);
 }

@@ -1,8 +1,12 @@
 //! Tests of restoring state into a replacement statement, and from earlier releases.
 
+use super::simulation::{DAY, HOUR, MINUTE, OLD, START, Simulation, bound, row};
+use crate::group_by::keeps_groups;
+use crate::group_by::state_schema::{CHANGED_AT, CLOSED_AT, states};
+use crate::state_codec::{signed, write_signed};
 use crate::testing::*;
 use bytes::Bytes;
-use hstream_query::engine::{Operator, SqlError};
+use hstream_query::engine::{Dialect, Operator, SqlError};
 use proptest::prelude::*;
 use std::fmt::Write as _;
 
@@ -87,16 +91,23 @@ const QUERIES: [&str; 5] = [
     "SELECT line FROM rides GROUP BY line",
 ];
 
+/// Queries that only format 2 can store.
+const STANDARD_QUERIES: [&str; 2] = [
+    "SELECT ARRAY_LENGTH(ARRAY_AGG(REPEAT(line, 200))) AS n, SUM(delay::DECIMAL(9, 2)) AS sum FROM rides",
+    "SELECT COUNT(*) AS n FROM TUMBLE(rides, at, INTERVAL 1 MONTH) GROUP BY line WITH (TIME_ZONE = 'Europe/Berlin')",
+];
+
 /// Returns each query with its stored states and its results for a second pass over the same rows.
-fn stored() -> String {
+fn stored(queries: &[&str], dialect: Dialect) -> String {
     let hex = |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let mut text = String::new();
-    for query in QUERIES {
-        let (mut operator, mut states) = (operator(query), States::new());
-        step(&mut *operator, &mut states, &RIDES);
+    for query in queries {
+        let (mut operator, mut states) = (Simulation::in_dialect(query, 1, dialect).operator, States::new());
+        operator.wall_clock = || 0;
+        step(&mut operator, &mut states, &RIDES);
         writeln!(text, "{query}").unwrap();
         states.iter().for_each(|(key, state)| writeln!(text, "{}={}", hex(key), hex(state)).unwrap());
-        step(&mut *operator, &mut states, &RIDES)
+        step(&mut operator, &mut states, &RIDES)
             .iter()
             .for_each(|result| writeln!(text, "> {result}").unwrap());
     }
@@ -104,12 +115,151 @@ fn stored() -> String {
 }
 
 /// The state formats of all releases, oldest first.
-const FORMATS: [&str; 1] = [include_str!("format-1.txt")];
+const FORMATS: [&str; 2] = [include_str!("format-1.txt"), include_str!("format-2.txt")];
 
 #[test]
 fn states_are_written_as_this_release_does() {
     // To change the format, add a file and keep the others: queries must resume from the state of earlier releases.
-    assert_eq!(stored(), FORMATS[FORMATS.len() - 1]);
+    let stored = stored(&[&QUERIES[..], &STANDARD_QUERIES].concat(), Dialect::STANDARD);
+    assert_eq!(stored, FORMATS[FORMATS.len() - 1]);
+}
+
+#[test]
+fn the_first_dialect_writes_format_1() {
+    // Only the time entry differs.
+    let without_time = |text: &'_ str| {
+        text.lines()
+            .map(|line| if line.starts_with("0101=") { "0101" } else { line }.to_owned())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(without_time(&stored(&QUERIES, Dialect::FIRST)), without_time(FORMATS[0]));
+}
+
+/// Checks the state as release bcdba41e reads it, and removes what that release would not write back.
+fn pass_through_first_release(stored: &mut States) {
+    for (key, state) in stored {
+        let mut kept = Vec::new();
+        match key[..] {
+            [0] => assert_eq!(state[0], 1),
+            [1, 1] => {
+                let mut rest = &state[..];
+                (0..2).for_each(|_| write_signed(&mut kept, signed(&mut rest).unwrap()));
+                *state = kept.into();
+            }
+            [2, 1, ..] => {
+                for (number, part) in states(state).map(Option::unwrap) {
+                    if ![CHANGED_AT, CLOSED_AT].contains(&number) {
+                        // The format bytes of that release.
+                        assert!(number == 0 || [1, 2].contains(&part[0]), "{part:?}");
+                        crate::group_by::state_schema::write_state(&mut kept, number, |out| out.extend(part));
+                    }
+                }
+                *state = kept.into();
+            }
+            _ => panic!("release bcdba41e refuses the key {key:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_view_in_the_first_dialect_can_move_between_releases() {
+    for window in ["TUMBLE(s, at, INTERVAL 1 MINUTE)", "SESSION(s, at, INTERVAL 1 SECOND)"] {
+        let text = format!("VIEW SELECT COUNT(DISTINCT at) AS n FROM {window} GROUP BY k");
+        // The grace period closes the first window, as that release does in every view.
+        let mut view =
+            Simulation::in_dialect(&format!("{text} WITH (GRACE = INTERVAL 1 MINUTE)"), 1, Dialect::FIRST);
+        view.insert(
+            0,
+            &(0..500).map(|ms| OLD + ms).chain((0..300).map(|ms| OLD + HOUR + ms)).collect::<Vec<_>>(),
+        );
+        pass_through_first_release(&mut view.states);
+        view.replace(&text, Dialect::FIRST);
+        view.insert(0, &[OLD + 600, OLD + 2 * HOUR, OLD + 2 * HOUR + 1, OLD + HOUR + 600]);
+        assert_eq!(view.select("SELECT n FROM s"), [" 2", " 301", " 500"]);
+        assert_eq!(view.dropped, ["late"]);
+        pass_through_first_release(&mut view.states);
+        // Windows without a stored time are kept from the first step on, however often the query restarts.
+        view.replace(&text, Dialect::STANDARD);
+        view.wait(DAY - HOUR);
+        view.replace(&text, Dialect::STANDARD);
+        view.wait(MINUTE);
+        assert_eq!(view.rows().len(), 3);
+        view.wait(2 * HOUR);
+        assert_eq!(view.rows().len(), 0);
+    }
+}
+
+#[test]
+fn a_live_window_of_the_first_release_closes_without_further_rows() {
+    let text = "SELECT COUNT(*) AS n FROM TUMBLE(s, at, INTERVAL 1 MINUTE) GROUP BY k EMIT FINAL";
+    let mut query = Simulation::in_dialect(text, 2, Dialect::FIRST);
+    query.insert(0, &[START]);
+    pass_through_first_release(&mut query.states);
+    query.replace(text, Dialect::FIRST);
+    query.wait(2 * MINUTE);
+    assert_eq!(query.results.len(), 0);
+    query.wait(MINUTE);
+    assert_eq!(query.results.len(), 1);
+}
+
+#[test]
+fn groups_and_aggregates_are_identified_regardless_of_spelling() {
+    let old = "VIEW SELECT COUNT(*) AS n, SUM(k) AS sum FROM TUMBLE(s, at, INTERVAL 7 DAY) GROUP BY k, k + 1, IFNULL(x, 'a,b')";
+    let new = |window: &str, by: &str, options: &str| {
+        format!(
+            "VIEW SELECT count(1) AS n, SUM(\"k\") AS sum FROM TUMBLE(s, {window}) GROUP BY {by} {options}"
+        )
+    };
+    let (days, by) = ("at, INTERVAL 7 DAY", "\"k\", (\"k\" + 1), ifnull(s.x, 'a,b')");
+    for (new, keeps) in [
+        (new(days, by, ""), true),
+        (new("\"at\", INTERVAL 168 HOUR", by, "WITH (TIME_ZONE = 'utc', OFFSET = INTERVAL 7 DAY)"), true),
+        (new("at, INTERVAL 1 WEEK", by, "WITH (OFFSET = INTERVAL 3 DAY)"), true),
+        (new("at, INTERVAL 1 WEEK", by, ""), false),
+        (new("INTERVAL 7 DAY", by, ""), false),
+        (new(days, by, "WITH (TIME_ZONE = 'Europe/Berlin')"), false),
+        (new(days, "k, k + 2, IFNULL(x, 'a,b')", ""), false),
+    ] {
+        for dialect in [Dialect::FIRST, Dialect::STANDARD] {
+            assert_eq!(keeps_groups(&bound(old, dialect), &bound(&new, Dialect::STANDARD)), keeps, "{new}");
+            let mut view = Simulation::in_dialect(old, 1, dialect);
+            view.append(0, [row(OLD, 5), row(OLD, 5)]);
+            view.catch_up();
+            view.replace(&new, Dialect::STANDARD);
+            view.read(0, 0);
+            view.restart();
+            assert_eq!(view.select("SELECT n, sum FROM s"), [" 2 10"][..usize::from(keeps)], "{new}");
+        }
+    }
+}
+
+#[test]
+fn pages_are_restored_and_deleted_with_their_groups_and_aggregates() {
+    let pages = |view: &Simulation| view.states.keys().filter(|key| key[0] == 1 && key.len() > 2).count();
+    let text = |aggregate: &str| {
+        format!(
+            "VIEW SELECT {aggregate} AS n FROM SESSION(s, at, INTERVAL 1 MINUTE) GROUP BY k WITH (GRACE = INTERVAL 1 HOUR)"
+        )
+    };
+    let mut view = Simulation::new(&text("COUNT(DISTINCT at)"), 1);
+    let rows = |first: i64| (first..first + 1000).collect::<Vec<_>>();
+    view.insert(0, &rows(OLD));
+    view.insert(0, &rows(OLD + 2 * MINUTE));
+    view.restart();
+    view.insert(0, &[OLD + MINUTE + 500]);
+    view.restart();
+    view.insert(0, &rows(OLD + 500));
+    assert!(pages(&view) > 0);
+    view.insert(0, &[OLD + DAY, OLD + DAY]);
+    view.restart();
+    assert_eq!(
+        (view.select("SELECT n FROM s"), pages(&view)),
+        (vec![" 1".to_owned(), " 2501".to_owned()], 0)
+    );
+    view.insert(0, &rows(OLD + DAY));
+    assert!(pages(&view) > 0);
+    view.replace(&text("COUNT(*)"), Dialect::STANDARD);
+    assert_eq!(pages(&view), 0);
 }
 
 #[test]
