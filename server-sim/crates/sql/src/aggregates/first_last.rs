@@ -1,6 +1,6 @@
 //! The aggregates that pick the value of one row: `FIRST`, `LAST`, `MIN_BY` and `MAX_BY`.
 
-use super::accumulator::{Accumulator, LeftOut, Stored, check_size};
+use super::accumulator::{Accumulator, LeftOut, Stored};
 use super::exact_codec;
 use super::ranking::{displaces, normalised, ranked};
 use crate::sort_key::{Direction, compare_rows};
@@ -39,7 +39,6 @@ impl Pick {
         };
         let order = compare_rows(&self.order, keys, held).then(arrival.cmp(&picked.arrival));
         if displaced.is_some() || picked.row.is_empty() || order.is_gt() == self.is_last {
-            row.iter().try_for_each(check_size)?;
             picked.row.clear();
             picked.row.reserve_exact(row.len());
             picked.row.extend(row.iter().map(|value| normalised(value).into_owned()));

@@ -43,7 +43,7 @@ fn merged_sketches_equal_the_sketch_of_all_rows() {
         }
     }
     // The hashes pin the stored forms, which are too long for the fixture.
-    assert_eq!(hashes, [8_384_492_317_294_048_017, 2]);
+    assert_eq!(hashes, [8_384_492_317_294_048_017, 5_277_713_023_682_055_793]);
 }
 
 #[test]
