@@ -9,6 +9,7 @@ mod connectors {
     mod bad_destinations;
     mod bad_sources;
     mod cluster;
+    mod column_types;
     mod destinations;
     mod io_node;
     mod kills;

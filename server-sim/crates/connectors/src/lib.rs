@@ -25,6 +25,7 @@
 //! | `run` | the inputs and the outcome of a run |
 //! | `source` | runs a source |
 //! | `sink` | runs a sink |
+//! | `source_schemas` | finds the schema that a source declares for a stream |
 //! | `fencing` | fences the appends of earlier runs |
 //! | `error_stream` | reports rejected records |
 //! | `airbyte` | the Airbyte protocol: messages, catalogs, states, short commands |
@@ -67,6 +68,7 @@ pub mod settings;
 pub mod sink;
 #[doc(hidden)]
 pub mod source;
+mod source_schemas;
 mod specs;
 mod status;
 mod suggestions;

@@ -7,6 +7,7 @@ use super::registry::{ConnectorKind, Program};
 use super::run::{End, Failure, Run};
 use super::schedule::delay_after;
 use super::settings::merge;
+use super::source_schemas::SourceSchemas;
 use super::task_log::{Level, TaskLog};
 use super::{sink, source};
 use bytes::Bytes;
@@ -198,11 +199,11 @@ impl RunLoop {
             progress: self.progress.clone(),
             controls,
         };
-        let kind = definition.kind;
+        let (kind, sources) = (definition.kind, SourceSchemas::new(self.context()));
         let run = async move {
             match kind {
                 ConnectorKind::Source => source::run(run).await,
-                ConnectorKind::Sink => sink::run(run).await,
+                ConnectorKind::Sink => sink::run_with_sources(run, Some(sources)).await,
             }
         };
         let run = AssertUnwindSafe(Box::pin(run)).catch_unwind();

@@ -7,6 +7,7 @@
 //! | `durable_watermark` | tracks up to which record all are durable |
 //! | `decoder` | decompresses and splits a stored batch |
 //! | `content` | classifies a payload as a JSON object, text or binary data |
+//! | `labels` | replaces the type labels in JSON text with plain values |
 //! | `dead_letter` | adds the attributes of dead-letter records |
 //! | `cursor`, `tailer` | read one shard, or all shards of a stream |
 //! | `received` | converts a stored batch to the form that clients receive |
@@ -19,6 +20,7 @@ pub mod decoder;
 mod deprecated;
 mod durable_watermark;
 pub mod encoder;
+pub mod labels;
 pub mod received;
 pub mod shard_batcher;
 pub mod tailer;

@@ -11,6 +11,7 @@ use crate::node::resources::Resources;
 use crate::node::shard_tail::{largest, newest as newest_batches};
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
+use crate::records::labels::write_plain;
 use crate::store::{ReadLimits, ShardId, StoreError, StoredBatch};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -35,6 +36,8 @@ const MAX_LIST_BYTES: usize = 8 << 20;
 /// Maximum payload bytes shown in a list, and for a single record.
 const MAX_PREVIEW_BYTES: usize = 1024;
 const MAX_DETAIL_BYTES: usize = 1 << 20;
+/// Maximum ratio between the sizes of a labelled and a plain value.
+const MAX_LABEL_EXPANSION: usize = 16;
 /// Maximum bytes of binary data shown.
 const MAX_BINARY_BYTES: usize = 4096;
 
@@ -231,7 +234,7 @@ fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize) -> Record 
     let header = header.unwrap_or_default();
     let mut scratch = Vec::new();
     let (kind, (text, is_cut)) = match Content::read(encoded, &mut scratch) {
-        Content::Object(text) => (Kind::Json, shorten(text, limit)),
+        Content::Object(text) => (Kind::Json, shorten_plain(text, limit)),
         Content::Text(text) => (Kind::Text, shorten(text, limit)),
         Content::Binary(bytes) => (Kind::Binary, digits(bytes, limit.min(MAX_BINARY_BYTES))),
     };
@@ -246,6 +249,16 @@ fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize) -> Record 
         text,
         is_cut,
     }
+}
+
+/// Like [`shorten`], with plain values instead of type labels.
+fn shorten_plain(json: &str, limit: usize) -> (String, bool) {
+    // Labels shrink, so a longer prefix is converted.
+    let (prefix, is_cut) = shorten(json, limit.saturating_mul(MAX_LABEL_EXPANSION));
+    let mut plain = String::new();
+    write_plain(&prefix, &mut plain);
+    let (text, is_longer) = shorten(&plain, limit);
+    (text, is_cut || is_longer)
 }
 
 /// Truncates a text to `limit` bytes, and returns whether it was longer.
@@ -265,6 +278,13 @@ mod tests {
     use bytes::Bytes;
     use hstreamdb_proto::api::BatchedRecord;
     use hstreamdb_proto::api::{BatchHStreamRecords, HStreamRecordHeader};
+
+    #[test]
+    fn sql_values_are_shown_without_their_labels() {
+        let json = r#"{"n":{"$numberLong":"7"},"day":{"$date":"2026-01-05"},"x":1.50}"#;
+        assert_eq!(shorten_plain(json, 40), (r#"{"n":7,"day":"2026-01-05","x":1.50}"#.to_owned(), false));
+        assert_eq!(shorten_plain(json, 6), (r#"{"n":7"#.to_owned(), true));
+    }
 
     fn stored(payloads: &[&[u8]], declared_count: u32) -> StoredBatch {
         let record = |payload: &&[u8]| HStreamRecord {

@@ -93,20 +93,39 @@ impl StreamContext {
     }
 
     fn columns_key(&self) -> String {
+        format!("typed-columns/{}", self.stream.name)
+    }
+
+    /// The key that earlier releases read and write.
+    fn untyped_columns_key(&self) -> String {
         format!("columns/{}", self.stream.name)
     }
 
-    /// Loads the columns that earlier runs inferred.
+    /// Loads the columns that earlier runs inferred. Unreadable columns are inferred again.
     async fn columns(&self) -> Result<Columns, Failure> {
-        let Some(stored) = self.run.saved.get(&self.columns_key()).await? else {
-            return Ok(Columns::default());
+        let columns = match self.run.saved.get(&self.columns_key()).await? {
+            Some(stored) => Columns::decode(&stored),
+            None => {
+                let stored = self.run.saved.get(&self.untyped_columns_key()).await?;
+                stored.and_then(|stored| Columns::decode_untyped(&stored))
+            }
         };
-        // Unreadable columns are inferred again.
-        Ok(serde_json::from_slice(&stored).unwrap_or_default())
+        Ok(columns.unwrap_or_default())
+    }
+
+    async fn save_columns(&self, columns: &Columns) -> Result<(), Failure> {
+        let unwritable = |error: serde_json::Error| Failure::passing(error.to_string());
+        let typed = (self.columns_key(), columns.encode().map_err(unwritable)?.into());
+        // A node of an earlier release may take the connector over during an upgrade.
+        let untyped = (self.untyped_columns_key(), serde_json::to_vec(columns).map_err(unwritable)?.into());
+        Ok(self.run.saved.put(vec![typed, untyped]).await?)
     }
 
     /// Infers the schema from up to `sample` undelivered records. Waits only briefly for new ones.
     async fn learn(&self, schema: &mut Schema, sample: usize) -> Result<(), Failure> {
+        if schema.learned().is_some() {
+            schema.prefer(&self.source_properties().await?);
+        }
         let mut shards = self.shards(SAMPLE_READ_LIMITS)?;
         let began = Instant::now();
         let (mut records, mut scratch) = (0, Vec::new());
@@ -133,10 +152,9 @@ impl StreamContext {
             }
         }
         schema.settle().map_err(Failure::lasting)?;
-        if let Some(columns) = schema.learned() {
-            let value = serde_json::to_vec(columns).map_err(|error| Failure::passing(error.to_string()))?;
-            self.run.saved.put(vec![(self.columns_key(), value.into())]).await?;
+        match schema.learned() {
+            Some(columns) => self.save_columns(columns).await,
+            None => Ok(()),
         }
-        Ok(())
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Lines {
     /// The batch's prefix of the [`ORDER`] field.
     order: String,
     scratch: Vec<u8>,
+    /// The current record without its type labels.
+    plain: String,
 }
 
 impl Lines {
@@ -41,6 +43,7 @@ impl Lines {
             id: 0,
             order: String::new(),
             scratch: Vec::new(),
+            plain: String::new(),
         }
     }
 
@@ -72,8 +75,8 @@ impl Lines {
         schema: &Schema,
         out: &mut Vec<u8>,
     ) -> Result<(), Undeclared> {
-        let Lines { ordered, head, data, id, order, scratch, .. } = self;
-        let form = schema.form(Content::read(record, scratch))?;
+        let Lines { ordered, head, data, id, order, scratch, plain, .. } = self;
+        let form = schema.without_labels(schema.form(Content::read(record, scratch))?, plain);
         let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
         if let Form::Object(text, Some(position)) = form {
             out.extend_from_slice(envelope);
@@ -226,6 +229,21 @@ mod tests {
     fn a_record_in_one_column_is_inside_of_it() {
         let line = write(&settings::Schema::SingleColumn, &[], b"{\"a\":\n1.50}");
         assert!(line.contains(r#"-41","data":{"a": 1.50}}}}"#), "{line}");
+    }
+
+    #[test]
+    fn labels_are_plain_values_unless_the_given_schema_declares_an_object() {
+        let payload = br#"{"a":{"$numberLong":"1"},"_hstream_record_id":5,"b":{"c":{"$date":"2026-01-05"}}}"#;
+        let plain = r#"{"a":1,"_hstream_record_id":"7-1000000000000000004-41","b":{"c":"2026-01-05"}}"#;
+        assert_eq!(data(payload), plain);
+        let line = write(&settings::Schema::SingleColumn, &[], payload);
+        assert!(line.contains(r#""data":{"a":1,"_hstream_record_id":5,"b":{"c":"2026-01-05"}}"#), "{line}");
+        let given = |kind: Value| {
+            let schema = json!({"properties": {"a": {"type": kind}, "b": {"type": "object"}}});
+            write(&settings::Schema::Given(schema), &[], payload)
+        };
+        assert!(given(json!("integer")).contains(plain));
+        assert!(given(json!(["null", "object"])).contains(&plain.replace(":1,", r#":{"$numberLong":"1"},"#)));
     }
 
     #[test]

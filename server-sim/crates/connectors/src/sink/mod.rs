@@ -48,6 +48,7 @@ pub use offsets::begin;
 pub use stream_selection::{MAX_STREAMS, objection};
 
 use super::run::{End, Failure, Run};
+use super::source_schemas::SourceSchemas;
 use std::sync::Arc;
 use stream_context::{SinkContext, StreamContext};
 use tokio::task::JoinSet;
@@ -63,6 +64,11 @@ pub const MOST_STREAMS: usize = MAX_STREAMS;
 /// One of the streams cannot continue. The others are stopped gracefully, and confirmed offsets are
 /// kept.
 pub async fn run(run: Run) -> Result<End, Failure> {
+    run_with_sources(run, None).await
+}
+
+/// Like [`run`], but new columns get the date and time types that a stream's source declares.
+pub(crate) async fn run_with_sources(run: Run, sources: Option<SourceSchemas>) -> Result<End, Failure> {
     let run = Arc::new(run);
     let names = &run.settings.streams;
     if names.len() > MAX_STREAMS {
@@ -71,7 +77,7 @@ pub async fn run(run: Run) -> Result<End, Failure> {
     let fencing = run.take_over().await?;
     begin(&run.saved, &*run.records, &run.streams, &run.settings).await?;
     let stop = run.stop.child_token();
-    let shared = SinkContext::new(&run, fencing);
+    let shared = SinkContext::new(&run, fencing, sources);
     let mut streams = JoinSet::new();
     for (position, name) in names.iter().enumerate() {
         let folder = run.folder.part(&format!("stream-{position}")).await;

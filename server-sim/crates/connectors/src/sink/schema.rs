@@ -4,6 +4,8 @@ use super::columns::{Columns, MAX_COLUMNS};
 use super::json_fields::{Malformed, is_portable, members};
 use crate::settings;
 use hstream_records::content::Content;
+use hstream_records::labels;
+use hstreamdb_proto::label::has_label;
 use serde_json::{Map, Value, json};
 use std::ops::Range;
 
@@ -24,6 +26,8 @@ pub(super) struct Schema {
     kind: Kind,
     /// The inferred columns. For the other kinds, only the fields that the server adds.
     columns: Columns,
+    /// The types that the stream's source declares for its dates and times.
+    of_source: Columns,
     /// The fields that identify a record.
     primary_key: Vec<String>,
 }
@@ -66,7 +70,12 @@ impl Schema {
             Kind::SingleColumn => Columns::one_object(DATA),
             Kind::Given(_) => Columns::default(),
         };
-        Schema { kind, columns, primary_key: primary_key.to_vec() }
+        Schema { kind, columns, of_source: Columns::default(), primary_key: primary_key.to_vec() }
+    }
+
+    /// Uses the date and time formats in the `properties` of the source's schema for new columns.
+    pub fn prefer(&mut self, properties: &Map<String, Value>) {
+        self.of_source = Columns::times_of(properties);
     }
 
     /// Returns whether records must be sampled before the schema can be declared.
@@ -111,9 +120,8 @@ impl Schema {
         let mut own = None;
         members(text, |name, value| {
             if name == RECORD_ID {
-                // `value` is a slice of `text`. Of duplicate fields, parsers take the last.
-                let start = value.as_ptr() as usize - text.as_ptr() as usize;
-                own = Some(start..start + value.len());
+                // Of duplicate fields, parsers take the last.
+                own = Some(range_in(text, value));
             } else if let Some(lookup) = &mut lookup {
                 covered = covered && lookup.covers(name, value);
             }
@@ -128,13 +136,55 @@ impl Schema {
         })
     }
 
+    /// Replaces the type labels of an object with plain values. The new text is written to `plain`.
+    pub fn without_labels<'a>(&self, form: Form<'a>, plain: &'a mut String) -> Form<'a> {
+        let (Form::Object(text, _) | Form::Inside(text)) = form else { return form };
+        if !has_label(text.as_bytes()) {
+            return form;
+        }
+        plain.clear();
+        let (mut copied, mut own) = (0, None);
+        // The object was validated earlier.
+        let _ = members(text, |name, value| {
+            let range = range_in(text, value);
+            plain.push_str(text.get(copied..range.start).unwrap_or_default());
+            copied = range.end;
+            let start = plain.len();
+            if self.keeps_labels(name, value) {
+                plain.push_str(value);
+            } else {
+                labels::write_plain(value, plain);
+            }
+            if name == RECORD_ID {
+                own = Some(start..plain.len());
+            }
+        });
+        plain.push_str(text.get(copied..).unwrap_or_default());
+        if matches!(form, Form::Inside(_)) { Form::Inside(plain) } else { Form::Object(plain, own) }
+    }
+
+    /// Returns whether a field is declared as an object, so that its plain value would not fit.
+    fn keeps_labels(&self, name: &str, value: &str) -> bool {
+        let Kind::Given(schema) = &self.kind else { return self.columns.keeps_labels(name) };
+        let is_object = match schema
+            .get("properties")
+            .and_then(|properties| properties.get(name)?.get("type"))
+        {
+            Some(Value::Array(types)) => types.iter().filter(|kind| *kind != "null").eq([&json!("object")]),
+            kind => kind.is_some_and(|kind| kind == "object"),
+        };
+        is_object && labels::value_of(value).is_some()
+    }
+
     /// Declares the fields of a record.
     pub fn learn(&mut self, content: Content<'_>) {
         if self.form(content).is_ok() {
             return;
         }
         match content {
-            Content::Object(text) if self.object(text).is_ok() => self.columns.learn(text, RECORD_ID),
+            Content::Object(text) if self.object(text).is_ok() => {
+                self.columns.learn(text, RECORD_ID, &self.of_source);
+            }
             Content::Binary(_) => self.columns.add(Columns::texts(&[PAYLOAD, ENCODING])),
             _ => self.columns.add(Columns::texts(&[PAYLOAD])),
         }
@@ -195,6 +245,12 @@ impl Schema {
         schema.insert("properties".to_owned(), Value::Object(self.properties()));
         Value::Object(schema)
     }
+}
+
+/// Returns the position of `part`, which must be a slice of `text`.
+fn range_in(text: &str, part: &str) -> Range<usize> {
+    let start = part.as_ptr() as usize - text.as_ptr() as usize;
+    start..start + part.len()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::error_stream::{ErrorEntry, ErrorStream};
 use crate::fencing::Fencing;
 use crate::process::TaskFolder;
 use crate::run::{Failure, Run};
+use crate::source_schemas::SourceSchemas;
 use crate::task_log::Level;
 use bytes::Bytes;
 use hstream_store::{Gap, GapKind, Lsn, ShardId, StoreError};
@@ -43,11 +44,13 @@ pub(super) struct SinkContext {
     config: Mutex<Bytes>,
     waits: Waits,
     fencing: Arc<Fencing>,
+    sources: Option<SourceSchemas>,
 }
 
 impl SinkContext {
-    pub fn new(run: &Run, fencing: Arc<Fencing>) -> Arc<SinkContext> {
-        Arc::new(SinkContext { config: Mutex::new(run.config.clone()), waits: Waits::default(), fencing })
+    pub fn new(run: &Run, fencing: Arc<Fencing>, sources: Option<SourceSchemas>) -> Arc<SinkContext> {
+        let config = Mutex::new(run.config.clone());
+        Arc::new(SinkContext { config, waits: Waits::default(), fencing, sources })
     }
 }
 
@@ -124,6 +127,15 @@ impl StreamContext {
     /// The error stream cannot be written.
     pub async fn note_all(&self, reason: &str, notes: Vec<ErrorEntry>) -> Result<(), Failure> {
         self.notes.put_all(reason, notes).await.map_err(Failure::passing)
+    }
+
+    /// Returns the `properties` that a source declares for this stream. Empty if no source writes it.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub async fn source_properties(&self) -> Result<Map<String, Value>, Failure> {
+        let Some(sources) = &self.shared.sources else { return Ok(Map::new()) };
+        Ok(sources.properties(&self.stream.name).await?)
     }
 
     /// Returns the program's current configuration.

@@ -4,8 +4,11 @@ use super::name::Names;
 use crate::airbyte::Catalog;
 use crate::run::Failure;
 use bytes::Bytes;
+use hstream_store::{MetaStore, StoreError};
 use hstream_task::CheckpointStore;
+use hstream_task::checkpoint::list;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -91,6 +94,28 @@ impl DiscoveredStreams {
         let Head { asked, at_ms } = serde_json::from_slice(text).ok()?;
         Some(DiscoveredStreams { asked, at_ms, catalog: Catalog::parse(text).ok()? })
     }
+}
+
+/// Returns the `properties` that the source with the checkpoint prefix `task` declares for a target
+/// stream, or `None` if it does not write that stream. Works on any node.
+///
+/// # Errors
+/// The store fails.
+pub(crate) async fn declared_properties(
+    meta: &dyn MetaStore,
+    task: &str,
+    target: &str,
+) -> Result<Option<Map<String, Value>>, StoreError> {
+    let runs = list(meta, task, RUNS).await?.pop();
+    let runs = runs.and_then(|(_, stored)| serde_json::from_slice::<Checkpoint>(&stored).ok());
+    let Some(name) = runs.and_then(|runs| runs.names.origin(target)) else { return Ok(None) };
+    let offered = list(meta, task, OFFERED).await?.pop();
+    Ok(offered.and_then(|(_, stored)| {
+        let catalog = DiscoveredStreams::parse(&stored)?.catalog;
+        let stream = catalog.streams.iter().find(|stream| stream.name == name)?;
+        let entry: Value = serde_json::from_str(&stream.text).ok()?;
+        entry.pointer("/json_schema/properties")?.as_object().cloned()
+    }))
 }
 
 #[cfg(test)]

@@ -29,6 +29,8 @@ mod target;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use checkpoint::declared_properties;
+
 use super::airbyte::{ConfiguredCatalog, States};
 use super::process::Process;
 use super::run::{End, Failure, Run};

@@ -64,6 +64,12 @@ impl Names {
         given
     }
 
+    /// Returns the source's stream whose target has this name.
+    pub fn origin(&self, target: &str) -> Option<StreamName> {
+        let named = self.streams.iter().find(|known| known.stream == target)?;
+        Some(StreamName { namespace: named.namespace.clone(), name: named.name.clone() })
+    }
+
     fn find(&self, stream: &StreamName) -> Option<&Named> {
         self.streams.iter().find(|known| known.name == stream.name && known.namespace == stream.namespace)
     }

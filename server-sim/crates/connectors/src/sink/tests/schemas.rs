@@ -64,3 +64,26 @@ async fn records_that_replace_each_other_have_key_and_order_in_the_catalog() {
     let failure = node.run(json!({}), json!({"stream": "s", "primary_key": "id"})).fails().await;
     assert!(failure.final_ && failure.why.contains("\"id\" is not a field"), "{failure}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn columns_that_an_earlier_release_declared_with_labels_keep_them() {
+    let node = Node::new().await;
+    let stream = node.stream("s", 1).await;
+    let earlier =
+        json!([["at", {"object": [["$timestamp", "text"]]}], ["sum", {"object": [["$numberLong", "text"]]}]]);
+    node.saved().put(vec![("columns/s".to_owned(), earlier.to_string().into())]).await.unwrap();
+    let at = json!({"$timestamp": "2026-01-05T10:00:00Z"});
+    // The second run reads the columns that the first has stored.
+    for sum in [json!({"$numberDouble": "1.5"}), json!({"$numberLong": "2"})] {
+        node.append(&stream, 0, &[json!({"at": at, "sum": sum, "new": at}).to_string()]).await;
+        let run = node.run(json!({}), json!({"stream": "s", "state_every": "100ms"}));
+        run.confirms(1).await;
+        run.stop().await;
+        let data = node.data().pop().unwrap();
+        assert_eq!((&data["at"], &data["sum"], &data["new"]), (&at, &sum, &at["$timestamp"]));
+        let start = node.starts().pop().unwrap();
+        let declared = &start["catalog"]["streams"][0]["stream"]["json_schema"]["properties"];
+        assert_eq!([&declared["at"]["type"][1], &declared["sum"]["type"][1]], ["object", "object"]);
+        assert_eq!(declared["new"]["format"], "date-time");
+    }
+}

@@ -1,0 +1,165 @@
+//! Tests of type inference.
+
+use super::*;
+use proptest::prelude::*;
+
+fn learned(objects: &[&str]) -> Columns {
+    let mut columns = Columns::default();
+    for object in objects {
+        columns.learn(object, "_id", &Columns::default());
+    }
+    columns.settle();
+    columns
+}
+
+fn types(objects: &[&str]) -> Value {
+    Value::Object(learned(objects).properties())
+}
+
+#[test]
+fn columns_are_the_union_of_all_members() {
+    let expected = json!({
+        "id": {"type": ["null", "integer"]},
+        "name": {"type": ["null", "string"]},
+        "paid": {"type": ["null", "boolean"]},
+        "price": {"type": ["null", "number"]},
+    });
+    let objects = [r#"{"id":1,"name":"a","_id":5}"#, r#"{"id":2,"price":1.5,"paid":true,"gone":null}"#];
+    assert_eq!(types(&objects), expected);
+}
+
+#[test]
+fn types_widen_to_what_holds_all_values() {
+    for (values, kind) in [
+        (["1", "-9223372036854775808"], "integer"),
+        (["1", "9223372036854775808"], "number"),
+        (["1", "1.0"], "number"),
+        (["1e3", "null"], "number"),
+        (["1", "true"], "string"),
+        (["\"a\"", "1"], "string"),
+        (["{}", "[]"], "string"),
+        (["null", "false"], "boolean"),
+        (["null", r#"{"$numberLong":"1"}"#], "integer"),
+        ([r#"{"$numberLong":"1"}"#, r#"{"$numberDouble":"1.5"}"#], "number"),
+        ([r#"{"$numberDecimal":"1.50"}"#, "1"], "number"),
+        ([r#"{"$numberLong":"1"}"#, r#"{"b":1}"#], "string"),
+        ([r#"{"$date":"2026-01-05"}"#, r#"{"$time":"10:00:00"}"#], "string"),
+    ] {
+        let objects = values.map(|value| format!("{{\"a\":{value}}}"));
+        let found = types(&[&objects[0], &objects[1]]);
+        assert_eq!(found, json!({"a": {"type": ["null", kind]}}), "{values:?}");
+        assert_eq!(types(&[&objects[1], &objects[0]]), found, "in any order");
+    }
+}
+
+#[test]
+fn a_declared_time_format_applies_only_if_the_values_have_it() {
+    let (day, at) = (json!({"format": "date"}), json!({"format": "date-time"}));
+    let declared = json!({"old": day, "day": day, "at": at, "zero": at, "later": at});
+    let preferred = Columns::times_of(declared.as_object().unwrap());
+    let mut columns = learned(&[r#"{"old":"2026-01-05"}"#]);
+    for object in [
+        r#"{"old":"2026-01-05","day":"2026-01-05","at":null,"zero":"0000-00-00","later":"2026-01-05T10:00:00Z"}"#,
+        r#"{"at":"2026-01-05T10:00:00.5+01:00","later":"never"}"#,
+    ] {
+        columns.learn(object, "_id", &preferred);
+    }
+    let properties = columns.properties();
+    let formats = ["old", "day", "at", "zero", "later"].map(|name| properties[name]["format"].as_str());
+    assert_eq!(formats, [None, Some("date"), Some("date-time"), None, None]);
+}
+
+#[test]
+fn objects_and_arrays_are_declared_with_what_is_in_them() {
+    let expected = json!({
+        "at": {"type": ["null", "object"], "additionalProperties": true, "properties": {
+            "site": {"type": ["null", "string"]},
+            "floor": {"type": ["null", "integer"]},
+        }},
+        "tags": {"type": ["null", "array"], "items": {"type": ["null", "string"]}},
+        "any": {"type": ["null", "object"], "additionalProperties": true},
+        "none": {"type": ["null", "array"]},
+    });
+    let objects = [
+        r#"{"at":{"site":"a"},"tags":[],"any":{},"none":[]}"#,
+        r#"{"at":{"floor":2},"tags":[null,"x"],"any":{},"none":[null]}"#,
+    ];
+    assert_eq!(types(&objects), expected);
+}
+
+#[test]
+fn names_that_are_data_are_not_declared_one_by_one() {
+    let object = |members: usize| {
+        let members: Vec<_> = (0..members).map(|i| format!("\"k{i}\":1")).collect();
+        format!("{{\"by\":{{{}}}}}", members.join(","))
+    };
+    let any = json!({"by": {"type": ["null", "object"], "additionalProperties": true}});
+    assert_eq!(types(&[&object(MAX_NESTED_FIELDS + 1)]), any);
+    assert_eq!(types(&[&object(1), &object(MAX_NESTED_FIELDS + 1), &object(1)]), any);
+    assert_ne!(types(&[&object(MAX_NESTED_FIELDS)]), any);
+    let deep = format!("{}1{}", r#"{"a":"#.repeat(50), "}".repeat(50));
+    assert_eq!(types(&[&deep]).to_string().matches("properties").count(), MAX_DECLARED_DEPTH as usize);
+}
+
+#[test]
+fn a_record_is_covered_if_nothing_of_it_would_be_lost() {
+    let columns = learned(&[r#"{"a":1,"b":"x","c":{"d":1},"e":[1],"f":[],"g":{}}"#]);
+    for (object, covered) in [
+        (r#"{"a":2,"b":"y"}"#, true),
+        (r#"{"b":true,"a":null,"new":null}"#, true),
+        (r#"{"new":0}"#, false),
+        (r#"{"a":1.5}"#, false),
+        (r#"{"c":{"d":2}}"#, true),
+        (r#"{"c":{"new":2}}"#, false),
+        (r#"{"e":[1,null]}"#, true),
+        (r#"{"e":["x"]}"#, false),
+        (r#"{"f":["x",1],"g":{"any":1}}"#, true),
+    ] {
+        assert_eq!(columns.cover(object, Scope::RECORD), Ok(covered), "{object}");
+    }
+    assert_eq!(columns.cover("{\"a\":1", Scope::RECORD), Err(Malformed));
+}
+
+fn json() -> impl Strategy<Value = Value> {
+    let leaf = prop_oneof![
+        Just(Value::Null),
+        any::<bool>().prop_map(Value::from),
+        any::<i64>().prop_map(Value::from),
+        any::<f64>().prop_map(Value::from),
+        "[a-c]{0,2}".prop_map(Value::from),
+        proptest::sample::select(vec![
+            json!({"$numberLong": "1"}),
+            json!({"$numberDouble": "1.5"}),
+            json!({"$date": "2026-01-05"}),
+            json!({"$binary": {"base64": ""}}),
+            json!("2026-01-05"),
+        ]),
+    ];
+    leaf.prop_recursive(4, 24, 4, |inner| {
+        prop_oneof![
+            proptest::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
+            proptest::collection::btree_map("[a-e]", inner, 0..4)
+                .prop_map(|members| Value::Object(members.into_iter().collect())),
+        ]
+    })
+}
+
+proptest! {
+    #[test]
+    fn what_was_learned_is_covered_and_survives_being_stored(
+        objects in proptest::collection::vec(proptest::collection::btree_map("[a-e]", json(), 0..5), 1..6),
+    ) {
+        let objects: Vec<_> = objects.iter().map(|object| json!(object).to_string()).collect();
+        let columns = learned(&objects.iter().map(String::as_str).collect::<Vec<_>>());
+        let stored = Columns::decode(&columns.encode().unwrap()).unwrap();
+        prop_assert_eq!(&stored, &columns);
+        for object in &objects {
+            prop_assert_eq!(stored.cover(object, Scope::RECORD), Ok(true), "{} by {:?}", object, columns);
+        }
+        // Inference is idempotent, so the same records never cause a second restart.
+        let mut again = columns.clone();
+        objects.iter().for_each(|object| again.learn(object, "_id", &Columns::default()));
+        again.settle();
+        prop_assert_eq!(again, columns);
+    }
+}
