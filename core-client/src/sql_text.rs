@@ -4,11 +4,21 @@ use std::ops::Range;
 
 /// Whether a statement has no side effects.
 pub(crate) fn is_read(sql: &str) -> bool {
+    starts_with(sql, &["SELECT", "SHOW", "DESCRIBE", "DESC", "EXPLAIN"])
+}
+
+pub(crate) fn is_select(sql: &str) -> bool {
+    starts_with(sql, &["SELECT"])
+}
+
+pub(crate) fn is_insert(sql: &str) -> bool {
+    starts_with(sql, &["INSERT"])
+}
+
+fn starts_with(sql: &str, keywords: &[&str]) -> bool {
     let (text, tokens) = without_comments(sql);
     let first = tokens.first().and_then(|token| text.get(token.clone())).unwrap_or_default();
-    ["SELECT", "SHOW", "DESCRIBE", "DESC", "EXPLAIN"]
-        .iter()
-        .any(|keyword| first.eq_ignore_ascii_case(keyword))
+    keywords.iter().any(|keyword| first.eq_ignore_ascii_case(keyword))
 }
 
 /// Replaces comments with spaces, because servers parse them differently. Also returns the ranges of the

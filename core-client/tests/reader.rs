@@ -172,12 +172,30 @@ async fn a_key_reader_gives_the_records_of_its_key_only_and_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_read_is_a_typed_error_once() {
+async fn readers_and_queries_fail_after_the_maximum_outage() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    let builder = hstreamdb::Client::builder().url(format!("hstream://{}", node.address()));
+    let client = builder.max_outage(Duration::from_millis(300)).unwrap().connect().await.unwrap();
+    let reader = client.stream_reader("s").open().await.unwrap();
+    let mut rows = client.query("SELECT * FROM s").await.unwrap();
+    node.stop().await;
+    for _ in 0..2 {
+        assert_eq!(soon(reader.next_batch()).await.unwrap_err().kind(), ErrorKind::Unavailable);
+        assert_eq!(soon(rows.next()).await.unwrap_err().kind(), ErrorKind::Unavailable);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreadable_source_is_a_typed_error_until_the_reader_is_closed() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
     let client = node.client().await;
     let reader = client.shard_reader("s", 12_345).open().await.unwrap();
     assert_eq!(soon(reader.next_batch()).await.unwrap_err().kind(), ErrorKind::NotFound);
+    let second_loop: Vec<_> = soon(futures::StreamExt::collect(reader.batches())).await;
+    assert!(matches!(&second_loop[..], [Err(error)] if error.kind() == ErrorKind::NotFound));
+    reader.close();
     assert!(soon(reader.next_batch()).await.unwrap().is_none());
     let unknown = client.stream_reader("nowhere").open().await;
     assert_eq!(unknown.unwrap_err().kind(), ErrorKind::NotFound);

@@ -10,10 +10,14 @@ use crate::{
     cluster::{Resource, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
+    sql_text,
     value::described,
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
 use prost_types::Struct;
+
+/// The error class of `ParseSql` for a valid statement that reads no view.
+const NO_VIEW: &str = "SQLNotSupportedByParseSQL";
 
 described! {
     /// The definition and the state of a view.
@@ -145,10 +149,13 @@ impl Client {
 
     /// Returns the view that a statement reads, or `None` for a `SELECT` without `FROM`.
     async fn view_of(&self, operation: Operation, sql: &str) -> Result<Option<String>> {
-        match self.parse_sql(sql).await.map_err(|error| error.with_operation(operation.name))? {
-            ParsedSql::ViewSelect { view } => Ok(Some(view).filter(|view| !view.is_empty())),
-            ParsedSql::Unknown => Err(Error::new(ErrorKind::InvalidArgument, operation.name)
+        match self.parse_sql(sql).await {
+            Ok(ParsedSql::ViewSelect { view }) => Ok(Some(view)),
+            Ok(ParsedSql::Unknown) => Err(Error::new(ErrorKind::InvalidArgument, operation.name)
                 .with_message("the statement is not a SELECT from a view")),
+            // Any node evaluates a `SELECT` without a view, or refuses it.
+            Err(error) if error.message() == NO_VIEW && sql_text::is_select(sql) => Ok(None),
+            Err(error) => Err(error.with_operation(operation.name)),
         }
     }
 

@@ -211,7 +211,7 @@ impl Prefetch {
         }
     }
 
-    /// Ends the buffer with an error, which is returned once after the buffered batches.
+    /// Ends the buffer with an error, which is returned after the buffered batches.
     pub fn fail(&self, error: Error) {
         let mut state = self.state.lock();
         if state.closed || state.error.is_some() || state.open == 0 {

@@ -82,7 +82,7 @@ impl PushQuery {
         streams: Streams,
     ) -> Result<Self> {
         let statement = Statement::read(sql)?;
-        let started = Running::starting(client, sql, statement, parameters, streams).await;
+        let started = Running::starting(client, statement, parameters, streams).await;
         let running =
             started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))?;
         let running = Arc::new(running);
@@ -197,19 +197,24 @@ impl Running {
 
     fn starting<'a>(
         client: &'a Client,
-        sql: &'a str,
         statement: Statement,
         parameters: &'a Parameters,
         streams: Streams,
     ) -> BoundCall<'a, Result<Self>> {
         client.cluster.on_client_runtime(async move {
             let follows = streams == Streams::Follow;
-            if follows && statement.emits_changes() {
-                return Running::push(client, &statement, parameters).await;
+            if statement.emits_changes() {
+                let text = "SELECT … EMIT CHANGES has no finite result; run it with query";
+                return match streams {
+                    Streams::Follow => Running::push(client, &statement, parameters).await,
+                    Streams::Refuse => {
+                        Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(text))
+                    }
+                };
             }
             // Only the server knows whether the source is a view.
             if client.cluster.any_node_has(|capabilities| capabilities.select).await? {
-                let (sql, json) = (sql.to_owned(), parameters.json().to_owned());
+                let (sql, json) = (statement.select().to_owned(), parameters.json().to_owned());
                 let request = SelectRequest { sql, parameters: json, credit: 0, detect_push_query: follows };
                 match select::open(&client.cluster, request).await {
                     Ok(Some((results, info))) => return Ok(Running::new(client, results, info)),

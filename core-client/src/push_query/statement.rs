@@ -38,7 +38,13 @@ impl Statement {
             next.is_none() || is(next, ";") || is(next, "WITH") || is(next, "LIMIT")
         });
         let has_end = words.last() == Some(&";");
-        if let Some(emit) = emit
+        // Servers with `LIMIT` need `EMIT CHANGES` beside it. Other servers refuse the statement anyway.
+        let is_count =
+            |word: &str| word.starts_with(|first: char| first.is_ascii_digit() || "$?:".contains(first));
+        let has_limit = words
+            .windows(2)
+            .any(|pair| is(pair.first(), "LIMIT") && pair.last().is_some_and(|word| is_count(word)));
+        if let Some(emit) = emit.filter(|_| !has_limit)
             && let (Some(first), Some(last)) = (tokens.get(emit), tokens.get(emit + 1))
         {
             select.replace_range(first.start..last.end, &" ".repeat(last.end - first.start));
@@ -119,7 +125,7 @@ mod tests {
                 "SELECT a FROM s EMIT CHANGES WITH (START = EARLIEST)",
                 "SELECT a FROM s              WITH (START = EARLIEST);",
             ),
-            ("SELECT `a--b` FROM s EMIT CHANGES LIMIT 3", "SELECT `a--b` FROM s              LIMIT 3;"),
+            ("SELECT `a--b` FROM s EMIT CHANGES LIMIT 3", "SELECT `a--b` FROM s EMIT CHANGES LIMIT 3;"),
             // The same words elsewhere in the statement are kept.
             ("SELECT 'EMIT CHANGES' FROM s", "SELECT 'EMIT CHANGES' FROM s;"),
             ("SELECT emit, changes FROM s", "SELECT emit, changes FROM s;"),

@@ -2,7 +2,7 @@
 
 use super::published::Published;
 use crate::node_under_test::soon;
-use hstreamdb::{ErrorKind, TaskState, bindings::plain_row};
+use hstreamdb::{ErrorKind, Parameters, TaskState, bindings::plain_row};
 use hstreamdb_proto::api::ResourceType;
 use serde_json::json;
 
@@ -83,4 +83,34 @@ async fn a_select_that_fails_says_so() {
     let error = soon(client.execute_view_query("SELECT * FROM totals WHERE 1/0")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Internal, "{error}");
     assert!(error.to_string().contains("division by zero") && !error.may_have_been_applied(), "{error}");
+}
+
+#[tokio::test]
+async fn query_reads_a_view_of_a_server_without_the_select_call_but_binds_no_parameters() {
+    let published = Published::start(1).await;
+    let client = published.client().await;
+    client.create_query("q", SQL).await.unwrap();
+    let sql = "SELECT * FROM totals WHERE n > 0";
+    let mut rows = soon(client.query(sql)).await.unwrap();
+    let expected = json!([{ "city": "Ulm", "n": 9007199254740993u64 }, { "city": "Bonn", "n": 2 }]);
+    assert_eq!((json!(rows.next_batch().await.unwrap()), rows.next().await.unwrap()), (expected, None));
+    assert_eq!(published.state().queries.len(), 1);
+    for sql in [sql, "SELECT * FROM weather EMIT CHANGES"] {
+        let error = soon(client.query_with(sql, &Parameters::positional([1]))).await.unwrap_err();
+        assert!(
+            error.kind() == ErrorKind::Unimplemented && error.message().contains("parameters"),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn only_a_statement_that_reads_is_repeated_after_a_lost_response() {
+    let published = Published::start(1).await;
+    let client = published.client().await;
+    published.state().lost.insert("ExecuteQuery".into(), 1);
+    assert_eq!(soon(client.execute_query("EXPLAIN SELECT 1")).await.unwrap().len(), 1);
+    published.state().lost.insert("ExecuteQuery".into(), 100);
+    assert!(!soon(client.execute_query("EXPLAIN SELECT 1")).await.unwrap_err().may_have_been_applied());
+    assert!(soon(client.execute_query("DROP STREAM s")).await.unwrap_err().may_have_been_applied());
 }

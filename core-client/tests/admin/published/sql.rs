@@ -41,6 +41,9 @@ impl State {
         if self.queries.contains_key(&name) {
             return refuse(Code::AlreadyExists, ErrorCode::QueryExists, "QueryExists", name);
         }
+        if let Some(source) = word_after(&sql, "FROM").filter(|source| self.views.contains_key(*source)) {
+            return refuse(Code::NotFound, ErrorCode::StreamNotFound, "StreamNotFound", source.to_owned());
+        }
         let view = word_after(&sql, "VIEW").map(|view| format!("{prefix}{view}"));
         let stream = word_after(&sql, "STREAM").map(|stream| format!("{prefix}{stream}"));
         let Some(result_name) = view.clone().or(stream) else {
