@@ -3,7 +3,6 @@
 use super::io_node::{IoNode, TIMEOUT};
 use hstreamdb_proto::api::ListConnectorsRequest;
 use serde_json::{Value, json};
-use std::fs;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_secret_is_seen_by_the_program_only() {
