@@ -7,11 +7,15 @@ pub use crate::deprecated::*;
 pub use crate::{
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
     cancel_safe::{CancelSafe, PendingDelivery},
+    cluster::WriteBarrier,
     consumer::ConsumerSink,
     field_path::FieldPath,
     options::{OptionKind, OptionScope, OptionSpec, option_table},
     producer::AppendOptions,
-    push_query::{PushQuery, rows_of, typed_rows_of},
+    push_query::{
+        Converted, MAX_PARAMETER_DEPTH, PushQuery, QueryDelivery, decimal_parameter, integer_parameter,
+        named_parameters, plain_json, positional_parameters, rows_json, rows_of, typed_rows_of,
+    },
     record::{BatchContent, RecordLocation, RecordView, plain_payload, typed_payload},
     runtime::{CancelToken, LogLevel, LogLine, LogQueue, Runtime, RuntimeOptions},
     spelling::{Spelling, spell_options},
@@ -79,4 +83,9 @@ pub fn admit_handler(context: &HandlerContext) -> bool {
 /// Gives back records that a sink received but the application never saw. They do not count as a delivery attempt.
 pub fn return_unseen(consumer: &Consumer, ids: &[RecordId]) {
     consumer.return_unseen(ids);
+}
+
+/// Delays the client's later writes until the barrier is dropped.
+pub fn write_barrier(client: &Client) -> WriteBarrier {
+    client.cluster.write_barriers().add()
 }

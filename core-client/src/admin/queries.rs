@@ -286,6 +286,9 @@ impl Client {
     pub async fn execute_query(&self, sql: &str) -> Result<Vec<Row>> {
         let request = api::CommandQuery { stmt_text: sql.to_owned() };
         let operation = if sql_text::is_read(sql) { Operation::sql_read } else { Operation::once };
+        if sql_text::is_insert(sql) {
+            self.cluster.write_barriers().pass().await;
+        }
         // Statements may contain secrets, so they are left out of errors and spans.
         let response = unary!(self.cluster, execute_query(request), operation("execute query"), None).await?;
         Ok(response.result_set.into_iter().map(row::from_wire).collect())

@@ -27,12 +27,14 @@ mod settings;
 mod tls;
 mod token;
 mod url;
+mod write_barrier;
 mod zero_copy_body;
 
 pub use address::NodeAddress;
 pub use event::{ClientEvent, Events};
 pub use members::{Node, NodeState};
 pub use token::AuthToken;
+pub use write_barrier::WriteBarrier;
 
 pub(crate) use admission::AdmissionKind;
 pub(crate) use background_runtime::{BoundCall, with_timers};
@@ -88,6 +90,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
+use write_barrier::WriteBarriers;
 
 /// Extra time that `close` allows beyond its timeout, which each component enforces itself.
 const CLOSE_GRACE: Duration = Duration::from_millis(250);
@@ -175,6 +178,7 @@ pub(crate) struct Inner {
     refresh: Arc<Notify>,
     admission: Admission,
     coalescing: Coalescing,
+    write_barriers: WriteBarriers,
     outages: OutageLog,
     outage_cause: Arc<OutageCause>,
     random: Mutex<StdRng>,
@@ -211,6 +215,7 @@ impl Cluster {
             refresh: Arc::new(Notify::new()),
             admission: Admission::default(),
             coalescing: Coalescing::default(),
+            write_barriers: WriteBarriers::default(),
             outages: OutageLog::default(),
             outage_cause: Arc::default(),
             random: Mutex::new(StdRng::from_os_rng()),
@@ -240,6 +245,11 @@ impl Cluster {
             Some(end) => sleep_until(end).await,
             None => pending().await,
         }
+    }
+
+    /// Returns the barriers that a write must pass.
+    pub(crate) fn write_barriers(&self) -> &WriteBarriers {
+        &self.0.write_barriers
     }
 
     /// Returns the client's validated settings.

@@ -176,7 +176,10 @@ impl Transport for ClusterTransport {
         repeatable: bool,
         batch_progress: &'a BatchProgress,
     ) -> BoxFuture<'a, Result<AppendAck>> {
-        Box::pin(self.append_once(request, stamp, repeatable, batch_progress))
+        Box::pin(async move {
+            self.cluster.write_barriers().pass().await;
+            self.append_once(request, stamp, repeatable, batch_progress).await
+        })
     }
 
     fn shards(&self) -> BoxFuture<'_, Result<ShardMap>> {

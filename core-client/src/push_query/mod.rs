@@ -1,5 +1,7 @@
 //! Queries that return rows to the client: push queries, which last until they are closed, and finite results.
 
+mod conversion;
+mod delivery;
 mod handle;
 mod parameters;
 mod remote;
@@ -7,6 +9,11 @@ mod rows;
 mod statement;
 mod temporary;
 
+pub use conversion::{
+    Converted, MAX_PARAMETER_DEPTH, decimal_parameter, integer_parameter, named_parameters,
+    positional_parameters,
+};
+pub use delivery::{QueryDelivery, plain_json, rows_json};
 pub use handle::{PushQuery, rows_of, typed_rows_of};
 pub use parameters::Parameters;
 pub use rows::Rows;

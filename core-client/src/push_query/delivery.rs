@@ -1,0 +1,122 @@
+//! [`QueryDelivery`]: the rows and warnings of a query, for bindings.
+
+use super::{Parameters, PushQuery};
+use crate::{
+    cancel_safe::{CancelSafe, PendingDelivery},
+    client::Client,
+    error::{Error, ErrorKind, Result},
+    lock::Mutex,
+    reader::QueryWarning,
+    record::{PayloadKind, ReceivedBatch},
+    sql_text::without_comments,
+};
+use hstreamdb_proto::label::PlainRow;
+use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// Interval at which a waiting read checks for warnings. A query that drops every row delivers nothing else.
+const WARNING_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Delivers the rows of a query cancel-safely, and each reason for a warning once. Cheap to clone. Dropping the last
+/// clone ends the query.
+#[derive(Debug, Clone)]
+pub struct QueryDelivery {
+    rows: CancelSafe<PushQuery>,
+    has_limit: bool,
+    /// The reasons of the warnings that were taken.
+    reported: Arc<Mutex<HashSet<String>>>,
+}
+
+impl QueryDelivery {
+    /// Starts a query.
+    ///
+    /// # Errors
+    /// As for [`Client::query_with`].
+    pub async fn start(client: &Client, sql: &str, parameters: &Parameters) -> Result<Self> {
+        let rows = CancelSafe::new(PushQuery::start_with(client, sql, parameters).await?);
+        Ok(QueryDelivery { rows, has_limit: has_limit(sql), reported: Arc::default() })
+    }
+
+    /// Returns the query, for its columns and current warnings.
+    pub fn query(&self) -> &PushQuery {
+        self.rows.source()
+    }
+
+    /// Waits for the next rows. Returns `None` if there are [new warnings](Self::take_warnings), which precede the
+    /// rows and the end. Cancel-safe. Needs a tokio runtime.
+    pub async fn read(&self) -> Option<PendingDelivery> {
+        let mut read = pin!(self.rows.read(u32::MAX));
+        while !self.has_new_warnings() {
+            if let Ok(delivery) = timeout(WARNING_POLL_INTERVAL, &mut read).await {
+                // The next call returns a dropped delivery.
+                return Some(delivery).filter(|_| !self.has_new_warnings());
+            }
+        }
+        None
+    }
+
+    fn has_new_warnings(&self) -> bool {
+        let reported = self.reported.lock();
+        self.query().warnings().iter().any(|warning| !reported.contains(&warning.reason))
+    }
+
+    /// Returns the warnings whose reason no earlier call has returned.
+    pub fn take_warnings(&self) -> Vec<QueryWarning> {
+        let (mut reported, mut warnings) = (self.reported.lock(), self.query().warnings());
+        warnings.retain(|warning| reported.insert(warning.reason.clone()));
+        warnings
+    }
+
+    /// Checks that the result has an end, before a binding collects all of its rows.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a push query without `LIMIT`.
+    pub fn check_finite(&self) -> Result<()> {
+        if self.has_limit || !self.query().is_push() {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(
+            "a query over a stream has no last row; read the rows in a loop, or add EMIT CHANGES LIMIT with a count",
+        ))
+    }
+
+    /// Discards undelivered rows and closes the query.
+    ///
+    /// # Errors
+    /// As for [`PushQuery::close`].
+    pub async fn close(&self) -> Result<()> {
+        self.rows.close();
+        self.query().close().await
+    }
+}
+
+fn has_limit(sql: &str) -> bool {
+    let (text, tokens) = without_comments(sql);
+    tokens.into_iter().filter_map(|token| text.get(token)).any(|word| word.eq_ignore_ascii_case("LIMIT"))
+}
+
+/// Like [`rows_of`](super::rows_of), as the text of a JSON array. The fields of each row are in column order.
+///
+/// # Errors
+/// `Codec` if a row cannot be decoded.
+pub fn rows_json(batches: &[ReceivedBatch]) -> Result<String> {
+    let mut rows = Vec::new();
+    for batch in batches {
+        for record in batch.decoded()? {
+            rows.push(plain_json(record.kind, &record.payload)?);
+        }
+    }
+    Ok(format!("[{}]", rows.join(",")))
+}
+
+/// Like [`plain_payload`](crate::bindings::plain_payload), as JSON text. The fields of an HRecord are in stored order.
+///
+/// # Errors
+/// `Codec` unless the payload is an HRecord, or raw bytes that are a JSON object.
+pub fn plain_json(kind: PayloadKind, payload: &[u8]) -> Result<String> {
+    let text = match kind {
+        PayloadKind::HRecord => serde_json::to_string(&PlainRow(payload)),
+        PayloadKind::Raw => serde_json::to_string(&crate::record::plain_payload(kind, payload)?),
+    };
+    text.map_err(|error| Error::new(ErrorKind::Codec, "read row").with_message(error.to_string()))
+}
