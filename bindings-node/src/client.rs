@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hstreamdb::{
     Client, ClientEvent, Node, RecordBatch,
-    bindings::{AppendOptions, CancelSafe, PushQuery, Value, append_batch},
+    bindings::{AppendOptions, CancelSafe, QueryDelivery, Value, append_batch},
 };
 use napi::bindgen_prelude::{BigInt, Env, Result};
 use napi_derive::napi;
@@ -13,6 +13,7 @@ use crate::batch::Batch;
 use crate::callbacks::Callback;
 use crate::consumer::{NativeConsumer, event_json};
 use crate::errors::{invalid_argument, to_napi};
+use crate::parameters::parameters_of;
 use crate::port::{Limits, NativePort, Port};
 use crate::producer::{NativeProducer, Observer};
 use crate::reader::{NativeReader, Source};
@@ -241,12 +242,20 @@ impl NativeClient {
         })
     }
 
-    /// A push query.
+    /// Starts a query.
     #[napi]
-    pub fn query(&self, env: &Env, to: f64, limits: Option<&Limits>, sql: String) -> Result<()> {
-        let (client, port) = (self.inner.clone(), self.port.clone());
-        let start = async move { PushQuery::start(&client, &sql).await };
-        self.port.run(env, to, limits, start, |query| NativeRows::new(query, port))
+    pub fn query(
+        &self,
+        env: &Env,
+        to: f64,
+        limits: Option<&Limits>,
+        sql: String,
+        parameters: String,
+        native: bool,
+    ) -> Result<()> {
+        let (client, port, parameters) = (self.inner.clone(), self.port.clone(), parameters_of(&parameters)?);
+        let start = async move { QueryDelivery::start(&client, &sql, &parameters).await };
+        self.port.run(env, to, limits, start, move |query| NativeRows::new(query, native, port))
     }
 
     /// Polls a server-side reader once.

@@ -1,90 +1,79 @@
-//! Native push queries, which return rows in batches.
+//! Native queries, which return rows in batches.
 
-use hstreamdb::{
-    ReceivedBatch, Row,
-    bindings::{CancelSafe, PushQuery, rows_of},
-};
+use hstreamdb::bindings::QueryDelivery;
 use napi::bindgen_prelude::{Env, Result};
 use napi_derive::napi;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
+use crate::errors::to_napi;
 use crate::port::{Limits, Port};
-
-/// JavaScript's `Number.MAX_SAFE_INTEGER`.
-const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
+use crate::row_values::batches_text;
 
 #[napi]
 pub struct NativeRows {
-    query: CancelSafe<PushQuery>,
+    query: QueryDelivery,
+    /// Whether rows have native values instead of plain JSON.
+    native: bool,
     port: Port,
 }
 
 impl NativeRows {
-    pub fn new(query: PushQuery, port: Port) -> Self {
-        NativeRows { query: CancelSafe::new(query), port }
+    pub fn new(query: QueryDelivery, native: bool, port: Port) -> Self {
+        NativeRows { query, native, port }
     }
 }
 
 #[napi]
 impl NativeRows {
-    /// Responds with the available rows as text; none at the end.
+    /// Responds with the available rows as text, which has none at the end. Null means that there are new warnings.
     #[napi]
     pub fn next_batch(&self, env: &Env, to: f64, limits: Option<&Limits>) -> Result<()> {
-        let query = self.query.clone();
+        let (query, native) = (self.query.clone(), self.native);
         let next = async move {
-            let handed = query.read(u32::MAX).await;
-            match handed.result().map_err(Clone::clone).and_then(text_of) {
-                Ok(text) => Ok((text, handed)),
+            let Some(handed) = query.read().await else { return Ok(None) };
+            match handed.result().map_err(Clone::clone).and_then(|batches| batches_text(batches, native)) {
+                Ok(text) => Ok(Some((text, handed))),
                 Err(error) => {
                     handed.arrived();
                     Err(error)
                 }
             }
         };
-        self.port.run(env, to, limits, next, |(text, handed)| {
-            handed.arrived();
-            text
+        self.port.run(env, to, limits, next, |rows| {
+            rows.map(|(text, handed)| {
+                handed.arrived();
+                text
+            })
         })
+    }
+
+    #[napi(getter)]
+    pub fn columns(&self) -> Vec<String> {
+        self.query.query().columns()
+    }
+
+    /// The current warnings, as JSON.
+    #[napi(getter)]
+    pub fn warnings(&self) -> String {
+        json!(self.query.query().warnings()).to_string()
+    }
+
+    /// The warnings that no earlier call has returned, as JSON.
+    #[napi]
+    pub fn take_warnings(&self) -> String {
+        json!(self.query.take_warnings()).to_string()
+    }
+
+    /// Throws if the result has no end.
+    #[napi]
+    pub fn check_finite(&self) -> Result<()> {
+        self.query.check_finite().map_err(|error| to_napi(&error))
     }
 
     /// Idempotent; a pending `next_batch` ends.
     #[napi]
     pub fn close(&self, env: &Env, to: f64) -> Result<()> {
         let query = self.query.clone();
-        let close = async move {
-            query.close();
-            query.source().close().await
-        };
-        self.port.run(env, to, None, close, |()| ())
-    }
-}
-
-/// Serialises the rows as JSON, with the path and digits of each integer that needs a bigint.
-fn text_of(batches: &[ReceivedBatch]) -> hstreamdb::Result<String> {
-    let rows = rows_of(batches)?.into_iter().map(|row: Row| Json::Object(row)).collect();
-    let mut large = Vec::new();
-    find_large(&rows, &mut Vec::new(), &mut large);
-    Ok(json!({ "rows": rows, "large": large }).to_string())
-}
-
-fn find_large(value: &Json, way: &mut Vec<Json>, found: &mut Vec<(Vec<Json>, String)>) {
-    let mut look_into = |step: Json, value| {
-        way.push(step);
-        find_large(value, way, found);
-        way.pop();
-    };
-    match value {
-        Json::Array(values) => {
-            values.iter().enumerate().for_each(|(index, value)| look_into(index.into(), value));
-        }
-        Json::Object(fields) => {
-            fields.iter().for_each(|(name, value)| look_into(name.as_str().into(), value));
-        }
-        Json::Number(number)
-            if number.as_i64().is_some_and(|whole| whole.unsigned_abs() > MAX_SAFE_INTEGER) =>
-        {
-            found.push((way.clone(), number.to_string()));
-        }
-        _ => {}
+        self.port.run(env, to, None, async move { query.close().await }, |()| ())
     }
 }

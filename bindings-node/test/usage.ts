@@ -41,6 +41,9 @@ export async function usage(): Promise<void> {
   }
   for await (const batch of await client.shardReader('s', shard, { from: id })) use(...batch.records)
   for await (const row of await client.query('SELECT a FROM s', { timeoutMs: 1000 })) use(row['a'])
+  for await (const row of client.query('SELECT a FROM s WHERE a > $1', [1n], { native: true })) use(row['a'])
+  use((await client.query('SELECT $day AS day', { day: new Date() }).all()).length)
+  use((await client.query('SELECT 1', { onWarning: ({ rows }) => use(rows + 1) })).columns.join())
   await client.trimShard('s', shard, id)
   await client.trimStream('s', new Date())
   const trimmed: RecordId[] = await client.trimShards('s', [await client.tailRecordId('s', shard)])

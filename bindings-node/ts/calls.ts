@@ -304,9 +304,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
-   * Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
-   * without schema support encode SQL numbers and times as single-field objects, such as `{"$numberLong":
-   * "22"}`.
+   * Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
+   * `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
    *
    * Rejects with `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution fails;
    * `UnimplementedError`; `OutcomeUnknownError`.
@@ -355,11 +354,11 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
-   * Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for the
-   * names in the statement.
+   * Runs a `SELECT` on a view and returns one row for each matching group, with type labels. `namespace` is a
+   * prefix for the names in the statement. Prefer `query`, which returns plain values and results of any size.
    *
    * Rejects with `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the view
-   * does not exist or its query is not running; `InternalError` if execution fails; `UnimplementedError`.
+   * does not exist; `InternalError` if execution fails; `UnimplementedError`.
    */
   executeViewQuery(sql: string, options?: { namespace?: string | undefined } & CallOptions): Promise<Row[]> {
     return this.call('execute_view_query', { sql }, options)

@@ -11,7 +11,6 @@ import {
   type NativeBatch,
   type NativeClient,
   type NativeReader,
-  type NativeRows,
   type Question,
   type ReadTarget,
 } from './native.js'
@@ -27,12 +26,13 @@ import {
   type Ready,
 } from './outbox.js'
 import { type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
+import type { QueryParameters } from './parameters.js'
 import { KeepAlive, afterwards, ask, listen, port, serve } from './port.js'
 import { Producer } from './producer.js'
 import { KeyReader, PolledReader, Reader, ShardReader, StreamReader } from './reader.js'
 import { ReceivedBatch, type RecordId } from './record.js'
 import type { Node } from './resources.js'
-import { Rows } from './rows.js'
+import { Rows, type PendingRows, type QueryOptions } from './rows.js'
 import { describe, fromText, refuse, toText } from './values.js'
 
 /** Default timeout of `close`, in milliseconds. */
@@ -224,7 +224,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.reader(...to, stream, of, text),
     )
-    return Reader.of(Class, inner, this.#keepAlive)
+    return Reader.of(Class, inner, this.#keepAlive, signal)
   }
 
   /** Opens a reader for one shard that polls the server on each `read`. */
@@ -234,7 +234,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.polledReader(...to, stream, shard, text),
     )
-    return PolledReader.of(PolledReader, inner, this.#keepAlive)
+    return PolledReader.of(PolledReader, inner, this.#keepAlive, signal)
   }
 
   /**
@@ -257,20 +257,23 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   }
 
   /**
-   * Starts a push query and resolves with an async iterable of its rows.
+   * Starts a `SELECT`. Iterate over the result with `for await`, or collect a finite one with `all()`.
    *
-   * `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The query sees records
-   * appended from now on. Add `WITH (START = EARLIEST)` to the statement to include existing records.
+   * A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push query. It sees
+   * the records that are appended after the promise resolves, or all records with `WITH (START = EARLIEST)`. It ends at
+   * its `LIMIT`, or when you leave the loop, call `close` or abort `signal`. Use `executeQuery` for other statements.
    *
-   * The query ends when you leave the loop or call `close`. Use `executeQuery` for other statements.
+   * The server binds `params` to the placeholders, so the values need no quoting.
    *
-   * Rejects with `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the message has
-   * the position), `NotFoundError` for an unknown stream, or `UnimplementedError` if the server does not support
-   * queries.
+   * Rejects with `InvalidArgumentError` if a parameter has no SQL type, the statement is not a `SELECT` or the server
+   * rejects it (the message has the position), `NotFoundError` for an unknown stream or view, or `UnimplementedError`
+   * if the server does not support queries or parameters.
    */
-  async query(sql: string, options?: CallOptions): Promise<Rows> {
-    const inner = await ask<NativeRows>(this.#keepAlive, 'query', options, (...to) => this.#native.query(...to, sql))
-    return Rows.of(inner, this.#keepAlive)
+  query(sql: string, options?: QueryOptions): PendingRows
+  /** Starts a `SELECT` with values for its placeholders: an array for `$1` and `?`, an object for `$name` and `:name`. */
+  query(sql: string, params: QueryParameters | null | undefined, options?: QueryOptions): PendingRows
+  query(sql: string, params?: QueryParameters | null, options?: QueryOptions): PendingRows {
+    return Rows.start(this.#native, this.#keepAlive, sql, params, options)
   }
 
   /** Returns the client's metrics by name: counters, gauges, and the count, total and maximum of each duration. */

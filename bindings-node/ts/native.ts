@@ -98,6 +98,10 @@ export interface NativeReader {
 }
 
 export interface NativeRows {
+  readonly columns: string[]
+  readonly warnings: string
+  takeWarnings(): string
+  checkFinite(): void
   nextBatch(...call: CallTarget): void
   close(to: number): void
 }
@@ -126,7 +130,7 @@ export interface NativeClient {
   consumer(...call: [...CallTarget, subscription: string, options: string, listener: number]): void
   reader(...call: [...CallTarget, stream: string, of: ReadTarget, options: string]): void
   polledReader(...call: [...CallTarget, stream: string, shard: bigint, options: string]): void
-  query(...call: [...CallTarget, sql: string]): void
+  query(...call: [...CallTarget, sql: string, parameters: string, native: boolean]): void
   readShardReader(...call: [...CallTarget, readerId: string, maxBatches: number, waitMs: number]): void
   close(to: number, timeoutMs: number): void
 }
@@ -137,6 +141,7 @@ export interface NativePort {
 
 interface Binding {
   coreVersion(): string
+  payloadRow(payload: Buffer, isHrecord: boolean, native: boolean): string
   errorKinds(): { name: string; className: string; number: number; doc: string }[]
   Limits: new (timeoutMs?: number) => NativeLimits
   NativePort: new (tell: (to: number, error: string | null, value: unknown) => void) => NativePort

@@ -43,12 +43,14 @@ export interface ClientOptions {
   metadata?: Record<string, string> | undefined
   /** Maps the addresses that the cluster advertises to the addresses to connect to, for NAT and containers. Keys and values are host:port, or just a host. */
   hostMapping?: Record<string, string> | undefined
-  /** Timeout of one attempt of a call. Unit: milliseconds. Default: 5000. */
+  /** Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view. Unit: milliseconds. Default: 5000. */
   requestTimeoutMs?: number | undefined
   /** Timeout of a whole call, including retries and back-off. Unless it is set, calls that wait for a connector program time out after an hour. Unit: milliseconds. Default: 30000. */
   totalTimeoutMs?: number | undefined
   /** Timeout for opening a connection, and for finding the first node that responds. Unit: milliseconds. Default: 5000. */
   connectTimeoutMs?: number | undefined
+  /** If a reader or a push query reaches no server for this long, it fails. 0: no limit. Consumers always keep reconnecting. Unit: milliseconds. Default: 60000. */
+  maxOutageMs?: number | undefined
   /** If a node with an outstanding request sends no data for this long, retryable calls move to another node, if there is one. The client sends the node a liveness probe first. 0: only the request and total timeouts apply. Unit: milliseconds. Default: 500. */
   silenceTimeoutMs?: number | undefined
   /** If a node with consumers or readers sends no data for this long, the client sends it a liveness probe. There is one probe per node, regardless of the number of consumers. 0: only `probeIntervalMs` applies. Unit: milliseconds. Default: 2000. */

@@ -2,6 +2,7 @@
 import type { Readable } from 'node:stream'
 
 import type { CallOptions } from './calls.js'
+import { HandleSignal } from './handle-signal.js'
 import type { NativeBatch, NativeReader } from './native.js'
 import { ask, type KeepAlive } from './port.js'
 import { StreamPosition } from './position.js'
@@ -21,22 +22,29 @@ export interface ReadGap {
   lastBatch?: bigint
 }
 
-/** Base class of all readers. */
+/** Base class of all readers. Aborting the `signal` of its options closes a reader, and its reads then reject. */
 abstract class Reading implements AsyncDisposable {
   #native: NativeReader
   #keepAlive: KeepAlive
+  #signal: HandleSignal
 
   protected constructor()
   /** @internal */
-  protected constructor(inner: NativeReader, keepAlive: KeepAlive)
-  protected constructor(inner?: NativeReader, keepAlive?: KeepAlive) {
+  protected constructor(inner: NativeReader, keepAlive: KeepAlive, signal?: AbortSignal)
+  protected constructor(inner?: NativeReader, keepAlive?: KeepAlive, signal?: AbortSignal) {
     this.#native = inner!
     this.#keepAlive = keepAlive!
+    this.#signal = new HandleSignal('read', signal, () => this.#end())
   }
 
   /** @internal */
-  static of<R extends Reading>(Class: { prototype: R }, inner: NativeReader, keepAlive: KeepAlive): R {
-    return new (Class as unknown as new (inner: NativeReader, keepAlive: KeepAlive) => R)(inner, keepAlive)
+  static of<R extends Reading>(
+    Class: { prototype: R },
+    inner: NativeReader,
+    keepAlive: KeepAlive,
+    signal?: AbortSignal,
+  ): R {
+    return new (Class as unknown as new (...parts: unknown[]) => R)(inner, keepAlive, signal)
   }
 
   /** The position after the last batch read. Store its text and pass it as `from` to resume, in any process. */
@@ -62,14 +70,19 @@ abstract class Reading implements AsyncDisposable {
   /** Up to `maxBatches` batches. @internal */
   protected async batches(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch[]> {
     if (!Number.isInteger(maxBatches) || maxBatches < 1) throw refuse(`${maxBatches} batches cannot be read`)
-    const batches = await ask<NativeBatch[]>(this.#keepAlive, 'read', options, (...to) =>
-      this.#native.read(...to, maxBatches),
+    const batches = await this.#signal.read(() =>
+      ask<NativeBatch[]>(this.#keepAlive, 'read', options, (...to) => this.#native.read(...to, maxBatches)),
     )
     return batches.map((batch) => ReceivedBatch.of(batch))
   }
 
   /** Closes the reader and ends any pending read. Idempotent. */
   async close(): Promise<void> {
+    this.#signal.forget()
+    await this.#end()
+  }
+
+  async #end(): Promise<void> {
     await ask(this.#keepAlive, 'close reader', undefined, (to) => this.#native.close(to))
   }
 

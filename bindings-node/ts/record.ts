@@ -2,8 +2,10 @@
 import { isUtf8 } from 'node:buffer'
 import { inspect, type InspectOptions } from 'node:util'
 
-import { CodecError, InvalidArgumentError, fromJson } from './errors.js'
-import type { NativeBatch, NativeColumn } from './native.js'
+import { CodecError, InvalidArgumentError, fromJson, native } from './errors.js'
+import { binding, type NativeBatch, type NativeColumn } from './native.js'
+import type { Row } from './resources.js'
+import { rowsOf, type RowOptions } from './row-values.js'
 
 /** The unique id of a stored record. Ids ascend within a shard. */
 export class RecordId {
@@ -94,6 +96,11 @@ export interface ReceivedRecord {
   readonly type: 'raw' | 'hrecord'
   /** Returns the object of an HRecord, or parses a raw payload as JSON. */
   json(): unknown
+  /**
+   * Returns the fields as a row of `client.query`, without the type labels that SQL writes, such as `$numberLong`.
+   * Throws `CodecError` unless the record is an HRecord or a JSON object.
+   */
+  row(options?: RowOptions): Row
   /** Acknowledges the record. Throws if it did not come from a consumer. */
   ack(): void
 }
@@ -127,6 +134,10 @@ class BatchRecord implements ReceivedRecord {
       throw new CodecError(`the payload of record ${this.id} is not UTF-8, so it is not JSON`, { kind: 'codec' })
     }
     return JSON.parse((this.#json ?? this.payload).toString())
+  }
+
+  row(options?: RowOptions): Row {
+    return rowsOf(native(() => binding.payloadRow(this.payload, this.type === 'hrecord', options?.native ?? false)))[0]!
   }
 
   ack(): void {

@@ -9,6 +9,7 @@ import { types } from 'node:util'
 
 import { HStreamError, InvalidArgumentError, fromJson } from './errors.js'
 import { RecordId } from './record.js'
+import { withJsonForBigInts, withJsonForMap } from './to-json.js'
 
 export const isBytes = (value: unknown): value is Uint8Array => types.isUint8Array(value)
 
@@ -111,39 +112,6 @@ function plain(this: Record<string, unknown>, name: string): unknown {
   return value
 }
 
-/**
- * Adds a `toJSON` to a value, because `JSON.stringify` rejects a bigint and writes a `Map` as `{}`. The property is not
- * enumerable, so comparisons, copies, `console.log` and `structuredClone` ignore it.
- */
-function withJson<T extends object>(value: T, toJSON: (this: T) => unknown): T {
-  return Object.defineProperty(value, 'toJSON', { value: toJSON, configurable: true, writable: true })
-}
-
-function fieldsToJson(this: object): unknown {
-  return Object.fromEntries(Object.entries(this).map(([name, value]) => [name, jsonOf(value)]))
-}
-
-function mapToJson(this: Map<unknown, unknown>): unknown {
-  return Object.fromEntries([...this].map(([name, value]) => [String(name), jsonOf(value)]))
-}
-
-/** A bigint becomes a string, as in a `RecordId`. */
-function jsonOf(value: unknown): unknown {
-  return typeof value === 'bigint' ? String(value) : value
-}
-
-function itemsToJson(this: unknown[]): unknown {
-  return this.map(jsonOf)
-}
-
-/** Replaces the rounded number at a path with the exact bigint. */
-export function putBigInt(among: object, way: readonly (string | number)[], digits: string): void {
-  const holder = way.slice(0, -1).reduce((inner, step) => (inner as Record<string, object>)[step]!, among)
-  ;(holder as Record<string, unknown>)[way.at(-1)!] = BigInt(digits)
-  // It may already be set, or be the name of a column.
-  if (!('toJSON' in holder)) withJson(holder, Array.isArray(holder) ? (itemsToJson as () => unknown) : fieldsToJson)
-}
-
 /** Parses a result or event. Missing values are undefined. */
 export function fromText(text: string): unknown {
   return revive(JSON.parse(text)) ?? undefined
@@ -164,11 +132,11 @@ function revive(written: unknown): unknown {
     case 'list':
       return parts.map(revive)
     case 'map':
-      return withJson(new Map(pairs(parts).map(([name, value]) => [revive(name), revive(value)])), mapToJson)
+      return withJsonForMap(new Map(pairs(parts).map(([name, value]) => [revive(name), revive(value)])))
     case 'object': {
       const fields = pairs(parts).map(([name, value]) => [camel(name as string), revive(value)] as const)
       const object = Object.fromEntries(fields)
-      return fields.some(([, value]) => typeof value === 'bigint') ? withJson(object, fieldsToJson) : object
+      return fields.some(([, value]) => typeof value === 'bigint') ? withJsonForBigInts(object) : object
     }
   }
   // Plain JSON from a server or the application.

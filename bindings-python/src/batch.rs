@@ -3,7 +3,7 @@
 use crate::{
     errors, gate,
     record::{Keys, ReceivedRecord, attributes_of, json_of, not_from_consumer},
-    record_id,
+    record_id, row_values,
 };
 use hstreamdb::{
     Acker, PayloadKind,
@@ -111,6 +111,12 @@ impl ReceivedBatch {
             _ => Ok(PyBytes::new(py, &record.payload).into_any()),
         };
         column(py, self.decoded(py)?.iter().map(value))
+    }
+
+    /// Returns `ReceivedRecord.row` of every record.
+    #[pyo3(signature = (*, native = false))]
+    fn rows<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
+        row_values::list_of(py, std::slice::from_ref(&self.inner), native)
     }
 
     /// Id of the shard that holds the records.

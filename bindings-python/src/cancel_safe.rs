@@ -5,7 +5,7 @@
 
 use crate::{bridge, caller::Caller, errors, fork_guard::ForkGuard, lock::lock};
 use hstreamdb::{ReceivedBatch, bindings::PendingDelivery};
-use pyo3::{BoundObject, exceptions::PyBaseException, prelude::*, sync::PyOnceLock};
+use pyo3::{BoundObject, exceptions::PyBaseException, prelude::*, sync::PyOnceLock, types::PyList};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Batches passed to an event loop that their coroutines have not confirmed yet.
@@ -16,7 +16,7 @@ pub struct PendingBatches(Mutex<State>);
 struct State {
     /// Keyed by the address of the Python value.
     in_flight: Vec<(usize, PendingDelivery)>,
-    /// An error that was put back. The core reports it only once.
+    /// An error that was put back. A consumer reports it only once.
     error: Option<PyErr>,
 }
 
@@ -55,11 +55,12 @@ impl PendingBatches {
 }
 
 /// Returns the next batches converted by `convert`, or an awaitable for [`arrive`]. No batches means the end.
-pub fn pull<'py>(
+/// If `next` gives `None`, the result is an empty list.
+pub fn pull<'py, D: Into<Option<PendingDelivery>> + Send + 'static>(
     py: Python<'py>,
     caller: &Caller,
     returned: &ForkGuard<Arc<PendingBatches>>,
-    next: impl Future<Output = hstreamdb::Result<PendingDelivery>> + Send + 'static,
+    next: impl Future<Output = hstreamdb::Result<D>> + Send + 'static,
     convert: impl FnOnce(Python<'_>, &[ReceivedBatch]) -> PyResult<Py<PyAny>> + Send + 'static,
 ) -> PyResult<Bound<'py, PyAny>> {
     let blocking = caller.is_blocking();
@@ -68,7 +69,10 @@ pub fn pull<'py>(
         return if blocking { Err(error) } else { bridge::ready(py, Err(error)) };
     }
     let returned = Arc::clone(returned);
-    caller.call(py, next, move |py, handed: PendingDelivery| {
+    caller.call(py, next, move |py, handed: D| {
+        let Some(handed): Option<PendingDelivery> = handed.into() else {
+            return Ok(PyList::empty(py).into());
+        };
         let (value, is_end) = match handed.result() {
             Ok(batches) => match convert(py, batches) {
                 Ok(value) => (value, batches.is_empty()),

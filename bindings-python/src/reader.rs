@@ -102,9 +102,9 @@ impl ReaderBase {
     ///
     /// Cancel-safe: a cancellation or timeout loses no batch.
     ///
-    /// An error that ends the reader is raised once: `NotFoundError`, `InvalidArgumentError`, or `UnavailableError`
-    /// after the cluster has been unreachable for a minute. If `timeout_ms` is set and no batch arrives in time, it
-    /// raises `TimeoutError` and the reader stays usable.
+    /// An error that ends the reader is raised by every read until `close`: `NotFoundError`, `InvalidArgumentError`,
+    /// or `UnavailableError` after the cluster has been unreachable for `max_outage_ms`. If `timeout_ms` is set and
+    /// no batch arrives in time, it raises `TimeoutError` and the reader stays usable.
     fn next_batch(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let py = slf.py();
         if slf.get().caller.is_blocking() {

@@ -1,6 +1,6 @@
 //! The `ReceivedRecord` class and conversions of received records.
 
-use crate::{errors, gate, record_id};
+use crate::{errors, gate, record_id, row_values};
 use hstreamdb::{Acker, PayloadKind};
 use pyo3::{
     exceptions::PyValueError,
@@ -97,6 +97,14 @@ impl ReceivedRecord {
                 .with_message(format!("the raw payload is not JSON text: {}", cause.value(py)));
             errors::raise(py, &error)
         })
+    }
+
+    /// Returns the fields as a row of `query`, without the type labels that SQL writes, such as `$numberLong`.
+    ///
+    /// Raises `CodecError` unless the record is structured or a JSON object.
+    #[pyo3(signature = (*, native = false))]
+    fn row<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
+        row_values::row_of(py, &self.inner, native)
     }
 
     /// Acknowledges this record. Never blocks.

@@ -1,7 +1,9 @@
 //! Converts reports, events and statistics to the named tuples of `hstreamdb.reports`.
 
 use crate::{errors, gate, record_id};
-use hstreamdb::{BatchReport, CloseReport, ConsumerEvent, ConsumerStats, Error, RecordId, StopReport};
+use hstreamdb::{
+    BatchReport, CloseReport, ConsumerEvent, ConsumerStats, Error, QueryWarning, RecordId, StopReport,
+};
 use pyo3::{
     prelude::*,
     types::{PyList, PyTuple},
@@ -19,6 +21,11 @@ where
 
 fn exception(py: Python<'_>, error: Option<&Error>) -> Option<Py<PyAny>> {
     error.map(|error| errors::raise(py, error).into_value(py).into_any())
+}
+
+/// `QueryWarning(message, reason, rows)`.
+pub fn query_warning(py: Python<'_>, warning: QueryWarning) -> PyResult<Py<PyAny>> {
+    make(py, "QueryWarning", (warning.message, warning.reason, warning.rows))
 }
 
 /// `Pending(records, bytes)`.

@@ -1,20 +1,23 @@
-//! The `Rows` and `SyncRows` classes, which iterate over the results of a push query.
+//! The `Rows` and `SyncRows` classes, which iterate over the result of a query.
 
 use crate::{
+    blocking,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
     errors,
     fork_guard::ForkGuard,
     gate, handle,
-    lazy_handle::LazyHandle,
     lock::lock,
+    query_start::QueryStart,
+    reports, row_values,
 };
 use hstreamdb::{
-    Client, ReceivedBatch,
-    bindings::{CancelSafe, PushQuery, rows_of},
+    Client, Parameters,
+    bindings::{CancelToken, QueryDelivery},
 };
 use pyo3::{
-    exceptions::{PyStopAsyncIteration, PyStopIteration, PyValueError},
+    IntoPyObjectExt as _,
+    exceptions::{PyStopAsyncIteration, PyStopIteration},
     prelude::*,
     sync::PyOnceLock,
     types::{PyList, PyTuple},
@@ -24,36 +27,25 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// A query that has not started.
-struct Statement {
-    client: Client,
-    sql: String,
-}
-
-impl Statement {
-    async fn begin(self) -> hstreamdb::Result<CancelSafe<PushQuery>> {
-        PushQuery::start(&self.client, &self.sql).await.map(CancelSafe::new)
-    }
-}
-
 /// Base class of `Rows` and `SyncRows`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Rows")]
 pub struct RowsBase {
-    slot: ForkGuard<Arc<LazyHandle<Statement, CancelSafe<PushQuery>>>>,
+    start: ForkGuard<Arc<QueryStart>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
+    native: bool,
     /// The rows of the current batch that the iterator has not returned yet.
     left: Mutex<VecDeque<Py<PyAny>>>,
 }
 
-/// An async iterator over the rows of a push query, returned by `Client.query`. `async with` closes it.
+/// An async iterator over the rows of a query, returned by `Client.query`. `async with` closes it.
 ///
 /// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Rows;
 
-/// An iterator over the rows of a push query, returned by `SyncClient.query`. `with` closes it.
+/// An iterator over the rows of a query, returned by `SyncClient.query`. `with` closes it.
 ///
 /// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb.sync")]
@@ -61,15 +53,23 @@ pub struct Rows;
 pub struct SyncRows;
 
 impl RowsBase {
-    /// Creates the iterator without starting the query.
-    pub fn make(py: Python<'_>, client: &Client, caller: &Caller, sql: &str) -> PyResult<Py<PyAny>> {
-        let statement = Statement { client: client.clone(), sql: sql.to_owned() };
-        let base = RowsBase {
-            slot: ForkGuard::new(Arc::new(LazyHandle::new("rows", "open", caller, statement))),
-            returned: ForkGuard::new(Arc::default()),
-            caller: caller.clone(),
-            left: Mutex::default(),
-        };
+    /// Starts the query. A blocking caller waits for the start. In both APIs, the first use raises its error.
+    pub fn make(
+        py: Python<'_>,
+        client: &Client,
+        caller: &Caller,
+        sql: &str,
+        parameters: Parameters,
+        native: bool,
+    ) -> PyResult<Py<PyAny>> {
+        caller.check(py)?;
+        let start = ForkGuard::new(gate::detach(py, || QueryStart::spawn(client, caller, sql, parameters)));
+        if caller.is_blocking() {
+            let start = start.clone();
+            drop(blocking::run(py, caller.runtime(), async move { start.wait().await })?);
+        }
+        let returned = ForkGuard::new(Arc::default());
+        let base = RowsBase { start, returned, caller: caller.clone(), native, left: Mutex::default() };
         handle::make(py, base, caller, Rows, SyncRows)
     }
 
@@ -77,38 +77,60 @@ impl RowsBase {
         lock(&self.left)
     }
 
-    /// Returns the next batch of rows as a list. Starts the query if `open` has not.
+    fn started(&self, py: Python<'_>) -> PyResult<QueryDelivery> {
+        self.caller.check(py)?;
+        self.start.get().map_err(|error| errors::raise(py, &error))
+    }
+
+    /// Returns the next batch of rows as a list. The list is empty if there is a warning to report first.
     fn pull<'py>(
         &self,
         py: Python<'py>,
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check(py)?;
-        let slot = self.slot.clone();
-        let next = async move {
-            let delivery_source = match slot.begin() {
-                Ok(statement) => {
-                    let delivery_source = statement.begin().await?;
-                    slot.opened(delivery_source.clone())?;
-                    delivery_source
-                }
-                // The query has started, or `get` returns the reason why it cannot.
-                Err(_) => slot.get()?,
-            };
-            Ok(delivery_source.read(u32::MAX).await)
-        };
+        let (start, native) = (self.start.clone(), self.native);
+        let next = async move { Ok(start.wait().await?.read().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
             [] => at_end(py),
-            batches => list_of(py, batches),
+            batches => row_values::list_of(py, batches, native).map(Bound::unbind),
         })
     }
-}
 
-fn list_of(py: Python<'_>, batches: &[ReceivedBatch]) -> PyResult<Py<PyAny>> {
-    let text = gate::detach(py, || rows_of(batches).map(|rows| serde_json::to_string(&rows)));
-    let text = text.map_err(|error| errors::raise(py, &error))?;
-    let text = text.map_err(|error| PyValueError::new_err(error.to_string()))?;
-    Ok(py.import("json")?.call_method1("loads", (text,))?.unbind())
+    /// Blocks until there are rows. Returns `None` at the end.
+    fn wait_for_rows<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyList>>> {
+        if let Some(left) = self._rest(py)? {
+            return Ok(Some(left));
+        }
+        loop {
+            match self.pull(py, |py| Ok(py.None()))?.cast_into::<PyList>() {
+                Ok(rows) if rows.is_empty() => self._warn(py, 1)?,
+                rows => return Ok(rows.ok()),
+            }
+        }
+    }
+
+    fn collect<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
+        self._check_finite(py)?;
+        let all = PyList::empty(py);
+        while let Some(rows) = self.wait_for_rows(py)? {
+            all.call_method1("extend", (rows,))?;
+        }
+        Ok(all)
+    }
+
+    /// Discards the buffered rows, and returns the call that closes the query.
+    fn closing(&self) -> impl Future<Output = hstreamdb::Result<()>> + Send + use<> {
+        let left = std::mem::take(&mut *self.left());
+        drop(left);
+        let (start, returned) = (self.start.clone(), self.returned.clone());
+        async move {
+            let Some(query) = start.closing() else { return Ok(()) };
+            let closed = query.close().await;
+            returned.close();
+            closed
+        }
+    }
 }
 
 /// Creates the named coroutine of `hstreamdb._cancel_safe` for these rows.
@@ -121,30 +143,82 @@ fn coroutine<'py>(rows: &Bound<'py, PyAny>, name: &str) -> PyResult<Bound<'py, P
 
 #[pymethods]
 impl RowsBase {
-    /// Starts the query and returns this iterator. Otherwise the first read starts it.
+    /// Waits until the query has started and returns this iterator. `with` and the first read also wait for that.
     ///
     /// Raises `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the message has the
-    /// position), `NotFoundError` for an unknown stream, `UnimplementedError` if the server does not support queries,
-    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// position), `NotFoundError` for an unknown stream or view, `UnimplementedError` if the server does not support
+    /// queries or parameters, `UnavailableError`, `TimeoutError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let this = slf.get();
-        handle::open(&slf, &this.caller, &this.slot, |statement| Ok(statement.begin()))
+        let (py, this) = (slf.py(), slf.get());
+        this.caller.check(py)?;
+        this.start.release_writes();
+        let (start, opened) = (this.start.clone(), slf.clone().into_any().unbind());
+        this.caller.call(py, async move { start.wait().await }, move |_, _| Ok(opened))
     }
 
-    /// Waits for at least one row and returns all available rows as a list, or `None` after `close`.
+    /// Waits for at least one row and returns all available rows as a list. Returns `None` after the last row or
+    /// `close`.
     ///
     /// Cancel-safe: a cancellation or timeout loses no row.
     ///
-    /// An error that ends the query is raised once: `FailedPreconditionError` or `NotFoundError` if it has ended on the
-    /// server, or `UnavailableError` after the cluster has been unreachable for a minute.
+    /// Raises the errors of `open`. An error that ends the query is raised by every read until `close`:
+    /// `FailedPreconditionError` or `NotFoundError` if it has ended on the server, or `UnavailableError` after the
+    /// cluster has been unreachable for `max_outage_ms`.
     fn next_batch(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let (py, this) = (slf.py(), slf.get());
         if !this.caller.is_blocking() {
             return coroutine(slf.as_any(), "next_rows");
         }
-        match this._rest(py)? {
-            Some(left) => Ok(left.into_any()),
-            None => this.pull(py, |py| Ok(py.None())),
+        this.wait_for_rows(py)?.into_bound_py_any(py)
+    }
+
+    /// Returns all remaining rows as a list. An error or a cancellation closes the query.
+    ///
+    /// Raises the errors of `next_batch`, and `InvalidArgumentError` for a push query without `LIMIT`.
+    fn all(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
+        let (py, this) = (slf.py(), slf.get());
+        if !this.caller.is_blocking() {
+            return coroutine(slf.as_any(), "all_rows");
+        }
+        this.collect(py).map(Bound::into_any).inspect_err(|_| this._abandon())
+    }
+
+    /// The names of the columns, in order. Empty if they are not known, as for `SELECT *` on a stream.
+    ///
+    /// Raises `ClosedError` until the query has started.
+    #[getter]
+    fn columns(&self, py: Python<'_>) -> PyResult<Vec<String>> {
+        Ok(self.started(py)?.query().columns())
+    }
+
+    /// One `QueryWarning` for each reason why the result may be incomplete, with its current count of rows.
+    ///
+    /// Raises `ClosedError` until the query has started.
+    #[getter]
+    fn warnings(&self, py: Python<'_>) -> PyResult<Vec<Py<PyAny>>> {
+        let warnings = self.started(py)?.query().warnings();
+        warnings.into_iter().map(|warning| reports::query_warning(py, warning)).collect()
+    }
+
+    /// Passes the new warnings to `warnings.warn`.
+    fn _warn(&self, py: Python<'_>, stack_level: u32) -> PyResult<()> {
+        let _staying = gate::stay(py);
+        for warning in self.started(py)?.take_warnings() {
+            let arguments = (reports::query_warning(py, warning)?, py.None(), stack_level);
+            py.import("warnings")?.call_method1("warn", arguments)?;
+        }
+        Ok(())
+    }
+
+    fn _check_finite(&self, py: Python<'_>) -> PyResult<()> {
+        self.started(py)?.check_finite().map_err(|error| errors::raise(py, &error))
+    }
+
+    /// Closes the query in the background.
+    fn _abandon(&self) {
+        if self.start.is_same_process() {
+            // If the removal fails, the core retries it when the handle is dropped.
+            self.caller.runtime().spawn(&CancelToken::new(), self.closing(), drop);
         }
     }
 
@@ -170,19 +244,11 @@ impl RowsBase {
     ///
     /// If the deletion fails, the error names what remains on the server.
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let left = std::mem::take(&mut *self.left());
-        drop(left);
-        let (slot, returned) = (self.slot.clone(), self.returned.clone());
-        self.caller.call_none(py, async move {
-            let Some(delivery_source) = slot.closing() else { return Ok(()) };
-            delivery_source.close();
-            returned.close();
-            delivery_source.source().close().await
-        })
+        self.caller.call_none(py, self.closing())
     }
 
     fn __repr__(&self) -> &'static str {
-        "<Rows of a push query>"
+        "<Rows of a query>"
     }
 }
 
@@ -209,7 +275,7 @@ impl SyncRows {
             if let Some(row) = this._next() {
                 return Ok(row);
             }
-            this._keep(this.pull(py, |_| Err(PyStopIteration::new_err(())))?.extract()?);
+            this._keep(this.wait_for_rows(py)?.ok_or_else(|| PyStopIteration::new_err(()))?.extract()?);
         }
     }
 }

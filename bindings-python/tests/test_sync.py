@@ -300,7 +300,7 @@ class Interrupt(Sync):
 class PushQuery(Sync):
     """The conformance scenarios cover the rows."""
 
-    def test_the_first_row_begins_the_query(self):
+    def test_the_first_use_raises_the_error_of_the_statement(self):
         rows = self.client.query("SELECT * FROM missing")
         with self.assertRaisesRegex(hstreamdb.errors.NotFoundError, "missing"):
             next(iter(rows))

@@ -61,10 +61,10 @@
     read_polled/2,
     read_shard_reader/4
 ]).
-%% Push queries.
--export([query/2, read_rows/2, close_query/1]).
+%% Queries.
+-export([query/2, query/3, query/4, query_all/2, query_all/3, query_all/4, read_rows/2, query_info/1, close_query/1]).
 %% Records.
--export([record_id_to_binary/1, hrecord_encode/1, hrecord_decode/1]).
+-export([record_id_to_binary/1, record_to_row/1, record_to_row/2, hrecord_encode/1, hrecord_decode/1]).
 %% The upstream API.
 -export([
     start_client/1,
@@ -112,6 +112,9 @@
     batch/0,
     offset/0,
     row/0,
+    parameters/0,
+    native_value/0,
+    query_warning/0,
     event/0,
     event_function/0,
     error/0,
@@ -124,7 +127,7 @@
 -type consumer() :: {reference(), reference()}.
 -opaque reader() :: reference().
 -opaque polled_reader() :: {polled, reference()}.
--opaque rows() :: reference().
+-opaque rows() :: hstreamdb_query:t().
 -opaque receipt() :: reference().
 -type options() :: #{atom() | binary() => term()}.
 -type text() :: unicode:chardata() | atom().
@@ -169,6 +172,20 @@
     | #{year := integer(), atom() => term()}.
 %% A result row: values by column name.
 -type row() :: #{binary() => term()}.
+%% A list for the placeholders `$1' and `?', or a map for `$name' and `:name'. A value is a number, a boolean, {@type
+%% nothing()} for NULL, a UTF-8 binary or an atom for a string, a {@type native_value()}, a `calendar:datetime()' in
+%% UTC, an Elixir date, time, decimal or set, or a list or map of values. A list is always an array, never a string.
+-type parameters() :: [term()] | #{atom() | binary() => term()}.
+%% A value of a type that JSON lacks. A timestamp is in UTC. Seconds are a float if they have a fraction.
+-type native_value() ::
+    {date, calendar:date()}
+    | {time, {0..23, 0..59, number()}}
+    | {timestamp, {calendar:date(), {0..23, 0..59, number()}}}
+    | {interval, {Months :: integer(), Days :: integer(), Microseconds :: integer()}}
+    | {decimal, Digits :: binary()}
+    | {bytes, binary()}.
+%% A reason why a result may be incomplete or out of date. `rows' is 0 if the warning is not about rows.
+-type query_warning() :: #{reason := binary(), rows := non_neg_integer(), message := binary()}.
 %% `event' is the event's name, and the other keys depend on it. `dropped' is the number of earlier events that were
 %% dropped because the callback was too slow.
 -type event() :: #{event := atom(), atom() => term()}.
@@ -515,7 +532,7 @@ key_reader(Client, Stream, Key, Options) -> hstreamdb_core:key_reader(handle(Cli
 %%
 %% No batch is lost after `timeout' or if the waiting process exits: the next call returns it. After `codec' (the batch
 %% cannot be decoded), the next call continues with the following batch. Processes that share a reader take turns.
--spec read(reader(), non_neg_integer()) -> {ok, [received()]} | eof | {error, error()}.
+-spec read(reader(), timeout()) -> {ok, [received()]} | eof | {error, error()}.
 read(Reader, TimeoutMs) -> hstreamdb_core:read(Reader, TimeoutMs).
 
 %% @doc Returns a reader's `position', `gap_count' and most recent `gaps' (missing records). Pass `position' as `from'
@@ -553,28 +570,70 @@ read_shard_reader(Client, ReaderId, MaxBatches, WaitMs) ->
         hstreamdb_nif:read_shard_reader(handle(Client), hstreamdb_term:text(ReaderId), MaxBatches, WaitMs), WaitMs
     ).
 
-%% @doc Starts a push query. Read its rows with {@link read_rows/2}.
-%%
-%% `Sql' is a `SELECT' over streams, such as `SELECT line, delay FROM rides WHERE delay > 300'. The query sees records
-%% appended from now on. Add `WITH (START = EARLIEST)' to the statement to include existing records. The query ends with
-%% {@link close_query/1} or when its handle is garbage-collected. Use {@link execute_query/2} for other statements.
-%%
-%% Errors: `invalid_argument' if the statement is not a `SELECT' or the server rejects it (the message has the
-%% position); `not_found' for an unknown stream; `unimplemented' if the server does not support queries.
 -spec query(client(), text()) -> {ok, rows()} | {error, error()}.
-query(Client, Sql) -> hstreamdb_reply:call(hstreamdb_nif:query(handle(Client), hstreamdb_term:text(Sql))).
+query(Client, Sql) -> query(Client, Sql, []).
 
-%% @doc Waits for at least one row and returns all available rows, or `eof' if the query was closed. Rows arrive in
-%% order and exactly once. No row is lost after `timeout': the next call returns it.
+-spec query(client(), text(), parameters()) -> {ok, rows()} | {error, error()}.
+query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
+
+%% @doc Starts a `SELECT'. Read its rows with {@link read_rows/2}. Use {@link execute_query/2} for other statements.
 %%
-%% An error that ends the query is returned once: `failed_precondition' or `not_found' if it has ended on the server, or
-%% `unavailable' after the cluster has been unreachable for a minute.
--spec read_rows(rows(), non_neg_integer()) -> {ok, [row()]} | eof | {error, error()}.
-read_rows(Rows, TimeoutMs) -> hstreamdb_reply:call(hstreamdb_nif:read_rows(Rows, TimeoutMs), TimeoutMs).
+%% A `SELECT' from a view or without `FROM' ends after its last row. A `SELECT' from a stream is a push query. It sees
+%% the records that are appended from now on, or all records with `WITH (START = EARLIEST)'. It ends at its `LIMIT',
+%% with {@link close_query/1}, or when the last process that holds its handle exits or drops it.
+%%
+%% The server binds the parameters, so they need no quoting. Options:
+%% <ul>
+%% <li>`native': if true, rows have {@type native_value()} terms instead of ISO 8601 and Base64 text.</li>
+%% <li>`on_warning': a fun that the reading process calls once for each {@type query_warning()}. Default: log it.</li>
+%% <li>`owner': a pid whose exit ends the query, even if other processes hold the handle.</li>
+%% </ul>
+%%
+%% Errors: `invalid_argument' if a parameter has no SQL type, the statement is not a `SELECT' or the server rejects it
+%% (the message has the position); `not_found' for an unknown stream or view; `unimplemented' if the server does not
+%% support queries or parameters.
+-spec query(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
+query(Client, Sql, Parameters, Options) -> hstreamdb_query:start(handle(Client), Sql, Parameters, Options).
 
-%% @doc Ends a push query and deletes its resources on the server. Can be called again after an error.
+-spec query_all(client(), text()) -> {ok, [row()]} | {error, error()}.
+query_all(Client, Sql) -> query_all(Client, Sql, []).
+
+-spec query_all(client(), text(), parameters()) -> {ok, [row()]} | {error, error()}.
+query_all(Client, Sql, Parameters) -> query_all(Client, Sql, Parameters, #{}).
+
+%% @doc Like {@link query/4}, but waits for all rows and returns them. A push query without `LIMIT' is
+%% `invalid_argument'.
+-spec query_all(client(), text(), parameters(), options()) -> {ok, [row()]} | {error, error()}.
+query_all(Client, Sql, Parameters, Options) ->
+    case query(Client, Sql, Parameters, Options) of
+        {ok, Rows} -> hstreamdb_query:all(Rows);
+        {error, _} = Error -> Error
+    end.
+
+%% @doc Waits for at least one row and returns all available rows, or `eof' after the last row or {@link
+%% close_query/1}. Rows arrive in order and exactly once. No row is lost after `timeout': the next call returns it.
+%%
+%% Every call returns the error that has ended the query, until it is closed: `failed_precondition' or `not_found' if it
+%% has ended on the server, or `unavailable' after the cluster has been unreachable for `max_outage_ms'.
+-spec read_rows(rows(), timeout()) -> {ok, [row()]} | eof | {error, error()}.
+read_rows(Rows, Timeout) -> hstreamdb_query:read(Rows, Timeout).
+
+%% @doc Returns the names of the columns in order, and the current warnings. There are no names if they are not known,
+%% as for `SELECT *' on a stream.
+-spec query_info(rows()) -> #{columns := [binary()], warnings := [query_warning()]}.
+query_info(Rows) -> hstreamdb_query:info(Rows).
+
+%% @doc Ends a query and deletes its resources on the server. Can be called again after an error.
 -spec close_query(rows()) -> ok | {error, error()}.
-close_query(Rows) -> hstreamdb_reply:call(hstreamdb_nif:close_query(Rows)).
+close_query(Rows) -> hstreamdb_query:close(Rows).
+
+-spec record_to_row(received()) -> {ok, row()} | {error, error()}.
+record_to_row(Record) -> record_to_row(Record, #{}).
+
+%% @doc Returns the fields of a record as a row of {@link query/4}, without the type labels that SQL writes, such as
+%% `$numberLong'. Takes the option `native'. Fails with `codec' unless the record is structured or a JSON object.
+-spec record_to_row(received(), options()) -> {ok, row()} | {error, error()}.
+record_to_row(Record, Options) -> hstreamdb_query:row(Record, Options).
 
 %% @doc Formats an id as `<<"shard-batch-index">>', as all clients and tools do.
 -spec record_id_to_binary(#record_id{}) -> binary().

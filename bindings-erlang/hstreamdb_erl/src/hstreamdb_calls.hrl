@@ -825,8 +825,8 @@ delete_query(Client, Query, Options) ->
 -spec execute_query(client(), text()) -> {ok, [row()]} | {error, error()}.
 execute_query(Client, Sql) -> execute_query(Client, Sql, #{}).
 
-%% @doc Runs a statement once and returns its rows. To stream the rows of a `SELECT', use `query'. Servers without
-%% schema support encode SQL numbers and times as single-field objects, such as `{"$numberLong": "22"}'.
+%% @doc Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
+%% `{"$numberLong": "22"}'. For a `SELECT', use `query', which returns plain values.
 %%
 %% Errors: `invalid_argument' if the server rejects the statement; `internal' if execution fails; `unimplemented';
 %% `outcome_unknown'.
@@ -889,13 +889,13 @@ delete_view(Client, View, Options) ->
 -spec execute_view_query(client(), text()) -> {ok, [row()]} | {error, error()}.
 execute_view_query(Client, Sql) -> execute_view_query(Client, Sql, #{}).
 
-%% @doc Runs a `SELECT' on a view and returns one row for each matching group. `namespace' is a prefix for the names
-%% in the statement.
+%% @doc Runs a `SELECT' on a view and returns one row for each matching group, with type labels. `namespace' is a
+%% prefix for the names in the statement. Prefer `query', which returns plain values and results of any size.
 %%
 %% Options: `namespace'.
 %%
-%% Errors: `invalid_argument' if the statement is not a `SELECT' from a view; `not_found' if the view does not exist
-%% or its query is not running; `internal' if execution fails; `unimplemented'.
+%% Errors: `invalid_argument' if the statement is not a `SELECT' from a view; `not_found' if the view does not exist;
+%% `internal' if execution fails; `unimplemented'.
 -spec execute_view_query(client(), text(), options()) -> {ok, [row()]} | {error, error()}.
 execute_view_query(Client, Sql, Options) ->
     manage(Client, execute_view_query, [{sql, hstreamdb_term:text(Sql)}], named, Options).

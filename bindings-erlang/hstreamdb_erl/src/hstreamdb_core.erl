@@ -52,8 +52,8 @@ key_reader(Client, Stream, Key, Options) ->
         )
     ).
 
--spec read(reference(), non_neg_integer()) -> {ok, [hstreamdb:received()]} | eof | {error, hstreamdb:error()}.
-read(Reader, TimeoutMs) -> hstreamdb_reply:call(hstreamdb_nif:read(Reader, TimeoutMs), TimeoutMs).
+-spec read(reference(), timeout()) -> {ok, [hstreamdb:received()]} | eof | {error, hstreamdb:error()}.
+read(Reader, Timeout) -> hstreamdb_reply:read(fun(TimeoutMs) -> hstreamdb_nif:read(Reader, TimeoutMs) end, Timeout).
 
 -spec close_reader(reference()) -> ok | {error, hstreamdb:error()}.
 close_reader(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader)).

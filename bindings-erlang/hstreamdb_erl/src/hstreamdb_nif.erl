@@ -50,7 +50,12 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/2,
+    query/4,
+    own_query/2,
+    query_info/1,
+    take_warnings/1,
+    check_finite/1,
+    payload_row/3,
     read_rows/2,
     close_query/1,
     hrecord_encode/1,
@@ -107,7 +112,12 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/2,
+    query/4,
+    own_query/2,
+    query_info/1,
+    take_warnings/1,
+    check_finite/1,
+    payload_row/3,
     read_rows/2,
     close_query/1,
     hrecord_encode/1,
@@ -276,8 +286,23 @@ close_reader(_Reader) -> erlang:nif_error(not_loaded).
 -spec close_polled(reference()) -> started().
 close_polled(_Reader) -> erlang:nif_error(not_loaded).
 
--spec query(reference(), binary()) -> started().
-query(_Client, _Sql) -> erlang:nif_error(not_loaded).
+-spec query(reference(), binary(), hstreamdb:parameters(), boolean()) -> started().
+query(_Client, _Sql, _Parameters, _Native) -> erlang:nif_error(not_loaded).
+
+-spec own_query(reference(), pid()) -> ok.
+own_query(_Rows, _Owner) -> erlang:nif_error(not_loaded).
+
+-spec query_info(reference()) -> {[binary()], [hstreamdb:query_warning()]}.
+query_info(_Rows) -> erlang:nif_error(not_loaded).
+
+-spec take_warnings(reference()) -> [hstreamdb:query_warning()].
+take_warnings(_Rows) -> erlang:nif_error(not_loaded).
+
+-spec check_finite(reference()) -> ok | failed().
+check_finite(_Rows) -> erlang:nif_error(not_loaded).
+
+-spec payload_row(binary(), boolean(), boolean()) -> started().
+payload_row(_Payload, _IsHRecord, _Native) -> erlang:nif_error(not_loaded).
 
 -spec read_rows(reference(), non_neg_integer()) -> started().
 read_rows(_Rows, _TimeoutMs) -> erlang:nif_error(not_loaded).

@@ -2,12 +2,14 @@
 %% left with no stray message.
 -module(hstreamdb_reply).
 
--export([call/1, call/2, await/2, ignore/1, failed/3, mailbox/0]).
+-export([call/1, call/2, read/2, await/2, ignore/1, failed/3, mailbox/0]).
 
 %% The core limits the duration of every call. This margin only guards against a reply that a bug has lost.
 -define(SPARE_MS, 300000).
 %% The maximum timeout of `receive'.
 -define(MAX_TIMEOUT_MS, 16#FFFFFFFF).
+%% A read without a timeout is repeated at this interval, so that the read of an exited process ends.
+-define(READ_INTERVAL_MS, 5000).
 
 -spec call(reference() | {error, hstreamdb:error()}) -> term().
 call(Started) -> call(Started, 0).
@@ -18,6 +20,19 @@ call(Reference, BoundMs) when is_reference(Reference) ->
     wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS));
 call({error, _} = Error, _BoundMs) ->
     Error.
+
+%% @doc Runs a read that takes its timeout in milliseconds and loses nothing when it times out.
+-spec read(fun((non_neg_integer()) -> reference() | {error, hstreamdb:error()}), timeout()) -> term().
+read(Start, infinity) ->
+    End = erlang:monotonic_time(millisecond) + ?READ_INTERVAL_MS,
+    Read = read(Start, ?READ_INTERVAL_MS),
+    case {Read, erlang:monotonic_time(millisecond)} of
+        %% An earlier timeout is the reader's own. The margin allows for the difference between the two clocks.
+        {{error, #{kind := timeout}}, Now} when Now >= End - 100 -> read(Start, infinity);
+        _ -> Read
+    end;
+read(Start, TimeoutMs) ->
+    call(Start(TimeoutMs), TimeoutMs).
 
 %% @doc Waits for a reply. Can be called again after a timeout.
 -spec await(reference(), timeout()) -> term().

@@ -16,10 +16,20 @@ mod atoms {
     }
 }
 
+/// The structs whose value is text.
+#[derive(Clone, Copy)]
+pub enum Scalar {
+    Date,
+    Time,
+    NaiveDateTime,
+    DateTime,
+    Decimal,
+}
+
 /// The value of such a struct.
 pub enum Content<'a> {
     /// ISO 8601, or the digits of a decimal.
-    Text(String),
+    Text(Scalar, String),
     /// The members of a set.
     Items(Box<MapIterator<'a>>),
 }
@@ -30,17 +40,19 @@ pub enum Content<'a> {
 /// The reason, if the struct is malformed or out of range.
 pub fn content(map: Term<'_>) -> Option<Result<Content<'_>, &'static str>> {
     let name: Atom = field(map, atoms::struct_name())?;
-    let text = if name == atoms::date() {
-        date(map)
+    let (scalar, text) = if name == atoms::date() {
+        (Scalar::Date, date(map))
     } else if name == atoms::time() {
-        time(map)
+        (Scalar::Time, time(map))
     } else if name == atoms::naive_date_time() {
-        date_time(map)
+        (Scalar::NaiveDateTime, date_time(map))
     } else if name == atoms::date_time() {
-        date_time(map).zip(zone(map)).map(|(time, zone)| time + &zone)
+        (Scalar::DateTime, date_time(map).zip(zone(map)).map(|(time, zone)| time + &zone))
     } else if name == atoms::decimal() {
         return Some(
-            decimal(map).map(Content::Text).ok_or("the Decimal is not finite, or has more than 38 digits"),
+            decimal(map)
+                .map(|text| Content::Text(Scalar::Decimal, text))
+                .ok_or("the Decimal is not finite, or has more than 38 digits"),
         );
     } else if name == atoms::map_set() {
         return Some(
@@ -50,7 +62,10 @@ pub fn content(map: Term<'_>) -> Option<Result<Content<'_>, &'static str>> {
         return None;
     };
     let text = text.filter(|_| field(map, atoms::calendar()) == Some(atoms::iso()));
-    Some(text.map(Content::Text).ok_or("the date or time is malformed, or not of Calendar.ISO"))
+    Some(
+        text.map(|text| Content::Text(scalar, text))
+            .ok_or("the date or time is malformed, or not of Calendar.ISO"),
+    )
 }
 
 fn field<'a, T: Decoder<'a>>(map: Term<'a>, name: Atom) -> Option<T> {

@@ -102,7 +102,7 @@ fn polled_reader<'a>(
 }
 
 /// Replies with the result of `next`. If the caller has stopped waiting, the result is kept for the next call.
-pub fn give<'a>(
+fn give<'a>(
     env: Env<'a>,
     next: impl Future<Output = Result<PendingDelivery>> + Send + 'static,
     encode: for<'b> fn(Env<'b>, &PendingDelivery) -> Term<'b>,

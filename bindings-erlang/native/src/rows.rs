@@ -1,67 +1,170 @@
-//! NIFs for push queries. If the caller stops waiting, the next read returns its rows.
+//! NIFs for queries. If the caller stops waiting, the next read returns its rows.
 
 use crate::{
     client::ClientResource,
     errors::error_term,
-    reader::give,
-    reply::{ok, start},
-    value::json_term,
+    parameters::Given,
+    reply::{Reply, ok, runtime, start},
+    report::{Fields, fields_term},
+    row_values::{plain_term, typed_term},
 };
 use hstreamdb::{
-    Error, ErrorKind,
-    bindings::{CancelSafe, PushQuery, rows_of},
+    Error, ErrorKind, PayloadKind, QueryWarning, ReceivedBatch, Result,
+    bindings::{
+        CancelToken, PendingDelivery, QueryDelivery, plain_payload, rows_of, typed_payload, typed_rows_of,
+    },
 };
-use rustler::{Encoder, Env, Resource, ResourceArc, Term};
-use serde_json::Value as Json;
+use rustler::{Binary, Encoder, Env, LocalPid, Monitor, Resource, ResourceArc, Term};
 use std::time::Duration;
 
 mod atoms {
-    rustler::atoms! { ok, eof }
+    rustler::atoms! { ok, eof, warnings }
 }
 
-/// A push query on the Erlang heap; it ends with its last reference.
-pub struct RowsResource(CancelSafe<PushQuery>);
+/// A query on the Erlang heap. It ends with its last reference or its owner, even if a read is still waiting.
+pub struct RowsResource {
+    query: QueryDelivery,
+    /// Whether rows have native values instead of plain JSON.
+    native: bool,
+}
 
 #[rustler::resource_impl]
-impl Resource for RowsResource {}
+impl Resource for RowsResource {
+    const IMPLEMENTS_DOWN: bool = true;
+
+    fn down<'a>(&'a self, _: Env<'a>, _: LocalPid, _: Monitor) {
+        self.close_in_background();
+    }
+
+    fn destructor(self, _: Env<'_>) {
+        self.close_in_background();
+    }
+}
+
+impl RowsResource {
+    fn closing(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        let query = self.query.clone();
+        async move { query.close().await }
+    }
+
+    fn close_in_background(&self) {
+        if let Ok(runtime) = runtime() {
+            // If the removal fails, the core retries it when the query is dropped.
+            runtime.spawn(&CancelToken::new(), self.closing(), drop);
+        }
+    }
+}
 
 #[rustler::nif(schedule = "DirtyCpu")]
-fn query<'a>(env: Env<'a>, client: ResourceArc<ClientResource>, sql: String) -> Term<'a> {
-    let client = client.0.clone();
-    start(env, async move { PushQuery::start(&client, &sql).await }, |env, query| {
-        (atoms::ok(), ResourceArc::new(RowsResource(CancelSafe::new(query)))).encode(env)
+fn query<'a>(
+    env: Env<'a>,
+    client: ResourceArc<ClientResource>,
+    sql: String,
+    parameters: Term<'a>,
+    native: bool,
+) -> Term<'a> {
+    let (client, given) = (client.0.clone(), Given::of(parameters));
+    let starting = async move { QueryDelivery::start(&client, &sql, &given.encode()?).await };
+    start(env, starting, move |env, query| {
+        (atoms::ok(), ResourceArc::new(RowsResource { query, native })).encode(env)
     })
 }
 
-/// Replies with the available rows.
+/// Closes the query when the process exits.
+#[rustler::nif]
+fn own_query(env: Env<'_>, rows: ResourceArc<RowsResource>, owner: LocalPid) -> Term<'_> {
+    if rows.monitor(Some(env), &owner).is_none() {
+        rows.close_in_background();
+    }
+    ok(env, ())
+}
+
+/// Replies with the available rows, or with `warnings` if there are new ones to take first.
 #[rustler::nif]
 fn read_rows<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>, timeout_ms: u64) -> Term<'a> {
-    let query = rows.0.clone();
+    let runtime = match runtime() {
+        Ok(runtime) => runtime,
+        Err(error) => return error_term(env, &error),
+    };
+    let (query, native) = (rows.query.clone(), rows.native);
     // A timeout loses nothing: the next call returns the rows.
     let in_time = async move {
-        tokio::time::timeout(Duration::from_millis(timeout_ms), query.read(u32::MAX)).await.map_err(|_| {
+        tokio::time::timeout(Duration::from_millis(timeout_ms), query.read()).await.map_err(|_| {
             Error::new(ErrorKind::Timeout, "read rows").with_message(format!("no row within {timeout_ms} ms"))
         })
     };
-    give(env, in_time, |env, handed| match handed.result() {
-        Ok([]) => atoms::eof().encode(env),
-        Ok(batches) => match rows_of(batches) {
-            Ok(rows) => {
-                let rows: Vec<_> = rows.into_iter().map(|row| json_term(env, Json::Object(row))).collect();
-                (atoms::ok(), rows).encode(env)
-            }
-            Err(error) => error_term(env, &error),
-        },
-        Err(error) => error_term(env, error),
-    })
+    let (reply, tag) = Reply::new(env);
+    runtime.spawn(&CancelToken::new(), in_time, move |result| match result {
+        Ok(Some(handed)) if native => reply.hand(handed, |env, handed| rows_term(env, handed, true)),
+        Ok(Some(handed)) => reply.hand(handed, |env, handed| rows_term(env, handed, false)),
+        Ok(None) => _ = reply.answer(|env| atoms::warnings().encode(env)),
+        Err(error) => _ = reply.answer(move |env| error_term(env, &error)),
+    });
+    tag
+}
+
+fn rows_term<'a>(env: Env<'a>, handed: &PendingDelivery, native: bool) -> Term<'a> {
+    let terms = |batches: &[ReceivedBatch]| -> Result<Vec<_>> {
+        if native {
+            Ok(typed_rows_of(batches)?.into_iter().map(|row| typed_term(env, row)).collect())
+        } else {
+            Ok(rows_of(batches)?.into_iter().map(|row| plain_term(env, row)).collect())
+        }
+    };
+    match handed.result().map_err(Clone::clone).and_then(terms) {
+        Ok(rows) if rows.is_empty() => atoms::eof().encode(env),
+        Ok(rows) => (atoms::ok(), rows).encode(env),
+        Err(error) => error_term(env, &error),
+    }
+}
+
+fn warning_terms(env: Env<'_>, warnings: Vec<QueryWarning>) -> Vec<Term<'_>> {
+    let fields = |warning: QueryWarning| -> Fields {
+        vec![
+            ("reason", warning.reason.into()),
+            ("rows", warning.rows.into()),
+            ("message", warning.message.into()),
+        ]
+    };
+    warnings.into_iter().map(|warning| fields_term(env, fields(warning))).collect()
+}
+
+/// Returns `{Columns, Warnings}`.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn query_info(env: Env<'_>, rows: ResourceArc<RowsResource>) -> Term<'_> {
+    let query = rows.query.query();
+    (query.columns(), warning_terms(env, query.warnings())).encode(env)
+}
+
+/// Returns the warnings that no earlier call has returned.
+#[rustler::nif]
+fn take_warnings(env: Env<'_>, rows: ResourceArc<RowsResource>) -> Term<'_> {
+    warning_terms(env, rows.query.take_warnings()).encode(env)
+}
+
+/// Returns an error if the result has no end.
+#[rustler::nif]
+fn check_finite(env: Env<'_>, rows: ResourceArc<RowsResource>) -> Term<'_> {
+    rows.query.check_finite().map_or_else(|error| error_term(env, &error), |()| ok(env, ()))
 }
 
 #[rustler::nif]
 fn close_query<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>) -> Term<'a> {
-    let query = rows.0.clone();
-    let close = async move {
-        query.close();
-        query.source().close().await
-    };
-    start(env, close, ok)
+    start(env, rows.closing(), ok)
+}
+
+/// Decodes a payload to a row. Runs on the runtime, because deep nesting could overflow a scheduler's stack.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn payload_row<'a>(env: Env<'a>, payload: Binary<'a>, is_hrecord: bool, native: bool) -> Term<'a> {
+    let kind = if is_hrecord { PayloadKind::HRecord } else { PayloadKind::Raw };
+    let payload = payload.to_vec();
+    if native {
+        start(env, async move { typed_payload(kind, &payload) }, |env, row| {
+            (atoms::ok(), typed_term(env, row)).encode(env)
+        })
+    } else {
+        start(env, async move { plain_payload(kind, &payload) }, |env, row| {
+            (atoms::ok(), plain_term(env, row)).encode(env)
+        })
+    }
 }

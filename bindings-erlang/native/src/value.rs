@@ -122,7 +122,7 @@ fn nested(term: Term<'_>, depth: usize) -> Result<Value, Refusal> {
             list_value(items.map_err(|_| refuse("a list is improper"))?, depth)
         }
         TermType::Map => match elixir::content(term).transpose().map_err(refuse)? {
-            Some(Content::Text(text)) => Ok(Value::Text(text)),
+            Some(Content::Text(_, text)) => Ok(Value::Text(text)),
             Some(Content::Items(entries)) => list_value(entries.map(|(member, _)| member), depth),
             None => map_value(term, depth),
         },

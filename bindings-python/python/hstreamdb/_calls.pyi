@@ -366,9 +366,8 @@ class ClientCalls:
         """
 
     def execute_query(self, sql: str, *, timeout: Optional[float] = None) -> Awaitable[List[Dict[str, Any]]]:
-        """Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
-        without schema support encode SQL numbers and times as single-field objects, such as
-        `{"$numberLong": "22"}`.
+        """Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
+        `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
 
         Result: `List[Dict[str, Any]]`.
 
@@ -427,14 +426,15 @@ class ClientCalls:
         namespace: Optional[str] = None,
         timeout: Optional[float] = None,
     ) -> Awaitable[List[Dict[str, Any]]]:
-        """Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for
-        the names in the statement.
+        """Runs a `SELECT` on a view and returns one row for each matching group, with type labels. `namespace`
+        is a prefix for the names in the statement. Prefer `query`, which returns plain values and results
+        of any size.
 
         Result: `List[Dict[str, Any]]`.
 
         Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the
-        view does not exist or its query is not running; `InternalError` if execution fails;
-        `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        view does not exist; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def register_schema(self, schema: resources.Schema, *, timeout: Optional[float] = None) -> Awaitable[None]:
@@ -1094,9 +1094,8 @@ class SyncClientCalls:
         """
 
     def execute_query(self, sql: str, *, timeout: Optional[float] = None) -> List[Dict[str, Any]]:
-        """Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
-        without schema support encode SQL numbers and times as single-field objects, such as
-        `{"$numberLong": "22"}`.
+        """Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
+        `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
 
         Result: `List[Dict[str, Any]]`.
 
@@ -1149,14 +1148,15 @@ class SyncClientCalls:
         namespace: Optional[str] = None,
         timeout: Optional[float] = None,
     ) -> List[Dict[str, Any]]:
-        """Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for
-        the names in the statement.
+        """Runs a `SELECT` on a view and returns one row for each matching group, with type labels. `namespace`
+        is a prefix for the names in the statement. Prefer `query`, which returns plain values and results
+        of any size.
 
         Result: `List[Dict[str, Any]]`.
 
         Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the
-        view does not exist or its query is not running; `InternalError` if execution fails;
-        `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        view does not exist; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def register_schema(self, schema: resources.Schema, *, timeout: Optional[float] = None) -> None:

@@ -30,19 +30,45 @@ async def arrive(handle: Any, wanted: Any) -> Any:
 arrive.__qualname__ = "next_batch"
 
 
+async def _wait_for_rows(rows: Any, iterating: bool) -> Any:
+    """Returns the next batch of rows. Issues the warnings that precede it, at the line of the application."""
+    batch = await arrive(rows, iterating)
+    while batch == []:
+        rows._warn(3)
+        batch = await arrive(rows, iterating)
+    return batch
+
+
 async def next_row(rows: Any) -> Any:
-    """Returns the next row of a push query. Rows arrive in batches, so most calls do not wait."""
+    """Returns the next row of a query. Rows arrive in batches, so most calls do not wait."""
     row = rows._next()
     while row is None:
-        rows._keep(await arrive(rows, True))
+        rows._keep(await _wait_for_rows(rows, True))
         row = rows._next()
     return row
 
 
 async def next_rows(rows: Any) -> Any:
     """Returns the rest of the current batch of rows, or the next batch."""
-    return rows._rest() or await arrive(rows, False)
+    return rows._rest() or await _wait_for_rows(rows, False)
+
+
+async def all_rows(rows: Any) -> Any:
+    """Returns the remaining rows of a finite result."""
+    try:
+        await rows.open()
+        rows._check_finite()
+        result = rows._rest() or []
+        while True:
+            batch = await _wait_for_rows(rows, False)
+            if batch is None:
+                return result
+            result += batch
+    except BaseException:
+        rows._abandon()
+        raise
 
 
 next_row.__qualname__ = "__anext__"
 next_rows.__qualname__ = "next_batch"
+all_rows.__qualname__ = "all"

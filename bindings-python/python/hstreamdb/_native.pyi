@@ -28,6 +28,7 @@ from .reports import (
     ConsumerStats,
     HandlerFailure,
     Pending,
+    QueryWarning,
     StopReport,
 )
 from .resources import ClientEvent, Node, ReadGap
@@ -58,6 +59,8 @@ Option = Union[
     Id,
     "StreamPosition",
 ]
+#: A sequence for `$1` and `?`, or a mapping for `$name` and `:name`.
+Params = Union[None, Sequence[object], Mapping[str, object]]
 Token = Union[str, Tuple[str, float]]
 TokenProvider = Callable[[], Union[Token, Awaitable[Token]]]
 NameResolver = Callable[[str], Union[Iterable[str], Awaitable[Iterable[str]]]]
@@ -194,6 +197,13 @@ class ReceivedRecord:
         Raises `CodecError` if a structured record is malformed.
         """
 
+    def row(self, *, native: bool = ...) -> Dict[str, Any]:
+        """Returns the fields as a row of `query`, without the type labels that SQL writes, such as
+        `$numberLong`.
+
+        Raises `CodecError` unless the record is structured or a JSON object.
+        """
+
     def json(self) -> Any:
         """Returns the dict of a structured record, or parses a raw record as JSON.
 
@@ -240,6 +250,9 @@ class ReceivedBatch:
     @property
     def kinds(self) -> List[str]:
         """`"raw"` or `"hrecord"` for each record."""
+
+    def rows(self, *, native: bool = ...) -> List[Dict[str, Any]]:
+        """Returns `ReceivedRecord.row` of every record."""
 
     def values(self) -> List[Union[bytes, Dict[str, Any]]]:
         """Returns the payloads of all records: bytes for a raw record, a dict for a structured record."""
@@ -469,15 +482,23 @@ class Client(ClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def query(self, sql: str) -> "Rows":
-        """Creates a push query and returns an iterator over its rows.
+    def query(self, sql: str, params: Params = ..., *, native: bool = ...) -> "Rows":
+        """Starts a `SELECT` and returns an iterator over its rows. `all` collects a finite result.
 
-        `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The
-        query sees records appended after it starts. Add `WITH (START = EARLIEST)` to the statement to
-        include existing records.
+        A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push
+        query. It sees the records that are appended after this call, or all records with `WITH (START =
+        EARLIEST)`. It ends at its `LIMIT`, or when the iterator is closed or garbage-collected. Use
+        `execute_query` for other statements.
 
-        The query starts with `with`, `open` or the first read. It ends when the iterator is closed or
-        garbage-collected. Use `execute_query` for other statements.
+        `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
+        server binds the values, so they need no quoting. A `datetime` without a time zone means local time.
+
+        Rows have JSON values, with times as ISO 8601 strings. With `native=True` they have `datetime`,
+        `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows
+        were dropped.
+
+        Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
+        raises the errors of the statement.
         """
 
     def __aenter__(self) -> Awaitable["Client"]: ...
@@ -633,15 +654,23 @@ class SyncClient(SyncClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def query(self, sql: str) -> "SyncRows":
-        """Creates a push query and returns an iterator over its rows.
+    def query(self, sql: str, params: Params = ..., *, native: bool = ...) -> "SyncRows":
+        """Starts a `SELECT` and returns an iterator over its rows. `all` collects a finite result.
 
-        `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The
-        query sees records appended after it starts. Add `WITH (START = EARLIEST)` to the statement to
-        include existing records.
+        A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push
+        query. It sees the records that are appended after this call, or all records with `WITH (START =
+        EARLIEST)`. It ends at its `LIMIT`, or when the iterator is closed or garbage-collected. Use
+        `execute_query` for other statements.
 
-        The query starts with `with`, `open` or the first read. It ends when the iterator is closed or
-        garbage-collected. Use `execute_query` for other statements.
+        `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
+        server binds the values, so they need no quoting. A `datetime` without a time zone means local time.
+
+        Rows have JSON values, with times as ISO 8601 strings. With `native=True` they have `datetime`,
+        `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows
+        were dropped.
+
+        Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
+        raises the errors of the statement.
         """
 
     def __enter__(self) -> "SyncClient": ...
@@ -1158,9 +1187,10 @@ class Reader:
 
         Cancel-safe: a cancellation or timeout loses no batch.
 
-        An error that ends the reader is raised once: `NotFoundError`, `InvalidArgumentError`, or
-        `UnavailableError` after the cluster has been unreachable for a minute. If `timeout_ms` is set and
-        no batch arrives in time, it raises `TimeoutError` and the reader stays usable.
+        An error that ends the reader is raised by every read until `close`: `NotFoundError`,
+        `InvalidArgumentError`, or `UnavailableError` after the cluster has been unreachable for
+        `max_outage_ms`. If `timeout_ms` is set and no batch arrives in time, it raises `TimeoutError` and
+        the reader stays usable.
         """
 
     @property
@@ -1210,9 +1240,10 @@ class SyncReader:
 
         Cancel-safe: a cancellation or timeout loses no batch.
 
-        An error that ends the reader is raised once: `NotFoundError`, `InvalidArgumentError`, or
-        `UnavailableError` after the cluster has been unreachable for a minute. If `timeout_ms` is set and
-        no batch arrives in time, it raises `TimeoutError` and the reader stays usable.
+        An error that ends the reader is raised by every read until `close`: `NotFoundError`,
+        `InvalidArgumentError`, or `UnavailableError` after the cluster has been unreachable for
+        `max_outage_ms`. If `timeout_ms` is set and no batch arrives in time, it raises `TimeoutError` and
+        the reader stays usable.
         """
 
     @property
@@ -1361,27 +1392,51 @@ class SyncPolledReader:
 
 @final
 class Rows:
-    """An async iterator over the rows of a push query, returned by `Client.query`. `async with` closes it.
+    """An async iterator over the rows of a query, returned by `Client.query`. `async with` closes it.
 
     Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
     bounded.
     """
 
     def open(self) -> Awaitable["Rows"]:
-        """Starts the query and returns this iterator. Otherwise the first read starts it.
+        """Waits until the query has started and returns this iterator. `with` and the first read also wait for
+        that.
 
         Raises `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the
-        message has the position), `NotFoundError` for an unknown stream, `UnimplementedError` if the server
-        does not support queries, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        message has the position), `NotFoundError` for an unknown stream or view, `UnimplementedError` if
+        the server does not support queries or parameters, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    async def all(self) -> List[Dict[str, Any]]:
+        """Returns all remaining rows as a list. An error or a cancellation closes the query.
+
+        Raises the errors of `next_batch`, and `InvalidArgumentError` for a push query without `LIMIT`.
+        """
+
+    @property
+    def columns(self) -> List[str]:
+        """The names of the columns, in order. Empty if they are not known, as for `SELECT *` on a stream.
+
+        Raises `ClosedError` until the query has started.
+        """
+
+    @property
+    def warnings(self) -> List[QueryWarning]:
+        """One `QueryWarning` for each reason why the result may be incomplete, with its current count of rows.
+
+        Raises `ClosedError` until the query has started.
         """
 
     async def next_batch(self) -> Optional[List[Dict[str, Any]]]:
-        """Waits for at least one row and returns all available rows as a list, or `None` after `close`.
+        """Waits for at least one row and returns all available rows as a list. Returns `None` after the last
+        row or `close`.
 
         Cancel-safe: a cancellation or timeout loses no row.
 
-        An error that ends the query is raised once: `FailedPreconditionError` or `NotFoundError` if it has
-        ended on the server, or `UnavailableError` after the cluster has been unreachable for a minute.
+        Raises the errors of `open`. An error that ends the query is raised by every read until `close`:
+        `FailedPreconditionError` or `NotFoundError` if it has ended on the server, or `UnavailableError`
+        after the cluster has been unreachable for `max_outage_ms`.
         """
 
     def close(self) -> Awaitable[None]:
@@ -1398,27 +1453,51 @@ class Rows:
 
 @final
 class SyncRows:
-    """An iterator over the rows of a push query, returned by `SyncClient.query`. `with` closes it.
+    """An iterator over the rows of a query, returned by `SyncClient.query`. `with` closes it.
 
     Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
     bounded.
     """
 
     def open(self) -> "SyncRows":
-        """Starts the query and returns this iterator. Otherwise the first read starts it.
+        """Waits until the query has started and returns this iterator. `with` and the first read also wait for
+        that.
 
         Raises `InvalidArgumentError` if the statement is not a `SELECT` or the server rejects it (the
-        message has the position), `NotFoundError` for an unknown stream, `UnimplementedError` if the server
-        does not support queries, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        message has the position), `NotFoundError` for an unknown stream or view, `UnimplementedError` if
+        the server does not support queries or parameters, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def all(self) -> List[Dict[str, Any]]:
+        """Returns all remaining rows as a list. An error or a cancellation closes the query.
+
+        Raises the errors of `next_batch`, and `InvalidArgumentError` for a push query without `LIMIT`.
+        """
+
+    @property
+    def columns(self) -> List[str]:
+        """The names of the columns, in order. Empty if they are not known, as for `SELECT *` on a stream.
+
+        Raises `ClosedError` until the query has started.
+        """
+
+    @property
+    def warnings(self) -> List[QueryWarning]:
+        """One `QueryWarning` for each reason why the result may be incomplete, with its current count of rows.
+
+        Raises `ClosedError` until the query has started.
         """
 
     def next_batch(self) -> Optional[List[Dict[str, Any]]]:
-        """Waits for at least one row and returns all available rows as a list, or `None` after `close`.
+        """Waits for at least one row and returns all available rows as a list. Returns `None` after the last
+        row or `close`.
 
         Cancel-safe: a cancellation or timeout loses no row.
 
-        An error that ends the query is raised once: `FailedPreconditionError` or `NotFoundError` if it has
-        ended on the server, or `UnavailableError` after the cluster has been unreachable for a minute.
+        Raises the errors of `open`. An error that ends the query is raised by every read until `close`:
+        `FailedPreconditionError` or `NotFoundError` if it has ended on the server, or `UnavailableError`
+        after the cluster has been unreachable for `max_outage_ms`.
         """
 
     def close(self) -> None:

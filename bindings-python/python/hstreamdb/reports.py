@@ -1,4 +1,4 @@
-"""Reports, events and statistics of producers and consumers."""
+"""Reports, events and statistics of producers, consumers and queries."""
 
 from typing import List, NamedTuple, Optional, Tuple, Union
 
@@ -121,6 +121,22 @@ class HandlerFailure(NamedTuple):
     tries: int
 
 
+class QueryWarning(UserWarning):
+    """A reason why the result of a query may be incomplete or out of date, such as dropped rows or a paused view.
+
+    Reading the rows passes it to `warnings.warn`, once for each reason.
+    """
+
+    def __init__(self, message: str, reason: str = "", rows: int = 0) -> None:
+        super().__init__(message)
+        #: A sentence for the user.
+        self.message = message
+        #: A short, stable category, such as `"paused"`.
+        self.reason = reason
+        #: The number of affected rows, or 0 if the warning is not about rows.
+        self.rows = rows
+
+
 __all__: Tuple[str, ...] = (
     "BatchReport",
     "CloseReport",
@@ -128,6 +144,7 @@ __all__: Tuple[str, ...] = (
     "ConsumerStats",
     "HandlerFailure",
     "Pending",
+    "QueryWarning",
     "StopReport",
     "UnresolvedShard",
 )

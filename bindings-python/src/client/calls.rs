@@ -483,9 +483,8 @@ impl ClientBase {
         self.call(py, "delete_query", timeout, named_values![query])
     }
 
-    /// Runs a statement once and returns its rows. To stream the rows of a `SELECT`, use `query`. Servers
-    /// without schema support encode SQL numbers and times as single-field objects, such as
-    /// `{"$numberLong": "22"}`.
+    /// Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
+    /// `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
@@ -563,14 +562,15 @@ impl ClientBase {
         self.call(py, "delete_view", timeout, named_values![view, ignore_missing])
     }
 
-    /// Runs a `SELECT` on a view and returns one row for each matching group. `namespace` is a prefix for
-    /// the names in the statement.
+    /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels. `namespace`
+    /// is a prefix for the names in the statement. Prefer `query`, which returns plain values and results
+    /// of any size.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
     /// Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the
-    /// view does not exist or its query is not running; `InternalError` if execution fails;
-    /// `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// view does not exist; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (sql, *, namespace = None, timeout = None))]
     fn execute_view_query<'py>(
         &self,

@@ -1,9 +1,9 @@
-//! Client methods that create producers, consumers, readers and push queries. The handles open later.
+//! Client methods that create producers, consumers, readers and queries.
 
 use super::ClientBase;
 use crate::{
-    arguments, consumer::ConsumerBase, polled_reader::PolledReaderBase, producer::ProducerBase,
-    reader::ReaderBase, rows::RowsBase,
+    arguments, consumer::ConsumerBase, parameters::parameters_of, polled_reader::PolledReaderBase,
+    producer::ProducerBase, reader::ReaderBase, rows::RowsBase,
 };
 use hstreamdb::{ConsumerBuilder, PolledReaderBuilder, ProducerBuilder, ReaderBuilder};
 use pyo3::{prelude::*, types::PyDict};
@@ -131,14 +131,29 @@ impl ClientBase {
         PolledReaderBase::make(py, builder, &self.caller, stream, shard_id)
     }
 
-    /// Creates a push query and returns an iterator over its rows.
+    /// Starts a `SELECT` and returns an iterator over its rows. `all` collects a finite result.
     ///
-    /// `sql` is a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. The query sees
-    /// records appended after it starts. Add `WITH (START = EARLIEST)` to the statement to include existing records.
+    /// A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push query. It
+    /// sees the records that are appended after this call, or all records with `WITH (START = EARLIEST)`. It ends at
+    /// its `LIMIT`, or when the iterator is closed or garbage-collected. Use `execute_query` for other statements.
     ///
-    /// The query starts with `with`, `open` or the first read. It ends when the iterator is closed or
-    /// garbage-collected. Use `execute_query` for other statements.
-    fn query(&self, py: Python<'_>, sql: &str) -> PyResult<Py<PyAny>> {
-        RowsBase::make(py, &self.core, &self.caller, sql)
+    /// `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The server
+    /// binds the values, so they need no quoting. A `datetime` without a time zone means local time.
+    ///
+    /// Rows have JSON values, with times as ISO 8601 strings. With `native=True` they have `datetime`, `date`,
+    /// `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows were dropped.
+    ///
+    /// Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator raises the
+    /// errors of the statement.
+    #[pyo3(signature = (sql, params = None, *, native = false))]
+    fn query(
+        &self,
+        py: Python<'_>,
+        sql: &str,
+        params: Option<&Bound<'_, PyAny>>,
+        native: bool,
+    ) -> PyResult<Py<PyAny>> {
+        let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
+        RowsBase::make(py, &self.core, &self.caller, sql, parameters, native)
     }
 }

@@ -36,29 +36,79 @@ To limit the total duration of one call, use `timeout` in Python (seconds), `tim
 in Rust. The default is the client's `total_timeout_ms`.
 ";
 
-const PUSH_QUERIES: &str = "
-## Push queries
+const ROWS: &str = r#"
+## Rows of a SELECT
 
-`query` runs a `SELECT` over streams, such as `SELECT line, delay FROM rides WHERE delay > 300`. It streams the result rows until you close it.
+`query` runs any `SELECT`: a push query over a stream, a read of a view, or `SELECT 1`. The query starts when it is called. Closing the rows stops it on the
+server.
 
-| Language | Usage |
-| --- | --- |
-| Python | `async for row in client.query(sql)`; with `hstreamdb.sync`, `for row in client.query(sql)` |
-| Node.js | `for await (const row of await client.query(sql))` |
-| Erlang | `{ok, Rows} = hstreamdb:query(Client, Sql)`, then `hstreamdb:read_rows(Rows, TimeoutMs)` |
-| Rust | `let mut rows = client.query(sql).await?`, then `rows.next().await?` |
+| | Python | Node.js | Erlang |
+| --- | --- | --- | --- |
+| Collect a finite result | `await client.query(sql, params).all()` | `await client.query(sql, params).all()` | `hstreamdb:query_all(Client, Sql, Params)` |
+| Stream the rows | `async for row in client.query(sql)` | `for await (const row of client.query(sql))` | `hstreamdb:query/3`, then `read_rows/2` |
+| Native values | `native=True` | `{ native: true }` | `#{native => true}` |
+| Columns and warnings | `rows.columns`, `rows.warnings` | `rows.columns`, `rows.warnings` | `hstreamdb:query_info(Rows)` |
+| A new warning goes to | `warnings.warn` | `process.emitWarning`, or `onWarning` | `logger`, or `on_warning` |
+| A received record as a row | `record.row()`, `batch.rows()` | `record.row()` | `hstreamdb:record_to_row(Record)` |
+
+With `hstreamdb.sync`, leave out `await` and `async`. In Rust, write `let mut rows = client.query(sql).await?`, then `rows.next().await?`; a received record has
+`to_plain` and `to_typed`.
+
+- **Values** have no type labels. As plain JSON, numbers are numbers; dates, times and intervals are ISO 8601 strings; and bytes are Base64 strings. A decimal
+  is a string if a double would lose digits. In Rust, `next_typed` returns typed values in column order.
+- **Parameters** are written `$1` or `?`, or `$name` or `:name`. The server binds them, so a value never becomes part of the statement. In Rust, use
+  `query_with`. Upstream servers and earlier releases fail with `Unimplemented`.
+- **Columns** lists the names in order. It is empty for a push query with `*`, and with upstream servers and earlier releases.
+- **Warnings** report dropped rows and failed expressions by reason, and a view that is paused, terminated or aborted.
+- **Errors** in the statement give the line and column. After an error has ended a query, every further read returns that error.
+
+### Native values
+
+Parameters take these values. Rows have them with the option `native`.
+
+| SQL type | Python | Node.js | Erlang |
+| --- | --- | --- | --- |
+| `INTEGER` | `int` | `number`, or `bigint` beyond 2^53 | integer |
+| `DECIMAL` | `Decimal` | string of digits (rows only) | `{decimal, <<"12.50">>}` |
+| `BYTEA` | `bytes` | `Buffer` | `{bytes, Binary}` |
+| `TIMESTAMP` | `datetime` in UTC | `Date`, in whole milliseconds | `{timestamp, {{Y, M, D}, {H, Min, S}}}` in UTC |
+| `DATE` | `date` | `Date` at midnight UTC (rows only) | `{date, {Y, M, D}}` |
+| `TIME` | `time` | ISO 8601 string (rows only) | `{time, {H, Min, S}}` |
+| `INTERVAL` | `timedelta`, or an ISO 8601 string if it has months | ISO 8601 string (rows only) | `{interval, {Months, Days, Microseconds}}` |
+
+- A `FLOAT` without a fraction arrives as an integer, because records do not distinguish the two.
+- An integer parameter beyond 64 bits becomes a `DECIMAL`. In Node.js, pass the types marked "rows only" as strings, and write `CAST($1 AS DATE)`.
+- A Python `datetime` without a time zone means local time. Python keeps microseconds, and returns a year outside 1 to 9999 as a string.
+- Erlang also takes a `calendar:datetime()` and Elixir's dates, times, decimals and sets. Write strings as binaries, because a list is an array.
+- A parameter that SQL would change fails with `InvalidArgument`, which names it. Examples are NaN, a decimal with too many digits, and an object that has the
+  form of a [type label](protocol.md#type-labels), such as `{"$date": "2026-01-02"}`.
+
+### Reading views
+
+- The result reflects all earlier appends. It arrives in pages, so it can have millions of rows.
+- During a failover the call waits up to 22 s for the view's next owner. If a node fails after the first page, the read fails with `Unavailable` and says that
+  the result is incomplete.
+- The server releases the rest of a result if the client takes no rows for ten minutes, or for one minute while other reads wait for memory.
+- Upstream servers and earlier releases send the whole result in one response.
+- `execute_query` and `execute_view_query` also read views, but return [type labels](protocol.md#type-labels) and at most 30 MiB. The client retries every
+  `SELECT`, `SHOW`, `DESCRIBE` and `EXPLAIN`, and never reports one as possibly applied.
+
+### Push queries
+
+A `SELECT` from a stream is a push query, with or without `EMIT CHANGES`. If a stream and a view have the same name, `query` reads the stream.
 
 - The query processes records that are appended after it starts. To include existing records, end the statement with `WITH (START = EARLIEST)`.
+- It runs until you close it. With `EMIT CHANGES LIMIT n`, it ends after `n` rows.
 - Each row is delivered exactly once and in order, even if the connection breaks or the query moves to another node. A slow client delays only its own query.
-- Numbers arrive as numbers. Dates, times and intervals are ISO 8601 strings, and bytes are Base64 strings.
-- If the server rejects the statement, the error gives the line and column.
+- The query fails with `Unavailable` if the client reaches no server for a minute. The client option `max_outage_ms` changes this limit. It fails with
+  `NotFound` after the last row of a deleted source.
 - The query needs only read permission on its sources, and is invisible to other clients.
 - The server retains rows until the client has received them, for up to seven days. It removes the query when you close the rows or the client, or within
   five minutes of a lost connection.
 - With upstream servers, or while a cluster has nodes of an earlier release, the client emulates a push query. It creates a query, a stream and a
   subscription whose names start with `cli_`, and deletes them when you close the rows. If your program is killed, this server deletes them within five
   minutes. Upstream servers keep them.
-";
+"#;
 
 pub fn files() -> Vec<GeneratedFile> {
     let mut page = HEAD.to_owned();
@@ -90,7 +140,7 @@ pub fn files() -> Vec<GeneratedFile> {
             errors.join("; "),
         );
     }
-    page.push_str(PUSH_QUERIES);
+    page.push_str(ROWS);
     page.push_str("\n## Options\n");
     let scopes = [
         (OptionScope::Stream, "create_stream"),

@@ -1,0 +1,96 @@
+%% @private Starts queries, reads their rows and reports their warnings.
+-module(hstreamdb_query).
+
+-include_lib("kernel/include/logger.hrl").
+
+-export([start/4, read/2, all/1, info/1, close/1, row/2]).
+-export_type([t/0]).
+
+-record(rows, {handle :: reference(), on_warning :: fun((hstreamdb:query_warning()) -> term())}).
+-type t() :: #rows{}.
+
+-spec start(reference(), hstreamdb:text(), hstreamdb:parameters(), hstreamdb:options()) ->
+    {ok, t()} | {error, hstreamdb:error()}.
+start(Client, Sql, Parameters, Options) ->
+    case options([native, on_warning, owner], Options) of
+        {ok, [Native, OnWarning, Owner]} ->
+            Started = hstreamdb_nif:query(Client, hstreamdb_term:text(Sql), Parameters, Native =:= true),
+            started(hstreamdb_reply:call(Started), OnWarning, Owner);
+        {error, _} = Error ->
+            Error
+    end.
+
+started({error, _} = Error, _OnWarning, _Owner) ->
+    Error;
+started(Started, undefined, Owner) ->
+    started(Started, fun log/1, Owner);
+started({ok, Handle}, OnWarning, Owner) ->
+    _ = is_pid(Owner) andalso hstreamdb_nif:own_query(Handle, Owner),
+    {ok, #rows{handle = Handle, on_warning = OnWarning}}.
+
+log(#{message := Message, reason := Reason, rows := Count}) ->
+    ?LOG_WARNING("~ts", [Message], #{domain => [hstreamdb], reason => Reason, rows => Count}).
+
+-spec read(t(), timeout()) -> {ok, [hstreamdb:row()]} | eof | {error, hstreamdb:error()}.
+read(#rows{handle = Handle, on_warning = OnWarning} = Rows, Timeout) ->
+    %% The handle is used after the wait, so garbage collection cannot end the query during it.
+    case hstreamdb_reply:read(fun(TimeoutMs) -> hstreamdb_nif:read_rows(Handle, TimeoutMs) end, Timeout) of
+        warnings ->
+            lists:foreach(OnWarning, hstreamdb_nif:take_warnings(Handle)),
+            read(Rows, Timeout);
+        Read ->
+            Read
+    end.
+
+%% Collects the remaining rows and closes the query.
+-spec all(t()) -> {ok, [hstreamdb:row()]} | {error, hstreamdb:error()}.
+all(#rows{handle = Handle} = Rows) ->
+    try hstreamdb_nif:check_finite(Handle) of
+        ok -> collect(Rows, []);
+        {error, _} = Error -> Error
+    after
+        close(Rows)
+    end.
+
+collect(Rows, Batches) ->
+    case read(Rows, infinity) of
+        {ok, Batch} -> collect(Rows, [Batch | Batches]);
+        eof -> {ok, lists:append(lists:reverse(Batches))};
+        {error, _} = Error -> Error
+    end.
+
+-spec info(t()) -> #{columns := [binary()], warnings := [hstreamdb:query_warning()]}.
+info(#rows{handle = Handle}) ->
+    {Columns, Warnings} = hstreamdb_nif:query_info(Handle),
+    #{columns => Columns, warnings => Warnings}.
+
+-spec close(t()) -> ok | {error, hstreamdb:error()}.
+close(#rows{handle = Handle}) -> hstreamdb_reply:call(hstreamdb_nif:close_query(Handle)).
+
+-spec row(hstreamdb:received(), hstreamdb:options()) -> {ok, hstreamdb:row()} | {error, hstreamdb:error()}.
+row(#{kind := Kind, payload := Payload}, Options) ->
+    case options([native], Options) of
+        {ok, [Native]} -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, Kind =:= hrecord, Native =:= true));
+        {error, _} = Error -> Error
+    end.
+
+%% Returns the values of the named options, and refuses any other option.
+options(Names, Options) ->
+    {Values, Unknown} = hstreamdb_core:split_options(Names, Options),
+    case {maps:keys(Unknown), [Name || {Name, Value} <- lists:zip(Names, Values), not is_valid(Name, Value)]} of
+        {[], []} -> {ok, Values};
+        {[], [Name | _]} -> refuse("the option ~0tp takes ~s", [Name, expected(Name)]);
+        {[Name | _], _} -> refuse("unknown option ~0tp; the options are ~0tp", [Name, Names])
+    end.
+
+is_valid(_Name, undefined) -> true;
+is_valid(native, Value) -> is_boolean(Value);
+is_valid(on_warning, Value) -> is_function(Value, 1);
+is_valid(owner, Value) -> is_pid(Value) andalso node(Value) =:= node().
+
+expected(native) -> "a boolean";
+expected(on_warning) -> "a fun of one argument";
+expected(owner) -> "a pid of this node".
+
+refuse(Format, Arguments) ->
+    hstreamdb_reply:failed(invalid_argument, unicode:characters_to_binary(io_lib:format(Format, Arguments)), false).

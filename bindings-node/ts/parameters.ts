@@ -1,0 +1,77 @@
+/** Serialises the parameters of a query. `src/parameters.rs` is the counterpart, and reports the refused values. */
+import { types } from 'node:util'
+
+import { describe, isBytes, isPlain, refuse } from './values.js'
+
+/** The core's `MAX_PARAMETER_DEPTH`. It also ends a cycle. */
+const MAX_DEPTH = 30
+
+/**
+ * The values of a statement's placeholders: an array for `$1` and `?`, or an object or a `Map` for `$name` and `:name`.
+ *
+ * A value is null, a boolean, a number, a bigint, a string, a `Date`, a `Uint8Array`, or an array, `Set`, plain object
+ * or `Map` of such values.
+ */
+export type QueryParameters = readonly unknown[] | object
+
+export function parametersText(params: QueryParameters | null | undefined): string {
+  if (params === undefined || params === null) return '[]'
+  const writer = new Writer()
+  if (Array.isArray(params)) return JSON.stringify(writer.items(params, 0))
+  if (isPlain(params) || types.isMap(params)) return JSON.stringify(writer.fields(params, 0))
+  throw refuse(`parameters are an array or a plain object, not ${describe(params)}; write [value] for one value`)
+}
+
+/** Writes each value as JSON, or as `[tag, content]`. It skips the values after the first that it refuses. */
+class Writer {
+  #hasRefused = false
+
+  items(items: Iterable<unknown>, depth: number): unknown[] {
+    return Array.from(items, (item) => this.#write(item, depth))
+  }
+
+  fields(fields: object, depth: number): object {
+    const entries: [unknown, unknown][] = types.isMap(fields) ? [...fields] : Object.entries(fields)
+    return Object.fromEntries(
+      entries.map(([name, value]) =>
+        typeof name === 'string' && name.isWellFormed()
+          ? [name, this.#write(value, depth)]
+          : [String(name).toWellFormed(), this.#refuse('the key is not a valid string')],
+      ),
+    )
+  }
+
+  #write(value: unknown, depth: number): unknown {
+    if (this.#hasRefused) return null
+    switch (typeof value) {
+      case 'boolean':
+        return value
+      case 'string':
+        return value.isWellFormed() ? value : this.#refuse('the string has half a surrogate pair')
+      case 'number':
+        return [Number.isSafeInteger(value) ? 'integer' : 'float', String(value)]
+      case 'bigint':
+        return ['integer', String(value)]
+      case 'undefined':
+        return this.#refuse('it is undefined; pass null for NULL')
+      case 'object':
+        return value && this.#writeObject(value, depth + 1)
+      default:
+        return this.#refuse(`a ${typeof value} has no SQL type`)
+    }
+  }
+
+  #writeObject(value: object, depth: number): unknown {
+    if (types.isDate(value)) return ['date', value.getTime()]
+    if (isBytes(value)) return ['bytes', Buffer.from(value).toString('base64')]
+    if (depth > MAX_DEPTH) return this.#refuse(`arrays and objects are nested deeper than ${MAX_DEPTH}`)
+    if (Array.isArray(value) || types.isSet(value)) return ['array', this.items(value, depth)]
+    if (isPlain(value) || types.isMap(value)) return ['object', this.fields(value, depth)]
+    return this.#refuse(`a ${describe(value)} has no SQL type; convert it first`)
+  }
+
+  #refuse(reason: string): unknown {
+    this.#hasRefused = true
+    return ['refused', reason]
+  }
+}

@@ -1,0 +1,86 @@
+//! A query that starts in the background when it is called. Its first use waits for the outcome.
+
+use crate::{caller::Caller, lock::lock};
+use hstreamdb::{
+    Client, Error, ErrorKind, Parameters, Result,
+    bindings::{CancelToken, QueryDelivery, WriteBarrier, write_barrier},
+};
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+
+/// The start of one query. Dropping it cancels the start or ends the query.
+pub struct QueryStart {
+    /// `None` while the query is starting.
+    outcome: watch::Sender<Option<Result<QueryDelivery>>>,
+    cancel: CancelToken,
+    /// An asyncio caller can append before the query has started. The query must still see those records.
+    barrier: Mutex<Option<WriteBarrier>>,
+    may_emit_changes: bool,
+}
+
+impl QueryStart {
+    pub fn spawn(client: &Client, caller: &Caller, sql: &str, parameters: Parameters) -> Arc<Self> {
+        let start = Arc::new(QueryStart {
+            outcome: watch::Sender::new(None),
+            cancel: CancelToken::new(),
+            barrier: Mutex::new((!caller.is_blocking()).then(|| write_barrier(client))),
+            may_emit_changes: sql.to_ascii_uppercase().contains("EMIT"),
+        });
+        let (client, sql, weak) = (client.clone(), sql.to_owned(), Arc::downgrade(&start));
+        let starting = async move { QueryDelivery::start(&client, &sql, &parameters).await };
+        caller.runtime().spawn(&start.cancel, starting, move |outcome| {
+            if let Some(start) = weak.upgrade() {
+                start.finish(outcome);
+            }
+        });
+        start
+    }
+
+    /// Stores the outcome, unless the query was closed first.
+    fn finish(&self, outcome: Result<QueryDelivery>) {
+        self.outcome.send_modify(|stored| _ = stored.get_or_insert(outcome));
+        drop(lock(&self.barrier).take());
+    }
+
+    /// Lets writes proceed when the caller waits for the start or the whole result, so that a slow read of a view
+    /// does not delay other tasks.
+    pub fn release_writes(&self) {
+        if !self.may_emit_changes {
+            drop(lock(&self.barrier).take());
+        }
+    }
+
+    /// Waits until the query has started or failed.
+    pub async fn wait(&self) -> Result<QueryDelivery> {
+        // It cannot fail, because `self` has the sender.
+        let _ = self.outcome.subscribe().wait_for(Option::is_some).await;
+        self.get()
+    }
+
+    /// Returns the query if it has started.
+    pub fn get(&self) -> Result<QueryDelivery> {
+        let outcome = self.outcome.borrow().clone();
+        outcome.unwrap_or_else(|| Err(closed("it is still starting: use `async with`, or `await rows`")))
+    }
+
+    /// Returns the query to close. A query that has not started is cancelled and marked as closed.
+    pub fn closing(&self) -> Option<QueryDelivery> {
+        let mut started = None;
+        self.outcome.send_modify(|stored| match stored {
+            Some(Ok(query)) => started = Some(query.clone()),
+            _ => *stored = Some(Err(closed("it was closed; make a new one"))),
+        });
+        self.cancel.cancel();
+        started
+    }
+}
+
+impl Drop for QueryStart {
+    fn drop(&mut self) {
+        self.cancel.cancel();
+    }
+}
+
+fn closed(message: &'static str) -> Error {
+    Error::new(ErrorKind::Closed, "rows").with_message(message)
+}
