@@ -1,23 +1,11 @@
 #!/usr/bin/env escript
 %% Prints the first three large orders that a SQL push query finds. Run produce.escript first.
 
-%% Without START = EARLIEST, the query would see only new records.
--define(SQL, "SELECT item, quantity FROM example_orders WHERE quantity > 5 EMIT CHANGES WITH (START = EARLIEST)").
--define(TIMEOUT_MS, 30000).
+%% Without START = EARLIEST, the query would see only new records. For a query without LIMIT, use query/3 and read_rows/2.
+-define(SQL, "SELECT item, quantity FROM example_orders WHERE quantity > $1 EMIT CHANGES LIMIT 3 WITH (START = EARLIEST)").
 
 main([]) ->
     {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
-    %% A push query runs until you close it.
-    {ok, Query} = hstreamdb:query(Client, ?SQL),
-    [
-        io:format("large order: ~b ~ts~n", [Quantity, Item])
-     || #{<<"item">> := Item, <<"quantity">> := Quantity} <- take(Query, 3)
-    ],
-    ok = hstreamdb:close_query(Query),
+    {ok, Rows} = hstreamdb:query_all(Client, ?SQL, [5]),
+    [io:format("large order: ~b ~ts~n", [Quantity, Item]) || #{<<"item">> := Item, <<"quantity">> := Quantity} <- Rows],
     ok = hstreamdb:close(Client).
-
-take(_Query, Count) when Count =< 0 ->
-    [];
-take(Query, Count) ->
-    {ok, Rows} = hstreamdb:read_rows(Query, ?TIMEOUT_MS),
-    lists:sublist(Rows, Count) ++ take(Query, Count - length(Rows)).

@@ -2,14 +2,11 @@
 import { connect } from 'hstreamdb'
 
 const url = process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570'
-// Without `START = EARLIEST`, the query would see only new records.
-const sql = 'SELECT item, quantity FROM example_orders WHERE quantity > 5 EMIT CHANGES WITH (START = EARLIEST)'
+// Without `START = EARLIEST`, the query would see only new records. Without `LIMIT`, it would run until you close it.
+const sql = 'SELECT item, quantity FROM example_orders WHERE quantity > $1 EMIT CHANGES LIMIT 3 WITH (START = EARLIEST)'
 
 const client = await connect(url)
-let count = 0
-// A push query runs until you leave the loop.
-for await (const { item, quantity } of await client.query(sql)) {
+for await (const { item, quantity } of client.query(sql, [5])) {
   console.log(`large order: ${quantity} ${item}`)
-  if (++count === 3) break
 }
 await client.close()

@@ -139,6 +139,21 @@ run(<<"query">>, #{<<"sql">> := Sql}, State) ->
     keep(rows, hstreamdb:query(client(State), Sql), State);
 run(<<"rows">>, #{<<"count">> := Count, <<"timeout_ms">> := TimeoutMs}, #{rows := Rows} = State) ->
     {with(rows(Rows, Count, TimeoutMs, []), fun(Read) -> #{<<"rows">> => plain(Read)} end), State};
+run(<<"select">>, #{<<"sql">> := Sql} = Command, State) ->
+    Select = fun(Rows) ->
+        {ok, Read} = rows(Rows, infinity, infinity, []),
+        ok = hstreamdb:close_query(Rows),
+        #{<<"rows">> => plain(Read), <<"columns">> => maps:get(columns, hstreamdb:query_info(Rows))}
+    end,
+    {with(hstreamdb:query(client(State), Sql, maps:get(<<"params">>, Command, [])), Select), State};
+run(<<"first_row">>, #{<<"stream">> := Stream}, State) ->
+    First = fun(Reader) ->
+        {ok, [Record | _]} = hstreamdb:read(Reader, infinity),
+        ok = hstreamdb:close_reader(Reader),
+        {ok, Row} = hstreamdb:record_to_row(Record),
+        #{<<"row">> => plain(Row)}
+    end,
+    {with(hstreamdb:stream_reader(client(State), Stream, #{}), First), State};
 run(<<"close_query">>, _, #{rows := Rows} = State) ->
     {hstreamdb:close_query(Rows), State};
 run(<<"close">>, _, State) ->
@@ -220,6 +235,7 @@ rows(_, Count, _, Read) when length(Read) >= Count ->
 rows(Rows, Count, TimeoutMs, Read) ->
     case hstreamdb:read_rows(Rows, TimeoutMs) of
         {ok, More} -> rows(Rows, Count, TimeoutMs, Read ++ More);
+        eof -> {ok, Read};
         {error, #{kind := timeout}} -> {ok, Read};
         {error, _} = Error -> Error
     end.

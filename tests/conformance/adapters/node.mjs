@@ -134,6 +134,17 @@ const commands = {
     }
     return { rows: read }
   },
+  select: async ({ sql, params }) => {
+    const result = await client.query(sql, params)
+    try {
+      return { rows: plain(await result.all()), columns: result.columns }
+    } finally {
+      await result.close()
+    }
+  },
+  first_row: async ({ stream }) => {
+    for await (const [record] of await client.streamReader(stream)) return { row: plain(record.row()) }
+  },
   close_query: async () => void (await rows.close()),
   close: async () => void (await client.close({ timeoutMs })),
 }

@@ -243,6 +243,14 @@ class Adapter:
             pass
         return {"rows": read}
 
+    async def select(self, sql, params=None):
+        async with self.client.query(sql, params) as rows:
+            return {"rows": plain(await rows.all()), "columns": rows.columns}
+
+    async def first_row(self, stream):
+        async with self.client.stream_reader(stream) as reader:
+            return {"row": plain((await reader.next_batch()).records[0].row())}
+
     async def close_query(self):
         await self.queried.close()
 

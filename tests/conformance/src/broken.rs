@@ -106,6 +106,10 @@ pub const BROKEN: &[(Fault, &str)] = &[
         Fault::WrongErrors,
         "a push query gives the rows of what is appended after it, and says where a statement is wrong",
     ),
+    (Fault::WrongErrors, "a query reads a view in order, with a limit, column names and plain values"),
+    (Fault::WrongErrors, "a query without FROM returns one row, and parameters stay data"),
+    (Fault::WrongErrors, "a push query binds parameters and ends at its limit"),
+    (Fault::WrongErrors, "a record of a result stream can be read as plain values"),
     // Without a cluster identity, the client cannot detect the other cluster.
     (Fault::Published, "another cluster at an announced address is left alone"),
     (Fault::ForgetAppends, "closing a producer sends what it has and reports what stays open"),

@@ -2,9 +2,9 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hstreamdb::{
-    Client, ClientBuilder, Consumer, ConsumerBuilder, Error, ErrorKind, Offset, OptionValue, PolledReader,
-    PolledReaderBuilder, Producer, ProducerBuilder, Reader, ReaderBuilder, ReceivedBatch, Record,
-    RecordBatch, RecordId, Rows,
+    Client, ClientBuilder, Consumer, ConsumerBuilder, Error, ErrorKind, Offset, OptionValue, Parameters,
+    PolledReader, PolledReaderBuilder, Producer, ProducerBuilder, Reader, ReaderBuilder, ReceivedBatch,
+    Record, RecordBatch, RecordId, Rows,
 };
 use serde_json::{Map, Value, json};
 use std::{collections::HashMap, time::Duration};
@@ -167,6 +167,8 @@ impl Adapter {
             },
             "query" => self.rows = Some(self.client()?.query(text(command, "sql")).await?),
             "rows" => return self.rows(command).await,
+            "select" => return select(&self.client()?, command).await,
+            "first_row" => return first_row(&self.client()?, text(command, "stream")).await,
             "close_query" => self.rows.take().ok_or_else(|| missing("query"))?.close().await?,
             "close" => self.client()?.close(CLOSE).await?,
             "call" => return manage(&self.client()?, command).await,
@@ -316,6 +318,26 @@ impl Adapter {
         }
         Ok(json!({ "records": all, "end": false }))
     }
+}
+
+async fn select(client: &Client, command: &Value) -> Result<Value, Error> {
+    let parameters = command.get("params").map(|values| Parameters::from_json(&values.to_string()));
+    let mut rows =
+        client.query_with(text(command, "sql"), &parameters.transpose()?.unwrap_or_default()).await?;
+    let mut all = Vec::new();
+    while let Some(row) = rows.next().await? {
+        all.push(shown(row.into()));
+    }
+    let answer = json!({ "rows": all, "columns": rows.columns() });
+    rows.close().await?;
+    Ok(answer)
+}
+
+async fn first_row(client: &Client, stream: &str) -> Result<Value, Error> {
+    let reader = client.stream_reader(stream).open().await?;
+    let batch = reader.next_batch().await?.ok_or_else(|| missing("batch"))?;
+    let row = batch.decoded()?.first().ok_or_else(|| missing("record"))?.to_plain()?;
+    Ok(json!({ "row": shown(row.into()) }))
 }
 
 async fn read_next(reader: &Reader, command: &Value) -> Result<Value, Error> {
