@@ -21,6 +21,8 @@ const MAX_PARAMETER_BYTES: usize = 4 << 20;
 const MAX_COMPUTED_BYTES: usize = 64 << 20;
 /// Maximum number of regular expressions in a statement. Each can take megabytes once it is compiled.
 const MAX_PATTERNS: usize = 64;
+/// A longer `LIKE` pattern counts as a regular expression.
+const MAX_SMALL_LIKE_BYTES: usize = 100;
 const MAX_NAME_CHARS: usize = 255;
 /// A qualifier of this length that differs from the stream's name by one character is taken as a typing error.
 const MIN_MISSPELT_CHARS: usize = 4;
@@ -146,9 +148,9 @@ impl<'a> Binder<'a> {
         operation: Operation,
         arguments: Vec<Bound>,
     ) -> Result<Bound, SqlError> {
-        self.count_patterns(at, usize::from(has_pattern(&operation)))?;
         let (arguments, types): (Vec<_>, Vec<_>) =
             arguments.into_iter().map(|one| (one.expression, one.types)).unzip();
+        self.count_patterns(at, usize::from(has_pattern(&operation, &arguments)))?;
         let types = match self.checks_types {
             true => typing::check(&operation, &arguments, &types).map_err(|why| self.bind_error(at, &why))?,
             false => Types::ANY,
@@ -307,15 +309,19 @@ impl<'a> Binder<'a> {
     }
 }
 
-/// Whether an operation compiles a regular expression.
-fn has_pattern(operation: &Operation) -> bool {
-    let is_regular = |name: &str| name.starts_with("REGEXP") || matches!(name, "~" | "~*" | "SIMILAR TO");
-    operation.function().is_some_and(|function| is_regular(function.name))
+/// Whether a call compiles a regular expression that may be large.
+fn has_pattern(operation: &Operation, arguments: &[Expression]) -> bool {
+    match (operation.function().map_or("", |function| function.name), arguments.get(1)) {
+        ("LIKE" | "ILIKE", Some(Expression::Constant(pattern))) => {
+            pattern.text_bytes() > MAX_SMALL_LIKE_BYTES
+        }
+        (name, _) => name.starts_with("REGEXP") || matches!(name, "~" | "~*" | "SIMILAR TO"),
+    }
 }
 
 fn patterns(expression: &Expression) -> usize {
     let Expression::Call { operation, arguments, .. } = expression else { return 0 };
-    usize::from(has_pattern(operation)) + arguments.iter().map(patterns).sum::<usize>()
+    usize::from(has_pattern(operation, arguments)) + arguments.iter().map(patterns).sum::<usize>()
 }
 
 /// The cost of copying an expression, in operations.

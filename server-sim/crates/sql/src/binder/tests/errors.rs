@@ -232,7 +232,7 @@ fn a_short_statement_cannot_take_much_time_or_memory() {
     let text = format!("INSERT INTO s (a) VALUES (''){}", ", (REPEAT('x', 4000000))".repeat(2000));
     assert!(refused(&text).contains("the constants of this statement have more than"));
     read(&format!("SELECT a FROM s WHERE a LIKE 'x%'{}", " OR a ~ 'x+'".repeat(64)));
-    for condition in [" OR a ~ 'x+'", " OR x"] {
+    for condition in [" OR a ~ 'x+'", " OR x", " OR a LIKE REPEAT('_', 101)"] {
         let text = format!("SELECT a ~ 'x+' AS x FROM s WHERE FALSE{}", condition.repeat(64));
         assert!(refused(&text).contains("at most 64 regular expressions"));
     }
