@@ -163,15 +163,18 @@ impl RunLoop {
 
     fn describe_failure(&self, definition: &Definition, failure: Failure) -> RunError {
         match &failure {
-            Failure::NoResultStream(_) => match target(&self.context, &definition.result) {
-                Some(_) => no_dead_letters(definition),
-                None => no_result_stream(definition),
-            },
+            Failure::NoResultStream(_) => {
+                match definition.is_view || target(&self.context, &definition.result).is_some() {
+                    true => no_dead_letters(definition),
+                    false => no_result_stream(definition),
+                }
+            }
             Failure::NoSource(shard) => {
                 let of = |source: &&Source| source.shards().any(|one| one == *shard);
                 let name = definition.sources.iter().find(of).map_or("", |source| &source.name);
                 RunError::permanent(format!(
-                    "its source stream {name} was deleted, and no records are left to read; CREATE OR REPLACE continues with a new source"
+                    "its source stream {name} was deleted, and no records are left to read; CREATE OR REPLACE continues \
+                     with a new source"
                 ))
             }
             _ => failure.into(),

@@ -5,7 +5,7 @@ use super::definition::{Definition, Source};
 use super::manager::Queries;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
-use crate::store::{Lsn, ShardId};
+use crate::store::{FIRST_LSN, Lsn, ShardId};
 use crate::stream::Stream;
 use hstream_query::TransientQuery;
 use hstream_query::engine::{Context, Options, Query};
@@ -54,7 +54,7 @@ impl Queries {
     }
 
     /// Returns the first batch to read in each shard.
-    pub(super) async fn start_of(&self, stream: &Stream, from_earliest: bool) -> Result<Vec<(ShardId, Lsn)>> {
+    async fn start_of(&self, stream: &Stream, from_earliest: bool) -> Result<Vec<(ShardId, Lsn)>> {
         let log = &self.context.records;
         let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
         log.catch_up(&shards).await?;
@@ -89,16 +89,14 @@ impl Queries {
     /// Returns the error for a query whose source stream was deleted, according to this node's catalog.
     pub fn deleted_source(&self, definition: &Definition) -> Option<ServerError> {
         let source = self.context.deleted_source(&definition.sources)?;
-        let mut text =
-            format!("stream {} was deleted, and the query has read all that was left of it", source.name);
-        if definition.is_view {
-            let (view, id) = (&definition.result.name, &definition.id);
-            text = format!(
-                "stream {}, the source of view {view}, was deleted; read the last rows after TERMINATE QUERY {id}, or give \
-                 the view a new source with CREATE OR REPLACE VIEW",
-                source.name
-            );
-        }
+        let (stream, view, id) = (&source.name, &definition.result.name, &definition.id);
+        let text = match definition.is_view {
+            true => format!(
+                "stream {stream}, the source of view {view}, was deleted; read the last rows after TERMINATE QUERY {id}, or \
+                 give the view a new source with CREATE OR REPLACE VIEW"
+            ),
+            false => format!("stream {stream} was deleted, and the query has read all that was left of it"),
+        };
         Some(ServerError::new(Class::StreamNotFound, text))
     }
 }
@@ -125,7 +123,7 @@ impl QueryContext {
 pub(super) fn start_positions(sources: &[Source]) -> BTreeMap<ShardId, (Lsn, usize)> {
     let mut positions = BTreeMap::new();
     for (index, source) in sources.iter().enumerate() {
-        let start = |(shard, next): &(ShardId, Lsn)| (*shard, ((*next).max(crate::store::FIRST_LSN), index));
+        let start = |(shard, next): &(ShardId, Lsn)| (*shard, ((*next).max(FIRST_LSN), index));
         positions.extend(source.start.iter().map(start));
     }
     positions

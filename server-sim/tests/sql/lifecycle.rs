@@ -2,7 +2,7 @@
 
 use crate::with_tokens::{ADMIN, Server};
 use crate::{TIMEOUT, results, start};
-use hstream_testkit::{Port, eventually};
+use hstream_testkit::{Port, eventually, sample};
 use hstreamdb::{Client, DeleteStreamOptions, Error, ErrorKind, Record, RecordBatch, plain_row};
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{SpecialOffset, StreamOffset, TrimStreamRequest, stream_offset};
@@ -107,7 +107,7 @@ async fn a_deleted_source_is_an_error_after_its_last_record() {
     let lines: Vec<Value> =
         transient.rest().await.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(lines[..2], [json!({"a": 1}), json!({"a": 2})]);
-    assert_eq!((lines.len(), &lines[2]["error"]["status"]), (3, &json!(404)), "{lines:?}");
+    assert_eq!((lines.len(), &lines[2]["error"]["code"]), (3, &json!(404)), "{lines:?}");
     assert!(until_aborted(&client, "r").await.contains("source stream s was deleted"));
     assert_eq!(results(&client, "r").await.len(), 2);
     let refused = read(&client, "v").await.unwrap_err();
@@ -189,15 +189,16 @@ async fn a_replacement_rebuilds_a_view_or_says_what_it_discards() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_batch_with_very_many_results_is_processed_in_steps_and_exactly_once_through_a_kill() {
-    const KEYS: usize = 400;
     const WINDOWS: usize = 24 * 60;
+    // The batch needs several journal entries, so the kill finds the query within it.
+    let keys = sample::some_or_all(500, 3000);
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
     let hops = "CREATE STREAM r AS SELECT k, COUNT(*) AS n FROM HOP(s, INTERVAL 1 DAY, INTERVAL 1 MINUTE) GROUP BY k;";
     run(&client, &["CREATE STREAM s;", hops]).await;
-    let mut batch = RecordBatch::with_capacity(KEYS, 1 << 16);
-    for k in 0..KEYS {
+    let mut batch = RecordBatch::with_capacity(keys, 1 << 16);
+    for k in 0..keys {
         batch.push_record(&Record::hrecord_json(&json!({"k": k}).to_string()).unwrap());
     }
     let reader = client.stream_reader("r").open().await.unwrap();
@@ -214,7 +215,7 @@ async fn one_batch_with_very_many_results_is_processed_in_steps_and_exactly_once
         .unwrap();
     let mut windows: HashMap<String, usize> = HashMap::new();
     let (mut server, mut is_killed, mut seen) = (server, false, 0);
-    while seen < KEYS * WINDOWS {
+    while seen < keys * WINDOWS {
         let batch =
             timeout(5 * TIMEOUT, reader.next_batch()).await.expect("results arrive").unwrap().unwrap();
         for record in batch.records().unwrap() {
@@ -226,9 +227,9 @@ async fn one_batch_with_very_many_results_is_processed_in_steps_and_exactly_once
             server = start(folder.path(), port.number());
         }
     }
-    assert!(windows.len() == KEYS && windows.values().all(|count| *count == WINDOWS), "{windows:?}");
+    assert!(windows.len() == keys && windows.values().all(|count| *count == WINDOWS), "{windows:?}");
     let query = shown(&client, "r").await;
-    assert_eq!((&query["rowsRead"], &query["rowsWritten"]), (&json!(KEYS), &json!(seen)), "{query}");
+    assert_eq!((&query["rowsRead"], &query["rowsWritten"]), (&json!(keys), &json!(seen)), "{query}");
     assert_eq!((&query["status"], &query["trouble"]), (&json!("TASK_RUNNING"), &Value::Null));
     client.close(Duration::from_secs(10)).await.unwrap();
 }

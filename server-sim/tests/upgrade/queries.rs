@@ -4,7 +4,7 @@ use crate::support::{connect, poll};
 use crate::{DEADLINE, NodeSlot, old_server, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
-use hstreamdb::{Client, ErrorKind, Offset, Record, Row, Rows, plain_row};
+use hstreamdb::{Client, ErrorKind, Offset, Record, RecordBatch, Row, Rows, plain_row};
 use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest, ListStreamsRequest, NodeState};
 use prost_types::value::Kind;
 use serde_json::{Value, json};
@@ -300,7 +300,7 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
 
     replace(&mut seats, 0, &server_binary()).await;
     let refused = execute_at(&seats[0], NEW_SYNTAX).await.unwrap_err();
-    assert!(refused.contains("CASE") && refused.contains("earlier release: 2, 3"), "{refused}");
+    assert!(refused.contains("dialect 2") && refused.contains("earlier release: 2, 3"), "{refused}");
     append_and_check(&seats[0], 5..10, at_ms, &first).await;
     for at in [1, 2] {
         replace(&mut seats, at, &server_binary()).await;
@@ -334,4 +334,60 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
 
     replace(&mut seats, 0, &server_binary()).await;
     append_and_check(&seats[0], 25..30, at_ms, &[&first[..], &later].concat()).await;
+}
+
+/// The earlier release knows only positions at the start of a batch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_earlier_release_aborts_a_query_in_the_middle_of_a_batch_instead_of_counting_twice() {
+    // The first results are written together with the second journal entry, so the batch must need several entries.
+    const KEYS: usize = 600;
+    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
+    let options =
+        ServerOptions { store: Store::Embedded, port: port.number(), ..ServerOptions::new(dir.path()) };
+    let start = |binary: &Path| {
+        ServerProcess::start(&ServerOptions { binary: binary.to_owned(), ..options.clone() }).unwrap()
+    };
+    let server = start(&old);
+    let client = Client::connect(&server.url()).await.unwrap();
+    client.execute_query("CREATE STREAM s;").await.unwrap();
+    let hops =
+        "CREATE STREAM r AS SELECT k, COUNT(*) FROM HOP(s, INTERVAL 1 DAY, INTERVAL 1 MINUTE) GROUP BY k;";
+    client.execute_query(hops).await.unwrap();
+    server.stop().unwrap();
+
+    let server = start(&server_binary());
+    let mut batch = RecordBatch::with_capacity(KEYS, 1 << 16);
+    (0..KEYS).for_each(|k| batch.push_record(&Record::hrecord_json(&json!({"k": k}).to_string()).unwrap()));
+    let reader = client.stream_reader("r").open().await.unwrap();
+    client
+        .producer("s")
+        .build()
+        .await
+        .unwrap()
+        .append_many(batch)
+        .await
+        .unwrap()
+        .await
+        .into_result()
+        .unwrap();
+    tokio::time::timeout(DEADLINE, reader.next_batch()).await.expect("the first results arrive").unwrap();
+    server.kill().unwrap();
+    drop(reader);
+
+    let shown_with = async |field: &str, value: Value| {
+        let shown = client.execute_query("SHOW QUERIES;").await.ok()?[0]["queries"][0].clone();
+        (shown[field] == value).then_some(shown)
+    };
+    let server = start(&old);
+    let is_aborted = async || shown_with("status", "TASK_ABORTED".into()).await;
+    let aborted = eventually("the query is aborted", DEADLINE, is_aborted).await;
+    assert!(aborted["trouble"].as_str().unwrap().contains("journal"), "{aborted}");
+    server.stop().unwrap();
+
+    let _server = start(&server_binary());
+    client.resume_query("r").await.unwrap();
+    let is_done = async || shown_with("rowsBehind", 0.into()).await;
+    let done = eventually("the query finishes the batch", 3 * DEADLINE, is_done).await;
+    assert_eq!((&done["rowsRead"], &done["rowsWritten"]), (&json!(KEYS), &json!(KEYS * 24 * 60)), "{done}");
 }

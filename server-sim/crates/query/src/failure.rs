@@ -16,10 +16,10 @@ pub enum Failure {
     #[error("the journal of the query is damaged: {0}")]
     Damaged(String),
     /// The result stream or the dead-letter stream was deleted.
-    #[error("a stream that it writes into is gone (shard {0})")]
+    #[error("an output stream of the query was deleted (shard {0})")]
     NoResultStream(ShardId),
     /// A source stream was deleted.
-    #[error("a stream that it reads is gone (shard {0})")]
+    #[error("the source stream of the query was deleted (shard {0})")]
     NoSource(ShardId),
     /// The engine cannot continue.
     #[error("{0}")]
