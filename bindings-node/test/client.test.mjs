@@ -233,7 +233,7 @@ test('names are resolved by a function', async () => {
   await assert.rejects(wrong, /"here", which is not an IP address/)
   const thrown = new Error('no such book')
   const failing = () => Promise.reject(thrown)
-  await assert.rejects(connect(`hstream://nowhere.invalid:${port}`, { nameResolver: nobody }), (error) => {
+  await assert.rejects(connect(`hstream://nowhere.invalid:${port}`, { nameResolver: failing }), (error) => {
     assert.match(error.message, /no such book/)
     assert.equal(error.cause, thrown)
     return true

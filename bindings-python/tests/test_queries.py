@@ -12,6 +12,7 @@ from typing import Any, List
 
 import hstreamdb
 import hstreamdb.sync
+from hstreamdb.testing import Server
 from server_process import TEST_SECONDS, ServerTestCase, run
 
 #: The source field `at` is not a time, so the query drops every row.
@@ -22,7 +23,21 @@ class Level(enum.IntEnum):
     HIGH = 3
 
 
+def setUpModule() -> None:
+    """Other modules expect the shared server to have no queries or views."""
+    global server
+    server = Server()
+
+
+def tearDownModule() -> None:
+    server.stop()
+
+
 class WithStream(ServerTestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.url = server.url
+
     def setUp(self) -> None:
         self.client = hstreamdb.sync.connect(self.url)
         self.addCleanup(self.client.close)
