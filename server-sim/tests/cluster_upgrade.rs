@@ -7,6 +7,8 @@ mod support;
 
 #[path = "upgrade/attempts.rs"]
 mod attempts;
+#[path = "upgrade/views.rs"]
+mod views;
 
 use futures::StreamExt as _;
 use hstream_testkit::nats::{Nats, NatsOptions};

@@ -174,9 +174,14 @@ async fn a_million_groups_are_read_within_the_memory_budget() {
     // This resets the peak to the current size.
     std::fs::write(format!("/proc/{}/clear_refs", server.id()), "5").unwrap();
     let before = mebibytes("VmRSS:");
-    assert_whole(&client, MILLION).await;
+    // In a debug build on a busy machine, a snapshot can take longer than a read waits.
+    let mut rows =
+        eventually("the result opens", 10 * TIMEOUT, async || client.query(SELECT).await.ok()).await;
+    println!("snapshot: {} MiB", view_memory(&server).await >> 20);
+    assert!(numbers(&mut rows).await.unwrap().into_iter().eq(0..MILLION as u64));
     let after_grpc = mebibytes("VmHWM:");
-    let text = server.http(ADMIN, "POST /v1/sql", SELECT).await.rest().await;
+    let post = async || server.try_http(ADMIN, "POST /v1/sql", SELECT).await.ok();
+    let text = eventually("the response starts", 10 * TIMEOUT, post).await.rest().await;
     assert_eq!(text.matches(r#""c":1,"#).count(), MILLION);
     let peak = mebibytes("VmHWM:");
     println!(

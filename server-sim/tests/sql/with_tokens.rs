@@ -74,25 +74,32 @@ impl Server {
 
     /// Sends an HTTP request and waits for the head of a successful response. HTTP/1.0 keeps the body free of chunk headers.
     pub async fn http(&self, token: &str, request: &str, body: &str) -> Body {
+        self.try_http(token, request, body).await.unwrap()
+    }
+
+    /// Like [`Server::http`], but returns the text of a response that is not successful.
+    pub async fn try_http(&self, token: &str, request: &str, body: &str) -> Result<Body, String> {
         self.send(token, request, "text/plain", body).await
     }
 
     pub async fn post_json(&self, token: &str, path: &str, body: &serde_json::Value) -> Body {
-        self.send(token, &format!("POST {path}"), "application/json", &body.to_string()).await
+        self.send(token, &format!("POST {path}"), "application/json", &body.to_string()).await.unwrap()
     }
 
-    async fn send(&self, token: &str, request: &str, kind: &str, body: &str) -> Body {
+    async fn send(&self, token: &str, request: &str, kind: &str, body: &str) -> Result<Body, String> {
         let mut socket = TcpStream::connect(("127.0.0.1", self.http.number())).await.unwrap();
         let head = format!("{request} HTTP/1.0\r\nhost: 127.0.0.1\r\nauthorization: Bearer {token}\r\n");
         let whole = format!("{head}content-type: {kind}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         socket.write_all(whole.as_bytes()).await.unwrap();
         let mut response = Body { lines: BufReader::new(socket).lines(), headers: Vec::new() };
         let status = response.line().await.unwrap();
-        assert!(status.contains(" 200 "), "{request}: {status} {}", response.rest().await);
+        if !status.contains(" 200 ") {
+            return Err(format!("{request}: {status} {}", response.rest().await));
+        }
         while let Some(header) = response.line().await.filter(|line| !line.is_empty()) {
             response.headers.push(header);
         }
-        response
+        Ok(response)
     }
 }
 

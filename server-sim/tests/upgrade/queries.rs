@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns the older server binary, if it is configured and its SQL support matches `wanted`.
-async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
+pub(crate) async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
     let (old, dir) = (old_server()?, tempfile::tempdir().unwrap());
     let options =
         ServerOptions { binary: old.clone(), store: Store::Embedded, ..ServerOptions::new(dir.path()) };

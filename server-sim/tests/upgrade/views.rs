@@ -1,0 +1,81 @@
+//! Tests of view reads while the cluster has nodes of an earlier release.
+
+use crate::queries::old_server_where_sql_is;
+use crate::{DEADLINE, seats};
+use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
+use hstreamdb::{Client, ErrorKind, Parameters, ResourceKind};
+use serde_json::json;
+
+const WITH_PARAMETER: &str = "SELECT * FROM v0 WHERE k = $1";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn query_reads_a_view_through_either_release_whichever_owns_it() {
+    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let new = server_binary();
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| {
+        for (seat, release) in seats.iter_mut().zip([&new, &old, &new]) {
+            scope.spawn(move || seat.start(release));
+        }
+    });
+    let addresses: Vec<_> = seats.iter().map(|seat| format!("127.0.0.1:{}", seat.options.port)).collect();
+    // The first client sends all calls to a new node. The second chooses its nodes freely.
+    let builder = Client::builder().url(format!("hstream://{}", addresses[0]));
+    let builder = addresses.iter().fold(builder, |builder, from| builder.host_mapping(from, &addresses[0]));
+    let at_old_node = Client::connect(&format!("hstream://{}", addresses[1])).await.unwrap();
+    let clients = [builder.connect().await.unwrap(), at_old_node];
+    let admin = Client::connect(&format!("hstream://{}", addresses.join(","))).await.unwrap();
+    eventually("the cluster serves", DEADLINE, async || admin.execute_query("CREATE STREAM s;").await.ok())
+        .await;
+    admin.execute_query("INSERT INTO s (k) VALUES ('a');").await.unwrap();
+
+    // Create views until nodes of both releases have owned one.
+    let mut unseen = vec![true, false];
+    for view in (0..40).map(|number| format!("v{number}")) {
+        let sql = format!(
+            "CREATE VIEW {view} AS SELECT k, COUNT(*) AS n FROM s GROUP BY k WITH (START = EARLIEST);"
+        );
+        eventually("the view is created", DEADLINE, async || admin.create_query(&view, &sql).await.ok())
+            .await;
+        let is_old = admin.lookup_resource(ResourceKind::Query, &view).await.unwrap().id == 2;
+        unseen.retain(|other| *other != is_old);
+        for client in &clients {
+            let mut rows = client.query(&format!("SELECT * FROM {view}")).await.unwrap();
+            assert_eq!(
+                json!(rows.next_batch().await.unwrap()),
+                json!([{"k": "a", "n": 1}]),
+                "old owner: {is_old}"
+            );
+        }
+        if unseen.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(unseen, [false; 0]);
+    let refused = clients[0].query_with(WITH_PARAMETER, &Parameters::positional(["a"])).await.unwrap_err();
+    assert!(refused.to_string().contains("which run an earlier release: 2"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn query_reads_a_view_of_the_earlier_release_but_binds_no_parameters() {
+    let Some(binary) = old_server_where_sql_is(true).await else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let options = ServerOptions { binary, store: Store::Embedded, ..ServerOptions::new(folder.path()) };
+    let server = ServerProcess::start(&options).unwrap();
+    let client = Client::connect(&server.url()).await.unwrap();
+    for sql in [
+        "CREATE STREAM s;",
+        "CREATE VIEW v0 AS SELECT k, COUNT(*) AS n FROM s GROUP BY k;",
+        "INSERT INTO s (k) VALUES ('a');",
+    ] {
+        client.execute_query(sql).await.unwrap();
+    }
+    let mut rows = client.query("SELECT * FROM v0").await.unwrap();
+    assert_eq!(json!(rows.next_batch().await.unwrap()), json!([{"k": "a", "n": 1}]));
+    assert!(client.query("SELECT * FROM s").await.unwrap().is_push());
+    assert_eq!(client.query("SELECT * FROM nothing").await.unwrap_err().kind(), ErrorKind::NotFound);
+    let refused = client.query_with(WITH_PARAMETER, &Parameters::positional(["a"])).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Unimplemented, "{refused}");
+}
