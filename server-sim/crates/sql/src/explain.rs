@@ -43,6 +43,9 @@ pub(crate) fn explain(select: &Select) -> String {
     });
     steps.extend(select.is_distinct.then(|| "Removes duplicate rows.".to_owned()));
     steps.extend((!select.order.is_empty()).then(|| "Sorts the rows.".to_owned()));
+    steps.extend(
+        (select.distinct_keys > 0).then(|| "Keeps the first row for each DISTINCT ON value.".to_owned()),
+    );
     steps.extend((select.offset > 0).then(|| format!("Skips the first {} rows.", select.offset)));
     steps.extend(select.limit.map(|limit| format!("Ends after {limit} rows.")));
     steps.join("\n")

@@ -40,7 +40,9 @@ mod window;
 
 use binder::Purpose;
 use group_by::GroupBy;
-use hstream_query::engine::{Command, Context, Dialect, Engine, FunctionInfo, Operator, Query, RowSet, SqlError, Statement};
+use hstream_query::engine::{
+    Command, Context, Dialect, Engine, FunctionInfo, Operator, Query, RowSet, SqlError, Statement,
+};
 use limit::Limit;
 use plan::Select;
 use projection::Projection;
@@ -95,7 +97,8 @@ impl Engine for Sql {
     }
 
     fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
-        let select = binder::select(query, context, Purpose::Stream).or_else(|_| bind_read(query, context))?;
+        let select =
+            binder::select(query, context, Purpose::Stream).or_else(|_| bind_read(query, context))?;
         Ok(explain::explain(&select))
     }
 

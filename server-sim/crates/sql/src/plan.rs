@@ -24,6 +24,8 @@ pub(crate) struct Select {
     pub(crate) is_distinct: bool,
     /// `ORDER BY`, which only finite results have.
     pub(crate) order: Vec<SortKey>,
+    /// For `DISTINCT ON`: of the rows that agree in this many leading sort keys, only the first is kept. 0 keeps all rows.
+    pub(crate) distinct_keys: usize,
     /// The number of leading rows to skip.
     pub(crate) offset: u64,
     pub(crate) limit: Option<u64>,

@@ -50,7 +50,11 @@ pub(crate) fn bind(mut call: Call) -> Result<(Function, Vec<Expression>, Types),
     let types = call.check_types(&kind)?;
     call.resolve_modifiers(&kind)?;
     let Call { arguments, order, filter, is_distinct, ignore_nulls, .. } = call;
-    let required = if kind.respects_nulls() && !ignore_nulls { 0 } else { arguments.len() };
+    let required = match kind {
+        Kind::ObjectAgg => 1,
+        _ if kind.respects_nulls() && !ignore_nulls => 0,
+        _ => arguments.len(),
+    };
     let directions = order.iter().map(SortKey::direction).collect();
     let arguments = arguments.into_iter().map(|(argument, _)| argument);
     let mut inputs: Vec<_> = arguments.chain(order.into_iter().map(|key| key.expression)).collect();
@@ -108,6 +112,7 @@ impl Call {
             "BIT_XOR" => (Kind::Bits(Bits::Xor), 1),
             "MEDIAN" => (Kind::Percentile(median), 1),
             "ARRAY_AGG" | "COLLECT_SET" => (Kind::ArrayAgg, 1),
+            "JSON_OBJECT_AGG" => (Kind::ObjectAgg, 2),
             "TOPK" | "TOPKDISTINCT" => (self.top()?, 1),
             "EARLIEST_BY_OFFSET" => (self.by_offset(Kind::First)?, 1),
             "LATEST_BY_OFFSET" => (self.by_offset(Kind::Last)?, 1),
@@ -262,7 +267,7 @@ impl Call {
             }
             Kind::Percentile(Percentile { fractions, .. }) => ordered(0).map(|()| at(fractions, same)),
             Kind::ApproximatePercentile(fractions) => numbers().map(|()| at(fractions, union(NUMBERS))),
-            Kind::ArrayAgg => Ok(Types::of(Type::Json)),
+            Kind::ArrayAgg | Kind::ObjectAgg => Ok(Types::of(Type::Json)),
             Kind::StringAgg(_) => Ok(Types::of(Type::Text)),
         }
     }
@@ -287,6 +292,9 @@ impl Call {
                 if self.is_distinct =>
             {
                 return Err(format!("{name} does not support DISTINCT"));
+            }
+            Kind::ObjectAgg if self.is_distinct || self.ignore_nulls || !self.order.is_empty() => {
+                return Err(format!("{name} does not support DISTINCT, ORDER BY or IGNORE NULLS"));
             }
             Kind::Min | Kind::Max | Kind::ApproximateCount => self.is_distinct = false,
             Kind::Bits(bits) if *bits != Bits::Xor => self.is_distinct = false,

@@ -1,10 +1,11 @@
-//! The `ARRAY_AGG` and `STRING_AGG` aggregates.
+//! The `ARRAY_AGG`, `STRING_AGG` and `JSON_OBJECT_AGG` aggregates.
 
 use super::accumulator::{Accumulator, LeftOut};
 use super::sorted_list::SortedList;
 use crate::functions::MAX_BYTES;
 use crate::sort_key::{Direction, compare_rows};
 use crate::value::Value;
+use std::collections::BTreeMap;
 
 /// Collects the values of a group. A row is the value and its sort keys.
 #[derive(Debug)]
@@ -70,5 +71,41 @@ impl Accumulator for Collect {
 
     fn held_bytes(state: &Collected) -> usize {
         state.text.capacity() + state.sorted.held_bytes() + state.key_bytes
+    }
+}
+
+/// Collects the fields of an object. A row is a name and a value, and the last value of a name wins.
+#[derive(Debug)]
+pub(super) struct CollectFields;
+
+#[derive(Debug, Default)]
+pub(super) struct Fields {
+    /// Each value as JSON.
+    by_name: BTreeMap<String, String>,
+    text_bytes: usize,
+}
+
+impl Accumulator for CollectFields {
+    type State = Fields;
+
+    fn add(&self, state: &mut Fields, row: &[Value<'_>]) -> Result<(), LeftOut> {
+        let [name, value] = row else { return Ok(()) };
+        let (name, value) = (name.to_text().into_owned(), value.to_json());
+        let name_bytes = name.len();
+        state.text_bytes += name_bytes + value.len();
+        state.text_bytes -= state.by_name.insert(name, value).map_or(0, |earlier| name_bytes + earlier.len());
+        if state.text_bytes < MAX_BYTES { Ok(()) } else { Err(LeftOut::All) }
+    }
+
+    fn value<'s>(&self, state: &'s Fields) -> Value<'s> {
+        if state.by_name.is_empty() {
+            return Value::Null;
+        }
+        Value::object(state.by_name.iter().map(|(name, value)| (name.as_str(), value.clone())))
+    }
+
+    fn held_bytes(state: &Fields) -> usize {
+        // The nodes of the tree are at least half full.
+        state.text_bytes + state.by_name.len() * 2 * size_of::<(String, String)>()
     }
 }

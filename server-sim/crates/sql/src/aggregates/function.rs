@@ -2,7 +2,7 @@
 
 use super::accumulator::{Accumulator, Stored};
 use super::bits::Bits;
-use super::collect::Collect;
+use super::collect::{Collect, CollectFields};
 use super::column::{Column, Inputs, States};
 use super::distinct::DistinctHashes;
 use super::first_last::Pick;
@@ -50,6 +50,7 @@ pub(super) enum Kind {
         is_descending: bool,
     },
     ArrayAgg,
+    ObjectAgg,
     /// `STRING_AGG`, with its separator.
     StringAgg(String),
     ApproximateCount,
@@ -99,6 +100,7 @@ impl Kind {
             }
             Kind::Mode { is_descending } => return format!("MODE{}", direction(*is_descending)),
             Kind::ArrayAgg => "ARRAY_AGG",
+            Kind::ObjectAgg => "JSON_OBJECT_AGG",
             Kind::StringAgg(separator) => return format!("STRING_AGG {}", quoted(separator)),
             Kind::ApproximateCount => "APPROX_COUNT_DISTINCT",
         };
@@ -150,6 +152,7 @@ impl Function {
             Kind::ApproximatePercentile(fractions) => self.bounded(ApproximatePercentile(fractions)),
             Kind::Mode { is_descending } => self.paged(Mode(Direction { is_descending, nulls_first: false })),
             Kind::ArrayAgg => self.paged(Collect { separator: None, order }),
+            Kind::ObjectAgg => self.paged(CollectFields),
             Kind::StringAgg(separator) => self.paged(Collect { separator: Some(separator), order }),
             Kind::ApproximateCount => States::of(HyperLogLog, inputs),
         }

@@ -268,6 +268,13 @@ pub(crate) const REFERENCE: &[Entry] = &[
         result: "[2,null,4,4,1]",
     },
     Entry {
+        names: &["JSON_OBJECT_AGG", "JSONB_OBJECT_AGG", "JSON_GROUP_OBJECT"],
+        signature: "JSON_OBJECT_AGG(name, x)",
+        description: "An object with the last `x` for each name, which may be NULL.",
+        example: "JSON_OBJECT_AGG(x, t)",
+        result: r#"{"1":1,"2":5,"4":3}"#,
+    },
+    Entry {
         names: &["COLLECT_SET"],
         signature: "COLLECT_SET(x)",
         description: "A sorted array of the distinct values that are not NULL.",

@@ -30,6 +30,8 @@ const CONDITIONAL: [&str; 6] = ["COALESCE", "IFNULL", "NVL", "IF", "IIF", "TRY"]
 /// Functions whose first argument is a unit of time, which may be a bare word.
 const WITH_UNIT: [&str; 7] =
     ["TIMESTAMPADD", "TIMESTAMPDIFF", "DATEADD", "DATEDIFF", "DATE_DIFF", "DATE_PART", "DATE_TRUNC"];
+/// The parameters of `MAKE_INTERVAL`.
+const INTERVAL_PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
 const ANALYTIC: [&str; 9] =
     ["ROW_NUMBER", "RANK", "DENSE_RANK", "PERCENT_RANK", "CUME_DIST", "NTILE", "LAG", "LEAD", "NTH_VALUE"];
 const SET_RETURNING: [&str; 5] =
@@ -103,6 +105,13 @@ impl Binder<'_> {
             }
         };
         arguments.splice(..0, bare_unit(&name, &exprs).map(Bound::text));
+        // PostgreSQL's SHA256 returns bytes, so `ENCODE(SHA256(x), 'hex')` must encode the hash, not its digits.
+        if name == "ENCODE"
+            && let Some((Expr::Function(inner), digits)) = exprs.first().copied().zip(arguments.first_mut())
+            && matches!(name_of(inner).as_str(), "SHA256" | "SHA512")
+        {
+            *digits = self.scalar(at, "FROM_HEX", vec![digits.clone()])?;
+        }
         self.scalar(at, &name, arguments)
     }
 
@@ -128,7 +137,7 @@ impl Binder<'_> {
         Ok(modifiers)
     }
 
-    /// `STRUCT(a := 1)`, `MAP('a' := 1)` and `JSON_OBJECT('a' VALUE 1)`
+    /// `STRUCT(a := 1)`, `MAP('a' := 1)`, `JSON_OBJECT('a' VALUE 1)` and `MAKE_INTERVAL(days => 1)`
     fn with_named_arguments(&mut self, name: &str, function: &ast::Function) -> Result<Bound, SqlError> {
         let entries = argument_list(function).iter().map(|argument| match argument {
             FunctionArg::ExprNamed { name, arg: FunctionArgExpr::Expr(value), .. } => Some((name, value)),
@@ -138,8 +147,28 @@ impl Binder<'_> {
             Some(entries) if matches!(name, "STRUCT" | "STRUCT_PACK" | "MAP" | "JSON_OBJECT") => {
                 self.object(entries.into_iter())
             }
+            Some(entries) if name == "MAKE_INTERVAL" => self.interval_of_parts(&entries),
             _ => Err(self.error(self.at, &format!("{name} does not support * or named arguments"))),
         }
+    }
+
+    fn interval_of_parts(&mut self, parts: &[(&Expr, &Expr)]) -> Result<Bound, SqlError> {
+        let mut arguments = INTERVAL_PARTS.map(|_| None);
+        for (name, count) in parts {
+            let is_named =
+                |part: &str| matches!(name, Expr::Identifier(name) if name.value.eq_ignore_ascii_case(part));
+            match INTERVAL_PARTS.into_iter().zip(&mut arguments).find(|(part, _)| is_named(part)) {
+                Some((_, argument @ None)) => *argument = Some(self.bind(count)?),
+                _ => {
+                    let message =
+                        format!("MAKE_INTERVAL takes each of these once: {}", INTERVAL_PARTS.join(", "));
+                    return Err(self.error(self.at, &message));
+                }
+            }
+        }
+        let or_zero =
+            |argument: Option<Bound>| argument.unwrap_or_else(|| Bound::constant(Value::Integer(0)));
+        self.scalar(self.at, "MAKE_INTERVAL", arguments.map(or_zero).into())
     }
 
     /// Binds the call of a scalar function by its name.
@@ -226,7 +255,13 @@ impl Binder<'_> {
         let counts_rows = name == "COUNT" && !modifiers.is_distinct;
         let every_row = || vec![Bound::constant(Value::Boolean(true))];
         let arguments = match (plain_arguments(function), argument_list(function)) {
-            (Some(exprs), _) => self.bind_all(exprs)?,
+            (Some(exprs), _) => match &exprs[..] {
+                [Expr::Tuple(row)] if name == "COUNT" && modifiers.is_distinct && self.is_standard() => {
+                    let values = self.bind_all(row)?;
+                    vec![self.call(self.at, Operation::Function(&functions::ARRAY), values)?]
+                }
+                _ => self.bind_all(exprs)?,
+            },
             (None, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) if counts_rows => every_row(),
             (None, _) => {
                 return Err(

@@ -1,5 +1,6 @@
 //! Binds operators and the special forms of standard SQL.
 
+use super::lists::{all_patterns, listed};
 use super::scope::{Binder, Bound};
 use crate::expression::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
 use crate::functions::{self, Function};
@@ -36,6 +37,24 @@ fn start(mut expr: &Expr) -> Option<usize> {
         };
     }
     None
+}
+
+fn comparison(operator: &BinaryOperator) -> Option<Comparison> {
+    Some(match operator {
+        BinaryOperator::Eq => Comparison::Equal,
+        BinaryOperator::NotEq => Comparison::NotEqual,
+        BinaryOperator::Lt => Comparison::Less,
+        BinaryOperator::LtEq => Comparison::LessOrEqual,
+        BinaryOperator::Gt => Comparison::Greater,
+        BinaryOperator::GtEq => Comparison::GreaterOrEqual,
+        _ => return None,
+    })
+}
+
+/// Whether the key after `->` is a literal such as `'$.a.b'`. A parameter is always a field name.
+fn is_json_path(key: &Expr) -> bool {
+    let Expr::Value(key) = key else { return false };
+    matches!(&key.value, sqlparser::ast::Value::SingleQuotedString(text) if functions::is_path(text))
 }
 
 impl Binder<'_> {
@@ -126,7 +145,7 @@ impl Binder<'_> {
         self.scalar(self.at, name, arguments)
     }
 
-    fn not_if(&self, is_negated: bool, bound: Bound) -> Outcome {
+    pub(super) fn not_if(&self, is_negated: bool, bound: Bound) -> Outcome {
         if is_negated { self.call(self.at, Operation::Not, vec![bound]) } else { Ok(bound) }
     }
 
@@ -161,12 +180,11 @@ impl Binder<'_> {
             Expr::UnaryOp { op, expr } => self.unary(*op, expr),
             Expr::Array(array) => self.operator(&functions::ARRAY, &array.elem),
             Expr::Cast { kind, expr, data_type, format: None } => {
-                let cast = Operation::Cast(self.target(data_type)?);
                 if matches!(kind, CastKind::Cast | CastKind::DoubleColon) {
-                    return self.apply(cast, [&**expr]);
+                    return self.cast(expr, data_type);
                 }
                 let outer = std::mem::replace(&mut self.is_conditional, true);
-                let cast = self.apply(cast, [&**expr]);
+                let cast = self.cast(expr, data_type);
                 self.is_conditional = outer;
                 self.call(self.at, Operation::OrNull, vec![cast?])
             }
@@ -202,9 +220,10 @@ impl Binder<'_> {
                 };
                 (self.operator(function, [&**expr, low, high]), *negated)
             }
-            Expr::In { expr, target: InTarget::List(list), negated, .. } => {
-                (self.operator(&functions::IN, [&**expr].into_iter().chain(list)), *negated)
-            }
+            Expr::In { expr, target: InTarget::List(list), negated, .. } => match &**expr {
+                Expr::Tuple(row) => (self.rows(row, Comparison::Equal, list), *negated),
+                value => (self.operator(&functions::IN, [value].into_iter().chain(list)), *negated),
+            },
             Expr::In { expr, target: InTarget::Unnest(array), negated, .. } => {
                 (self.operator(&functions::EQUALS_ANY, [&**expr, array]), *negated)
             }
@@ -214,18 +233,32 @@ impl Binder<'_> {
             Expr::AllOp { left, compare_op: BinaryOperator::NotEq, right } => {
                 (self.operator(&functions::EQUALS_ANY, [&**left, right]), true)
             }
-            Expr::Like { negated, any: false, expr: value, pattern, escape_char }
-            | Expr::ILike { negated, any: false, expr: value, pattern, escape_char }
-            | Expr::SimilarTo { negated, expr: value, pattern, escape_char } => {
-                let function = match expr {
-                    Expr::Like { .. } => &functions::LIKE,
-                    Expr::ILike { .. } => &functions::ILIKE,
-                    _ => &functions::SIMILAR_TO,
+            Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
+                let Some((comparison, list)) = comparison(compare_op).zip(listed(right)) else {
+                    return Ok(None);
                 };
-                (
-                    self.operator(function, [&**value, pattern].into_iter().chain(escape_char.as_deref())),
-                    *negated,
-                )
+                let combine = if matches!(expr, Expr::AnyOp { .. }) { Operation::Or } else { Operation::And };
+                (self.quantified(left, (Operation::Compare(comparison), false), list, combine), false)
+            }
+            Expr::Like { negated, any, expr: value, pattern, escape_char }
+            | Expr::ILike { negated, any, expr: value, pattern, escape_char } => {
+                let function =
+                    if matches!(expr, Expr::Like { .. }) { &functions::LIKE } else { &functions::ILIKE };
+                let test = (Operation::Function(function), *negated);
+                match (any, listed(pattern), all_patterns(pattern), escape_char.as_deref()) {
+                    (true, Some(list), _, None) => (self.quantified(value, test, list, Operation::Or), false),
+                    (false, _, Some(list), None) => {
+                        (self.quantified(value, test, list, Operation::And), false)
+                    }
+                    (false, _, None, escape) => {
+                        (self.operator(function, [&**value, pattern].into_iter().chain(escape)), *negated)
+                    }
+                    _ => return Ok(None),
+                }
+            }
+            Expr::SimilarTo { negated, expr, pattern, escape_char } => {
+                let operands = [&**expr, pattern].into_iter().chain(escape_char.as_deref());
+                (self.operator(&functions::SIMILAR_TO, operands), *negated)
             }
             Expr::RLike { negated, expr, pattern, .. } => {
                 (self.operator(&functions::REGEX_MATCH, [&**expr, pattern]), *negated)
@@ -266,6 +299,9 @@ impl Binder<'_> {
                     arguments.push(Bound::constant(Value::Integer(1)));
                 }
                 arguments.extend(self.bind_all(substring_for.as_deref())?);
+                if let [_, Bound { expression: Expression::Constant(Value::Text(_)), .. }] = &arguments[..] {
+                    return self.call(self.at, Operation::Function(&functions::SUBSTRING_MATCH), arguments);
+                }
                 self.scalar(self.at, "SUBSTRING", arguments)
             }
             Expr::Trim { trim_where: None, trim_what: None, trim_characters: None, expr } => {
@@ -293,10 +329,13 @@ impl Binder<'_> {
             Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } if matches!(**right, Expr::Subquery(_)) => {
                 self.unsupported(SUBQUERIES)
             }
-            Expr::AnyOp { .. } | Expr::AllOp { .. } | Expr::Like { .. } | Expr::ILike { .. } => {
-                self.unsupported("ANY and ALL are supported only as = ANY(array) and <> ALL(array)")
-            }
-            Expr::Tuple(_) => self.unsupported("row values such as (a, b) are not supported"),
+            Expr::AnyOp { .. } | Expr::AllOp { .. } | Expr::Like { .. } | Expr::ILike { .. } => self
+                .unsupported(
+                    "this form of ANY or ALL is not supported: list the values, as in ANY (ARRAY[a, b])",
+                ),
+            Expr::Tuple(_) => self.unsupported(
+                "row values such as (a, b) are supported only in comparisons, IN and COUNT(DISTINCT …)",
+            ),
             Expr::Collate { .. } => {
                 self.unsupported("COLLATE is not supported: strings compare by code point")
             }
@@ -359,13 +398,14 @@ impl Binder<'_> {
 
     fn binary(&mut self, left: &Expr, operator: &BinaryOperator, right: &Expr) -> Outcome {
         use BinaryOperator as Op;
+        if let Some(comparison) = comparison(operator) {
+            return match left {
+                Expr::Tuple(row) => self.rows(row, comparison, [right]),
+                _ => self.apply(Operation::Compare(comparison), [left, right]),
+            };
+        }
+        let is_path = self.is_standard() && is_json_path(right);
         let operation = match operator {
-            Op::Eq => Operation::Compare(Comparison::Equal),
-            Op::NotEq => Operation::Compare(Comparison::NotEqual),
-            Op::Lt => Operation::Compare(Comparison::Less),
-            Op::LtEq => Operation::Compare(Comparison::LessOrEqual),
-            Op::Gt => Operation::Compare(Comparison::Greater),
-            Op::GtEq => Operation::Compare(Comparison::GreaterOrEqual),
             Op::Plus => Operation::Arithmetic(Arithmetic::Add),
             Op::Minus => Operation::Arithmetic(Arithmetic::Subtract),
             Op::Multiply => Operation::Arithmetic(Arithmetic::Multiply),
@@ -373,7 +413,12 @@ impl Binder<'_> {
             Op::Modulo => Operation::Arithmetic(Arithmetic::Remainder),
             // `sqlparser` reads `^` as XOR unless the dialect is its own for PostgreSQL.
             Op::BitwiseXor => return self.lowered("POWER", [left, right]),
+            Op::ArrowAt => return self.operator(&functions::JSON_CONTAINS, [right, left]),
+            Op::Custom(symbol) if symbol == "&&" => return self.lowered("ARRAYS_OVERLAP", [left, right]),
             other => Operation::Function(match other {
+                Op::Arrow if is_path => &functions::FIELD_OR_PATH,
+                Op::LongArrow if is_path => &functions::FIELD_OR_PATH_TEXT,
+                Op::Question => &functions::HAS_KEY,
                 Op::Arrow => &functions::FIELD,
                 Op::LongArrow => &functions::FIELD_TEXT,
                 Op::HashArrow => &functions::PATH,

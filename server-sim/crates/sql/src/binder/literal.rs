@@ -132,6 +132,20 @@ impl Binder<'_> {
         self.call(at, Operation::Arithmetic(Arithmetic::Multiply), operands)
     }
 
+    pub(super) fn cast(&mut self, value: &Expr, data_type: &DataType) -> Result<Bound, SqlError> {
+        let target = self.target(data_type)?;
+        let value = match value {
+            // A FLOAT would lose digits of `2.50::DECIMAL`.
+            Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. })
+                if target.to == Type::Decimal && target.levels == 0 && !digits.contains(['e', 'E']) =>
+            {
+                Bound::text(digits.as_str())
+            }
+            _ => self.bind(value)?,
+        };
+        self.call(self.at, Operation::Cast(target), vec![value])
+    }
+
     /// Resolves the type of a cast.
     pub(super) fn target(&self, mut data_type: &DataType) -> Result<Target, SqlError> {
         let mut levels = 0;

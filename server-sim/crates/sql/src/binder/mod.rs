@@ -7,6 +7,7 @@ mod call;
 mod expression;
 mod grouping;
 mod identity;
+mod lists;
 mod literal;
 mod options;
 mod scope;

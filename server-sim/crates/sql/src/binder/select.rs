@@ -13,7 +13,7 @@ use crate::typing::Types;
 use crate::value::Value;
 use crate::window::Window;
 use hstream_query::engine::{Options, Query, SqlError};
-use sqlparser::ast::{AccessExpr, Expr};
+use sqlparser::ast::{AccessExpr, Expr, OrderByExpr};
 use std::collections::HashMap;
 
 /// What a `SELECT` is used for.
@@ -29,6 +29,8 @@ pub(crate) enum Purpose {
 
 /// A condition and its text.
 type Condition = Option<(Expression, String)>;
+/// Sort keys and their positions.
+type SortKeys = Vec<(usize, SortKey)>;
 
 impl Binder<'_> {
     pub(super) fn select(
@@ -46,12 +48,20 @@ impl Binder<'_> {
         let mut window =
             from.and_then(|from| from.window.as_ref()).map(|window| self.window(window)).transpose()?;
         let mut by = self.group_by(&select.group_by, &selected, &mut window)?;
+        if let Some(partition) = from.and_then(|from| from.window.as_ref()?.partition.as_ref()) {
+            self.check_partition(partition, &by)?;
+        }
         let (filter, window_filter) = self.filter(select.filter.as_ref(), &selected, window.as_ref())?;
         // A GROUP BY value wins over an alias of the same name.
         let is_key = |name: &str| by.iter().any(|key| key.text == name);
         self.aliases = self.aliases_of(&selected, Aliases::Visible, |name, _| !is_key(name));
         let having = select.having.as_ref().map(|(_, having)| self.clause(having)).transpose()?;
-        let mut order = self.order_by(&select, &selected, &by)?;
+        let order = self.sort_keys(&select.order_by, &select, &selected, &by)?;
+        let distinct_on = self.sort_keys(&select.distinct_on, &select, &selected, &by)?;
+        if let (Some((at, _)), true) = (select.distinct_on.first(), distinct_on.is_empty()) {
+            return Err(self.error(*at, "DISTINCT ON needs a value that is not constant"));
+        }
+        let (mut order, distinct_keys) = self.with_distinct_keys(order, distinct_on)?;
         self.aliases = Aliases::Hidden;
 
         let is_grouped = !select.group_by.is_empty() || !self.aggregates.is_empty();
@@ -121,6 +131,7 @@ impl Binder<'_> {
             grouping,
             is_distinct: select.distinct.is_some() && !is_distinct,
             order: order.into_iter().map(|(_, key)| key).collect(),
+            distinct_keys,
             offset: self.row_count("OFFSET", select.offset.as_ref())?.unwrap_or(0),
             limit: self.row_count("LIMIT", select.limit.as_ref())?,
             columns: std::mem::take(&mut self.columns),
@@ -134,6 +145,10 @@ impl Binder<'_> {
         let (at, message) = match (purpose, select.order_by.first(), &select.offset, &select.limit) {
             (Purpose::Read, ..) => return Ok(()),
             _ if select.from.is_none() => (select.tokens.start, "a continuous query needs a FROM clause"),
+            _ if !select.distinct_on.is_empty() => (
+                select.tokens.start,
+                "DISTINCT ON is not supported in a continuous query: use GROUP BY with LAST or MAX_BY",
+            ),
             (_, Some((at, _)), ..) => {
                 (*at, "ORDER BY is not supported in a continuous query: use it when you read a view")
             }
@@ -287,23 +302,43 @@ impl Binder<'_> {
         Ok(Some((both, format!("{left_text} AND {right_text}"))))
     }
 
-    /// Binds `ORDER BY`. A bare name is a result column if there is one, as in PostgreSQL.
-    fn order_by(
+    /// Makes the values of `DISTINCT ON` the leading sort keys, and returns their number.
+    fn with_distinct_keys(
+        &self,
+        mut order: SortKeys,
+        mut distinct: SortKeys,
+    ) -> Result<(SortKeys, usize), SqlError> {
+        let has = |keys: &[(usize, SortKey)], key: &SortKey| {
+            keys.iter().any(|(_, other)| other.expression == key.expression)
+        };
+        let leading = order.iter().take_while(|(_, key)| has(&distinct, key)).count();
+        distinct.retain(|(_, key)| !has(&order[..leading], key));
+        if let (Some((at, _)), false) = (order.get(leading), distinct.is_empty()) {
+            return Err(self.error(*at, "ORDER BY must begin with the values of DISTINCT ON"));
+        }
+        let count = leading + distinct.len();
+        order.extend(distinct);
+        Ok((order, count))
+    }
+
+    /// Binds `ORDER BY` or `DISTINCT ON`. A bare name is a result column if there is one, as in PostgreSQL.
+    fn sort_keys(
         &mut self,
+        written: &[(usize, OrderByExpr)],
         select: &ast::Select,
         items: &[Selected],
         by: &[GroupKey],
-    ) -> Result<Vec<(usize, SortKey)>, SqlError> {
+    ) -> Result<SortKeys, SqlError> {
         let has_all = items.iter().any(|selected| selected.item == Item::All);
         // Within an expression, a name that the select list or GROUP BY reads is a column of the source.
         let read = items.iter().filter_map(Selected::expression).chain(by.iter().map(|key| &key.expression));
         let is_column =
             |name: &str| read.clone().any(|one| contains(one, &|part| self.column_name(part) == Some(name)));
-        if !select.order_by.is_empty() {
+        if !written.is_empty() {
             self.aliases = self.aliases_of(items, Aliases::Visible, |name, _| !is_column(name));
         }
         let mut keys = Vec::new();
-        for (at, key) in &select.order_by {
+        for (at, key) in written {
             let named = |name: &str| {
                 items.iter().find(|one| matches!(&one.item, Item::Member(known, _) if known == name))
             };

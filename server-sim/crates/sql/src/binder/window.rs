@@ -5,7 +5,7 @@ use super::identity;
 use super::scope::{Binder, Bound};
 use crate::expression::Expression;
 use crate::interval::Interval;
-use crate::plan::GroupKey;
+use crate::plan::{GroupKey, WINDOW};
 use crate::syntax::ast::{self, Located};
 use crate::value::{Type, Value};
 use crate::window::{Kind, Spec};
@@ -41,6 +41,23 @@ impl Binder<'_> {
             (*first, *tokens, is_flink) = (time, tokens.start + 2..tokens.end - 1, true);
         }
         self.windowed(window.at, window.name, &arguments, is_flink)
+    }
+
+    /// Checks Flink's `PARTITION BY` of a session. Each group has its own sessions, so it must repeat `GROUP BY`.
+    pub(super) fn check_partition(&mut self, partition: &Located, by: &[GroupKey]) -> Result<(), SqlError> {
+        self.at = partition.tokens.start;
+        let values = match &partition.expr {
+            Expr::Tuple(values) => self.bind_all(values)?,
+            value => vec![self.bind(value)?],
+        };
+        let values: Vec<_> = values.iter().map(|value| &value.expression).collect();
+        let keys = by.iter().filter(|key| !WINDOW.contains(&key.text.as_str()));
+        let keys: Vec<_> = keys.map(|key| &key.expression).collect();
+        if values.iter().all(|value| keys.contains(value)) && keys.iter().all(|key| values.contains(key)) {
+            return Ok(());
+        }
+        let message = "PARTITION BY of a session is supported only with the same values as GROUP BY";
+        Err(self.error(partition.tokens.start, message))
     }
 
     /// Binds Flink's `GROUP BY TUMBLE(time, …)`. Returns `None` for any other value.

@@ -4,7 +4,7 @@ use super::function::Outcome;
 use crate::interval::{DAY, Interval};
 use crate::number::finite;
 use crate::time::{self, OUT_OF_RANGE, to_plausible_timestamp};
-use crate::value::{Type, Value};
+use crate::value::{Type, Value, json, quoted};
 use chrono::TimeDelta;
 use rust_decimal::Decimal;
 
@@ -92,6 +92,7 @@ impl Arithmetic {
         let is_instant =
             |value: &Value<'_>| matches!(value, Value::Date(_) | Value::Timestamp(_)) || value.is_number();
         match (self, left, right, right.to_float()) {
+            (Subtract, Value::Json(json), Value::Text(key), _) => Ok(without(json, key)),
             (Add | Subtract, Value::Text(_), _, _) | (Add | Subtract, _, Value::Text(_), _) => {
                 self.of_texts(left, right)
             }
@@ -164,6 +165,16 @@ impl Arithmetic {
         };
         self.of_times(&read(left, right)?, &read(right, left)?)
     }
+}
+
+/// Removes a field from an object, or a string from an array.
+fn without<'a>(json: &str, key: &str) -> Value<'a> {
+    if json.starts_with('[') {
+        let key = quoted(key);
+        return Value::array(json::elements(json).filter(|element| *element != key));
+    }
+    let fields: Vec<_> = json::fields(json).filter(|(name, _)| name != key).collect();
+    Value::object(fields.iter().map(|(name, value)| (name.as_ref(), (*value).to_owned())))
 }
 
 fn not_a_number(left: &Value<'_>, right: &Value<'_>) -> String {

@@ -49,12 +49,13 @@ impl<'r> Output<'r> {
     pub(super) fn new(request: &'r Request, max_bytes: usize) -> Self {
         let end = request.offset.saturating_add(request.limit.unwrap_or(u64::MAX));
         let directions: Vec<_> = request.order.iter().map(SortKey::direction).collect();
+        // DISTINCT ON removes rows after sorting, so any row can be within the limit.
+        let wanted = end.try_into().ok().filter(|_| request.distinct_keys == 0).unwrap_or(usize::MAX);
         Output {
             request,
             max_bytes,
             seen: KeySet::default(),
-            sorter: (!directions.is_empty())
-                .then(|| Sorter::new(directions, end.try_into().unwrap_or(usize::MAX))),
+            sorter: (!directions.is_empty()).then(|| Sorter::new(directions, wanted)),
             snapshot: Snapshot::new(request.names.clone()),
             rows: 0,
             end,
@@ -115,7 +116,8 @@ impl<'r> Output<'r> {
         drop(seen);
         if let Some(mut sorter) = sorter {
             let offset = request.offset.try_into().unwrap_or(usize::MAX);
-            sorter.sorted().skip(offset).for_each(|row| snapshot.push(row));
+            let limit = request.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX);
+            sorter.sorted(request.distinct_keys).skip(offset).take(limit).for_each(|row| snapshot.push(row));
         }
         snapshot.failures = failures;
         snapshot

@@ -22,6 +22,7 @@ pub(super) struct Request {
     pub(super) items: Vec<Expression>,
     pub(super) is_distinct: bool,
     pub(super) order: Vec<SortKey>,
+    pub(super) distinct_keys: usize,
     pub(super) offset: u64,
     pub(super) limit: Option<u64>,
 }
@@ -31,7 +32,17 @@ impl Request {
     /// The statement names an unknown column, or has a window.
     pub(super) fn new(select: Select, source: &[&str]) -> Result<Request, SqlError> {
         let Select {
-            query, columns, items, filter, mut grouping, is_distinct, mut order, offset, limit, ..
+            query,
+            columns,
+            items,
+            filter,
+            mut grouping,
+            is_distinct,
+            mut order,
+            distinct_keys,
+            offset,
+            limit,
+            ..
         } = select;
         let view = query.sources.first().map(String::as_str);
         let indexes =
@@ -96,7 +107,18 @@ impl Request {
                 .chain(order.iter().map(|key| &key.expression))
                 .for_each(|item| item.mark(&mut needed));
         }
-        Ok(Request { needed, filter, grouping, names, items, is_distinct, order, offset, limit })
+        Ok(Request {
+            needed,
+            filter,
+            grouping,
+            names,
+            items,
+            is_distinct,
+            order,
+            distinct_keys,
+            offset,
+            limit,
+        })
     }
 
     /// Returns the constant that each source column must equal for the condition to hold.

@@ -58,10 +58,14 @@ fn compare(directions: &[Direction], bytes: &[u8], left: &Entry, right: &Entry) 
             order
         };
     }
+    compare_keys(directions, bytes, left, right).then(left.offset.cmp(&right.offset))
+}
+
+fn compare_keys(directions: &[Direction], bytes: &[u8], left: &Entry, right: &Entry) -> Ordering {
     let (mut left_keys, mut right_keys) = (&bytes[left.offset..], &bytes[right.offset..]);
     let mut orders =
         directions.iter().map(|direction| direction.compare(&next(&mut left_keys), &next(&mut right_keys)));
-    orders.find(|order| order.is_ne()).unwrap_or_else(|| left.offset.cmp(&right.offset))
+    orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 fn next<'b>(keys: &mut &'b [u8]) -> Value<'b> {
@@ -109,9 +113,12 @@ impl Sorter {
         bytes.truncate(end);
     }
 
-    /// Sorts the rows, and returns the wanted ones.
-    pub(super) fn sorted(&mut self) -> impl Iterator<Item = &[u8]> {
+    /// Sorts the rows, and returns the wanted ones. Of rows that agree in `distinct_keys` leading keys, only the first counts.
+    pub(super) fn sorted(&mut self, distinct_keys: usize) -> impl Iterator<Item = &[u8]> {
         self.entries.sort_unstable_by(|left, right| compare(&self.directions, &self.bytes, left, right));
+        if let Some(leading @ [_, ..]) = self.directions.get(..distinct_keys) {
+            self.entries.dedup_by(|left, right| compare_keys(leading, &self.bytes, left, right).is_eq());
+        }
         self.entries
             .iter()
             .take(self.wanted)

@@ -80,6 +80,11 @@ fn clauses_work_as_in_standard_sql() {
         ("SELECT k FROM v OFFSET 4", "k=q"),
         ("SELECT k FROM v ORDER BY k LIMIT 0", ""),
         ("SELECT DISTINCT k FROM v", "k=p; k=q; k=r"),
+        (
+            "SELECT DISTINCT ON (k) k, b FROM v ORDER BY k DESC, b DESC LIMIT 2 OFFSET 1",
+            "k=q b=4.5; k=p b=2.5",
+        ),
+        ("SELECT DISTINCT ON (a) k FROM v", "k=q; k=p; k=p; k=q"),
         ("SELECT DISTINCT a FROM v ORDER BY a DESC NULLS LAST LIMIT 2", "a=3; a=1"),
         ("SELECT COUNT(*) AS n, SUM(a) AS s, MEDIAN(b) AS m FROM v", "n=5 s=7 m=2.5"),
         ("SELECT COUNT(*) AS n, SUM(a) AS s FROM v WHERE b > 9", "n=0 s=NULL"),

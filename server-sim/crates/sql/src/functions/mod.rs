@@ -11,6 +11,7 @@ mod navigation;
 mod number_format;
 mod numbers;
 mod operators;
+mod printf;
 #[cfg(test)]
 mod reference;
 mod regexps;
@@ -27,13 +28,15 @@ mod urls;
 pub(crate) use crate::expression::cast;
 pub(crate) use crate::expression::function::{Function, MAX_BYTES};
 pub(crate) use arguments::number;
+pub(crate) use json::{FIELD_OR_PATH, FIELD_OR_PATH_TEXT};
 pub(crate) use like::{ILIKE, LIKE, SIMILAR_TO};
+pub(crate) use navigation::is_path;
 pub(crate) use operators::{
-    ARRAY, BETWEEN, BETWEEN_SYMMETRIC, BIT_AND, BIT_NOT, BIT_OR, BIT_XOR, CONCAT_OPERATOR, EQUALS_ANY, FIELD,
-    FIELD_TEXT, IN, IS_DISTINCT_FROM, IS_FALSE, IS_TRUE, ITEM, JSON_CONTAINS, NEGATE, PATH, PATH_TEXT,
-    SHIFT_LEFT, SHIFT_RIGHT, SLICE, SLICE_EXCLUSIVE,
+    ARRAY, BETWEEN, BETWEEN_SYMMETRIC, BIT_AND, BIT_NOT, BIT_OR, CONCAT_OPERATOR, EQUALS_ANY, FIELD,
+    FIELD_TEXT, HAS_KEY, IN, IS_DISTINCT_FROM, IS_FALSE, IS_TRUE, ITEM, JSON_CONTAINS, NEGATE, PATH,
+    PATH_TEXT, SHIFT_LEFT, SHIFT_RIGHT, SLICE, SLICE_EXCLUSIVE,
 };
-pub(crate) use regexps::{REGEX_IMATCH, REGEX_MATCH};
+pub(crate) use regexps::{REGEX_IMATCH, REGEX_MATCH, SUBSTRING_MATCH};
 
 use crate::aggregates;
 use crate::expression::function::{Body, Expansion};

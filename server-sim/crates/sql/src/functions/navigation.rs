@@ -75,6 +75,11 @@ pub(super) fn parse_path(path: &Value<'_>) -> Result<Vec<Value<'static>>, String
     }
 }
 
+/// Whether a string is a valid path with at least one step, such as `$.a`.
+pub(crate) fn is_path(text: &str) -> bool {
+    text.strip_prefix('$').and_then(parse_steps).is_some_and(|steps| !steps.is_empty())
+}
+
 fn parse_steps(mut rest: &str) -> Option<Vec<Value<'static>>> {
     let mut keys = Vec::new();
     while !rest.is_empty() {

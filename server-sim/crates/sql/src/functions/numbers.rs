@@ -142,6 +142,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
         "The number of the histogram bucket for `x`: from 1 to `count`, or 0 and `count + 1` outside the bounds.",
     )
     .example("WIDTH_BUCKET(35, 0, 100, 10)", "4"),
+    Function::new("XOR", &[NUMBER; 2], INTEGER, |of| Ok(Value::Integer(whole_number(&of[0])? ^ whole_number(&of[1])?)))
+        .alias(&["BITXOR"])
+        .doc("x, y", "The bitwise exclusive OR of two integers.")
+        .example("XOR(6, 3)", "5"),
 ];
 
 /// Applies a function to the first argument.

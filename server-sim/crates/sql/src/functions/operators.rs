@@ -1,7 +1,7 @@
 //! Operators with special syntax, implemented as functions of their operands.
 
 use super::arguments::{ANY, BOOLEAN, BYTES, DOCUMENT, INTEGER, INTERVAL, JSON, NUMBER, TEXT};
-use super::arguments::{array, check_size, count, join, values, whole_number};
+use super::arguments::{array, check_size, count, join, text, values, whole_number};
 use super::navigation::{as_text, document, path, step};
 use crate::expression::cast::to_array;
 use crate::expression::function::{Function, Outcome};
@@ -98,12 +98,22 @@ pub(crate) static JSON_CONTAINS: Function = Function::new("@>", &[ANY; 2], BOOLE
     Ok(Value::Boolean(contains(&whole, &part, &mut { MAX_CONTAINMENT_BYTES })?))
 });
 
+/// `x ? 'name'`: whether an object has the field, or an array has the string.
+pub(crate) static HAS_KEY: Function = Function::new("?", &[DOCUMENT, TEXT], BOOLEAN, |of| {
+    let (whole, key) = (document(&of[0])?.to_json(), text(&of[1])?);
+    Ok(Value::Boolean(match whole.as_bytes().first() {
+        Some(b'{') => json::field(&whole, key).is_some(),
+        Some(b'[') => {
+            json::elements(&whole).any(|element| json::unquoted(element).is_some_and(|it| it == key))
+        }
+        _ => return Err(of[0].type_error("an object or an array")),
+    }))
+});
+
 pub(crate) static BIT_AND: Function =
     Function::new("&", &[NUMBER; 2], INTEGER, |of| bits(of, |a, b| Some(a & b)));
 pub(crate) static BIT_OR: Function =
     Function::new("|", &[NUMBER; 2], INTEGER, |of| bits(of, |a, b| Some(a | b)));
-pub(crate) static BIT_XOR: Function =
-    Function::new("#", &[NUMBER; 2], INTEGER, |of| bits(of, |a, b| Some(a ^ b)));
 pub(crate) static BIT_NOT: Function =
     Function::new("~x", &[NUMBER], INTEGER, |of| Ok(Value::Integer(!whole_number(&of[0])?)));
 pub(crate) static SHIFT_LEFT: Function =

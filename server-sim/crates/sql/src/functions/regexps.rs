@@ -22,6 +22,14 @@ pub(crate) static REGEX_MATCH: Function =
 pub(crate) static REGEX_IMATCH: Function =
     Function::compiling("~*", &[TEXT; 2], BOOLEAN, &[1], |of| matcher(compile(text(&of[1])?, "i")?));
 
+/// `SUBSTRING(x FROM pattern)`, which is the first group if the pattern has one.
+pub(crate) static SUBSTRING_MATCH: Function =
+    Function::compiling("REGEXP_SUBSTRING", &[TEXT; 2], TEXT, &[1], |of| {
+        let regex = pattern(of, 2)?;
+        let group = usize::from(regex.captures_len() > 1);
+        kernel(move |of| substring(&of[0], |text| Some(regex.captures(text)?.get(group)?.as_str())))
+    });
+
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::compiling("REGEXP_COUNT", &[TEXT; 2], INTEGER, &[1], |of| {
         let regex = pattern(of, 2)?;

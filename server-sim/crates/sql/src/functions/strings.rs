@@ -8,6 +8,9 @@ use crate::expression::function::{Function, Outcome};
 use crate::value::{Value, json, quoted};
 use std::collections::HashMap;
 
+/// The edit distance takes quadratic time. PostgreSQL has the same limit.
+const MAX_EDITED_CHARS: usize = 255;
+
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("ASCII", &[TEXT], INTEGER, |of| {
         integer(text(&of[0])?.chars().next().map_or(0, |first| first as usize))
@@ -15,6 +18,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .alias(&["UNICODE"])
     .doc("string", "The Unicode code point of the first character, or 0 for an empty string.")
     .example("ASCII('a')", "97"),
+    Function::new("BIT_LENGTH", &[BINARY], INTEGER, |of| integer(8 * bytes(&of[0])?.len()))
+        .doc("string", "Length in bits.")
+        .example("BIT_LENGTH('ab')", "16"),
     Function::new("CHR", &[NUMBER], TEXT, |of| {
         let character = u32::try_from(whole_number(&of[0])?).ok().and_then(char::from_u32);
         Ok(Value::text(character.ok_or_else(|| of[0].type_error("a Unicode code point"))?.to_string()))
@@ -102,6 +108,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .alias(&["LEN", "CHAR_LENGTH", "CHARACTER_LENGTH"])
     .doc("value", "The number of characters in a string, of bytes in a BYTEA, or of elements in an array.")
     .example("LENGTH('Zürich')", "6"),
+    Function::new("LEVENSHTEIN", &[TEXT; 2], INTEGER, |of| {
+        let (from, to) = (text(&of[0])?, text(&of[1])?);
+        if [from, to].iter().any(|text| text.chars().nth(MAX_EDITED_CHARS).is_some()) {
+            return Err(format!("a string has more than {MAX_EDITED_CHARS} characters"));
+        }
+        integer(strsim::levenshtein(from, to))
+    })
+    .doc("a, b", "The edit distance between two strings of up to 255 characters.")
+    .example("LEVENSHTEIN('kitten', 'sitting')", "3"),
     Function::new("LOCATE", &[TEXT, TEXT, NUMBER], INTEGER, |of| {
         position(text(&of[1])?, text(&of[0])?, of.get(2).map_or(Ok(1), count)?.saturating_sub(1))
     })
@@ -136,6 +151,14 @@ pub(super) static FUNCTIONS: &[Function] = &[
         "Replaces `count` characters from `start`, by default as many as the part has.",
     )
     .example("OVERLAY('stream' PLACING 'c' FROM 2)", r#""scream""#),
+    Function::compiling("PRINTF", &[TEXT, ANY], TEXT, &[0], super::printf::compile)
+        .optional(1)
+        .variadic()
+        .doc(
+            "template, value, …",
+            "Formats values with `%s`, `%d`, `%f` and `%x`, which take the flags `-` and `0`, a width and a precision.",
+        )
+        .example("PRINTF('%03d: %.2f', 7, 1.5)", r#""007: 1.50""#),
     Function::new("REPEAT", &[TEXT, NUMBER], TEXT, |of| {
         let (text, count) = (text(&of[0])?, count(&of[1])?);
         check_size(text.len().saturating_mul(count))?;
@@ -233,7 +256,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .alias(&["SUBSTR"])
     .doc(
         "string, start [, count]",
-        "The characters from `start`. Also written `SUBSTRING(string FROM start FOR count)`.",
+        "The characters from `start`. Also written `SUBSTRING(string FROM start FOR count)`. With a constant regular expression as `start`, its first group or its match.",
     )
     .example("SUBSTRING('stream', 2, 3)", r#""tre""#),
     Function::new("TAKE", &[NUMBER, TEXT], TEXT, |of| {
@@ -278,6 +301,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .alias(&["BTRIM"])
         .doc("string [, characters]", "Removes leading and trailing whitespace, or the given characters.")
         .example("TRIM(' a ')", r#""a""#),
+    Function::new("VERSION", &[], TEXT, |_| Ok(Value::text(concat!("HStreamDB ", env!("CARGO_PKG_VERSION")))))
+        .doc("", "The name and version of the server.")
+        .example("LEFT(VERSION(), 9)", r#""HStreamDB""#),
 ];
 
 fn magnitude(number: i64) -> usize {

@@ -1,6 +1,6 @@
 //! Functions that test the type of a value.
 
-use super::arguments::{ANY, BOOLEAN, TEXT};
+use super::arguments::{ANY, BOOLEAN, NUMBER, TEXT, number};
 use crate::expression::function::{Function, Outcome};
 use crate::value::{Type, Value};
 
@@ -24,6 +24,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("IS_INT", &[ANY], BOOLEAN, |of| Ok(Value::Boolean(of[0].as_integer().is_some())))
         .doc("value", "Whether the value is a whole number that fits in 64 bits.")
         .example("IS_INT(7.0)", "true"),
+    Function::new("IS_NAN", &[NUMBER], BOOLEAN, |of| number(&of[0]).map(|_| Value::Boolean(false)))
+        .alias(&["ISNAN"])
+        .doc("x", "FALSE for every number, because a result that would be NaN is an error.")
+        .example("IS_NAN(1.5)", "false"),
     Function::new("IS_NUM", &[ANY], BOOLEAN, |of| Ok(Value::Boolean(of[0].is_number())))
         .doc("value", "Whether the value is a number.")
         .example("IS_NUM('7')", "false"),

@@ -68,6 +68,8 @@ pub(crate) struct Select {
     pub(crate) tokens: Range<usize>,
     /// The position of `DISTINCT`.
     pub(crate) distinct: Option<usize>,
+    /// The values of `DISTINCT ON (…)`, each with its position.
+    pub(crate) distinct_on: Vec<(usize, OrderByExpr)>,
     pub(crate) items: Vec<Item>,
     pub(crate) from: Option<From>,
     pub(crate) filter: Option<Located>,
@@ -119,4 +121,6 @@ pub(crate) struct Window {
     pub(crate) name: &'static str,
     /// The arguments after the stream: an optional time, and the lengths.
     pub(crate) arguments: Vec<Located>,
+    /// Flink's `PARTITION BY` of a session: a value, or several in parentheses.
+    pub(crate) partition: Option<Located>,
 }

@@ -21,7 +21,7 @@ const CLAUSE_WORDS: [&str; 7] = ["ORDER", "LIMIT", "OFFSET", "FETCH", "WITH", "P
 pub(crate) struct Cursor<'a> {
     parser: Parser<'a>,
     hooks: &'a Hooks,
-    source: &'a Source<'a>,
+    pub(super) source: &'a Source<'a>,
     /// The tokens that were tried at the current position, for error messages.
     expected: Vec<&'static str>,
 }

@@ -78,6 +78,7 @@ impl Dialect for Hooks {
             Token::StringConcat | Token::AtArrow | Token::Ampersand | Token::Pipe => OTHER,
             Token::ShiftLeft | Token::ShiftRight | Token::Tilde | Token::TildeAsterisk => OTHER,
             Token::ExclamationMarkTilde | Token::ExclamationMarkTildeAsterisk => OTHER,
+            Token::CustomBinaryOperator(_) | Token::Question | Token::ArrowAt => OTHER,
             Token::Plus | Token::Minus => SUM,
             Token::Mul | Token::Div | Token::Mod => PRODUCT,
             Token::Caret => POWER,
@@ -189,6 +190,9 @@ impl Hooks {
             parser.advance_token();
             let root = Box::new(value);
             value = match (path, operator) {
+                (Some(_), _) if *peek(parser, 0) == Token::Minus => {
+                    return refuse(parser, "a negative index is not supported: use ELEMENT_AT(array, -1)");
+                }
                 (Some(op), _) => Expr::BinaryOp { left: root, op, right: Box::new(self.operand(parser)?) },
                 (None, Token::DoubleColon) => {
                     let data_type = parser.parse_data_type()?;
@@ -258,6 +262,11 @@ impl Hooks {
             "CASE" if self.is_standard && is_case => {
                 parser.advance_token();
                 parser.parse_case_expr()
+            }
+            "LAMBDA"
+                if bare(next).is_some_and(|_| !is_reserved(next)) && *peek(parser, 2) == Token::Colon =>
+            {
+                refuse(parser, "lambda functions are not supported")
             }
             "ARRAY" if self.is_standard && *next == Token::LBracket => {
                 parser.advance_token();

@@ -50,9 +50,12 @@ impl Cursor<'_> {
         let Some(name) = WINDOWS.into_iter().find(|name| name.eq_ignore_ascii_case(word)) else {
             self.refuse(&CLAUSES)?;
             let near = nearest(word, WINDOWS);
-            let advice =
-                if near.is_empty() { ": FROM takes a stream, a view, TUMBLE, HOP or SESSION" } else { &near };
-            return Err(self.refused(&format!("there is no window {word}{advice}")));
+            return Err(self.refused(&match near.is_empty() {
+                true => {
+                    format!("{word}(…) is not supported: FROM takes a stream, a view, TUMBLE, HOP or SESSION")
+                }
+                false => format!("there is no window {word}{near}"),
+            }));
         };
         self.skip(1);
         self.expect("(")?;
@@ -60,12 +63,13 @@ impl Cursor<'_> {
             self.take_words(&["TABLE"]);
         }
         let stream = self.resource("a stream")?;
-        if self.take_words(&["PARTITION", "BY"]) {
-            return Err(self.refused("PARTITION BY in a window is not supported: sessions follow GROUP BY"));
-        }
+        let partition = match name == "SESSION" && self.take_words(&["PARTITION", "BY"]) {
+            true => Some(self.expression()?),
+            false => None,
+        };
         self.expect(",")?;
         let arguments = self.list(Self::expression)?;
-        self.expect(")").map(|()| (stream, Window { at, name, arguments }))
+        self.expect(")").map(|()| (stream, Window { at, name, arguments, partition }))
     }
 
     /// `TUMBLING (SIZE 1 HOUR, …)`, `HOPPING (SIZE 1 HOUR, ADVANCE BY 1 MINUTE, …)` or `SESSION (1 HOUR, …)`
@@ -88,6 +92,6 @@ impl Cursor<'_> {
             }
             options.push(Setting { at, name: name.to_owned(), value: self.duration()? });
         }
-        self.expect(")").map(|()| Window { at, name, arguments })
+        self.expect(")").map(|()| Window { at, name, arguments, partition: None })
     }
 }

@@ -41,7 +41,7 @@ const SYMBOLS: [(&str, Token); 27] = [
 ];
 
 /// The symbols of the standard dialect. They are tried first. In both lists, a symbol stands before its prefixes.
-const STANDARD_SYMBOLS: [(&str, Token); 17] = [
+const STANDARD_SYMBOLS: [(&str, Token); 16] = [
     ("!~*", Token::ExclamationMarkTildeAsterisk),
     ("<=>", Token::Spaceship),
     ("!~", Token::ExclamationMarkTilde),
@@ -53,7 +53,6 @@ const STANDARD_SYMBOLS: [(&str, Token); 17] = [
     ("<<", Token::ShiftLeft),
     (">>", Token::ShiftRight),
     ("@>", Token::AtArrow),
-    ("&&", Token::Overlap),
     ("~", Token::Tilde),
     ("^", Token::Caret),
     ("&", Token::Ampersand),
@@ -81,7 +80,8 @@ pub(super) fn tokens(text: &str, is_standard: bool) -> Result<(Vec<TokenWithSpan
             let standard = is_standard.then(|| standard_token(rest, first)).flatten();
             let found = standard.unwrap_or_else(|| token(rest, first));
             let (mut token, length) = found.map_err(|message| error_at(text, start, &message))?;
-            if token == Token::Question {
+            // No string can follow a placeholder, so `a ? 'b'` is an operator.
+            if token == Token::Question && !rest[length..].trim_start().starts_with('\'') {
                 question_marks += 1;
                 token = Token::Placeholder(format!("${question_marks}"));
             }
@@ -120,10 +120,18 @@ fn standard_token(rest: &str, first: char) -> Option<Found> {
     Some(match (first, second) {
         ('`', _) => quoted(rest, first).map(|(name, length)| (Token::make_word(&name, Some(first)), length)),
         ('0'..='9', _) | ('.', Some('0'..='9')) => Ok(number(rest, true)),
+        ('$', Some('$')) => match rest[2..].split_once("$$") {
+            Some((text, _)) => Ok((Token::SingleQuotedString(text.to_owned()), text.len() + 4)),
+            None => Err("this $$ is not closed".to_owned()),
+        },
         ('$', Some(second)) if is_of_word(second) => {
             let length = word_length(rest, first);
             Ok((Token::Placeholder(rest[..length].to_owned()), length))
         }
+        // `sqlparser` reads its own token for this operator only in its own dialects.
+        ('&', Some('&')) => Ok((Token::CustomBinaryOperator("&&".to_owned()), 2)),
+        // `a<@time` is a comparison.
+        ('<', Some('@')) if !rest[2..].starts_with(is_of_word) => Ok((Token::ArrowAt, 2)),
         ('e' | 'E', Some('\'')) => escaped(rest),
         ('x' | 'X', Some('\'')) => {
             quoted(&rest[1..], '\'').map(|(digits, length)| (Token::HexStringLiteral(digits), length + 1))

@@ -5,6 +5,7 @@ use super::cursor::Cursor;
 use super::keywords::{begins_operand, is_any_word, is_word};
 use super::unsupported::{CLAUSES, STATEMENTS};
 use hstream_query::engine::SqlError;
+use sqlparser::ast::{Expr, OrderByExpr};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
@@ -18,6 +19,9 @@ impl Cursor<'_> {
         self.refuse(&STATEMENTS)?;
         self.expect("SELECT")?;
         let mut select = Box::new(Select { distinct: self.quantifier()?, ..Select::default() });
+        if select.distinct.is_some() && *self.peek(1) == Token::LParen && self.take_words(&["ON"]) {
+            (select.distinct, select.distinct_on) = (None, self.parenthesised(Self::sort_key)?);
+        }
         select.items = self.list(Self::item)?;
         if select.items.len() > MAX_ITEMS {
             return Err(self.refused_at(start, &format!("a query has at most {MAX_ITEMS} columns")));
@@ -43,8 +47,7 @@ impl Cursor<'_> {
         }
         if self.take_standard("ORDER") {
             self.expect("BY")?;
-            select.order_by =
-                self.list(|cursor| Ok((cursor.at(), cursor.standard(Parser::parse_order_by_expr)?)))?;
+            select.order_by = self.list(Self::sort_key)?;
         }
         // ksqlDB writes LIMIT after EMIT CHANGES.
         self.limit(&mut select)?;
@@ -55,6 +58,10 @@ impl Cursor<'_> {
         self.refuse(&CLAUSES)?;
         select.tokens = start..self.at();
         Ok(select)
+    }
+
+    fn sort_key(&mut self) -> Result<(usize, OrderByExpr), SqlError> {
+        Ok((self.at(), self.standard(Parser::parse_order_by_expr)?))
     }
 
     /// Whether the next token can follow a select list without `FROM`.
@@ -76,9 +83,6 @@ impl Cursor<'_> {
             || !self.take_words(&["DISTINCT"])
         {
             return Ok(None);
-        }
-        if is_word(self.peek(0), "ON") && *self.peek(1) == Token::LParen {
-            return Err(self.refused_at(at, "DISTINCT ON is not supported: use GROUP BY with LAST or MAX_BY"));
         }
         Ok(Some(at))
     }
@@ -115,7 +119,16 @@ impl Cursor<'_> {
             }
             cursor.expression()
         };
-        self.list(key)
+        let keys = self.list(key)?;
+        // `GROUP BY (a, b)` is `GROUP BY a, b`.
+        let values = |key: Located| match key.expr {
+            Expr::Tuple(values) if self.is_standard() => {
+                let values = values.into_iter().zip(self.source.arguments(key.tokens.start - 1));
+                values.map(|(expr, tokens)| Located { expr, tokens }).collect()
+            }
+            _ => vec![key],
+        };
+        Ok(keys.into_iter().flat_map(values).collect())
     }
 
     /// Parses `LIMIT`, `OFFSET` and `FETCH FIRST`, in any order.

@@ -5,6 +5,7 @@ pub(crate) const SUBQUERIES: &str =
 pub(super) const JOINS: &str = "joins are not supported: a query can read only one stream";
 const SET_OPERATIONS: &str = "INTERSECT and EXCEPT are not supported";
 const ARRAY_ROWS: &str = "UNNEST and LATERAL are not supported: select array elements by index";
+const NULL_TESTS: &str = "ISNULL and NOTNULL are not supported: use IS NULL or IS NOT NULL";
 const IMMUTABLE: &str = "UPDATE, DELETE and MERGE are not supported: a stream is append-only";
 const TRANSACTIONS: &str = "transactions are not supported: each statement takes effect by itself";
 const RIGHTS: &str = "GRANT and REVOKE are not supported: rights belong to tokens";
@@ -39,7 +40,7 @@ pub(super) const OBJECTS: [(&str, &str); 6] = [
 ];
 
 /// A word in a `SELECT`, and the reason for refusing it.
-pub(super) const CLAUSES: [(&str, &str); 22] = [
+pub(super) const CLAUSES: [(&str, &str); 24] = [
     ("JOIN", JOINS),
     ("INNER", JOINS),
     ("LEFT", JOINS),
@@ -54,6 +55,8 @@ pub(super) const CLAUSES: [(&str, &str); 22] = [
     ("EXCLUDE", "* EXCLUDE is not supported: list the columns"),
     ("UNNEST", ARRAY_ROWS),
     ("LATERAL", ARRAY_ROWS),
+    ("ISNULL", NULL_TESTS),
+    ("NOTNULL", NULL_TESTS),
     ("QUALIFY", "QUALIFY is not supported"),
     ("WINDOW", "named windows are not supported; WINDOW TUMBLING (…) belongs directly after FROM"),
     ("TABLESAMPLE", "TABLESAMPLE is not supported: use WHERE RANDOM() < …"),

@@ -64,6 +64,7 @@ fn aggregates_give_what_standard_sql_does() {
         ("ARRAY_AGG(x) FILTER (WHERE t > 1)", "[1, null, 3]", "[null,3]"),
         ("ARRAY_AGG(DISTINCT x)", "[2, null, 1, 2, null]", "[1,2,null]"),
         ("ARRAY_AGG(t ORDER BY x DESC)", "[1, 2, 1, null]", "[4,2,1,3]"),
+        ("JSON_OBJECT_AGG(t, x) FILTER (WHERE t > 1)", r#"[1, null, "a"]"#, r#"{"2":null,"3":"a"}"#),
         ("STRING_AGG(x, ', ')", r#"["", "a", null, 7]"#, ", a, 7"),
         ("STRING_AGG(DISTINCT x, '' ORDER BY x DESC)", r#"["a", "b", "a"]"#, "ba"),
         ("LISTAGG(x, '|') WITHIN GROUP (ORDER BY t DESC)", r#"["a", "b"]"#, "b|a"),

@@ -88,6 +88,7 @@ fn a_stored_query_keeps_the_readings_of_its_dialect() {
         ("SELECT n > 0 IS NULL AS x FROM s WHERE n = 1", "x=NULL", "x=FALSE"),
         ("SELECT e[0:1] AS x FROM s WHERE n = 1", "x=[10]", "x=[10,20]"),
         ("SELECT m * 2 AS d FROM s WHERE d > 4", "", "d=6"),
+        ("SELECT o->>'$.p.q' AS x FROM s WHERE n = 1", "x=NULL", "x=7"),
     ] {
         assert_eq!(in_dialect(Dialect::FIRST, text).unwrap(), first, "{text}");
         assert_eq!(standard(text), corrected, "{text}");
@@ -126,6 +127,10 @@ fn standard_syntax_works_and_needs_the_standard_dialect() {
             "x=2 y=1 z=NULL",
         ),
         ("SELECT (n / 3)::DECIMAL(10, 2) AS x FROM s", "x=0.33; x=0.67"),
+        (
+            "SELECT 2.50::DECIMAL AS x, CAST(-1234567890.1234567891 AS DECIMAL) AS y, .5::DECIMAL + 7.::DECIMAL AS z FROM s LIMIT 1",
+            "x=2.50 y=-1234567890.1234567891 z=7.5",
+        ),
         ("SELECT ROUND(n / 3, 1) AS x FROM s", "x=0.3; x=0.7"),
         ("SELECT n FROM s WHERE k NOT ILIKE 'B%' AND z IS DISTINCT FROM 1 AND (m > 1) IS NOT TRUE", "n=2"),
         ("SELECT n FROM s WHERE 20 = ANY(e)", "n=1"),
@@ -143,6 +148,33 @@ fn standard_syntax_works_and_needs_the_standard_dialect() {
             "COUNT(*)FILTER(WHERE m>1)=1 x=2",
         ),
         ("SELECT DISTINCT k FROM s", "k=a"),
+        ("SELECT k, n + 1 AS x FROM s WHERE [10] <@ e GROUP BY (k, n + 1)", "k=a x=2"),
+        ("SELECT JSONB_SET(e, [-1], n) AS x FROM s", "x=[10,20,1]; x=[2]"),
+        ("SELECT JSONB_SET(o, '{p,q}', n) AS x FROM s", r#"x={"p":{"q":1}}; x={}"#),
+        (
+            "SELECT (k, n, m) >= ('a', 2, 1) AS x, (n, z) <> (1, 1) AS y FROM s",
+            "x=FALSE y=NULL; x=TRUE y=TRUE",
+        ),
+        ("SELECT n FROM s WHERE (n, m) NOT IN ((1, 3), (2, 2))", "n=2"),
+        ("SELECT COUNT(DISTINCT (k, n)) AS c FROM s", "c=2"),
+        ("SELECT n FROM s WHERE m > ALL (ARRAY[n, 2]) AND k ILIKE ANY (ARRAY['b', 'A%'])", "n=1"),
+        (
+            "SELECT k NOT LIKE ALL (ARRAY['b', 'a']) AS x, n < ANY (ARRAY[]) AS y FROM s LIMIT 1",
+            "x=FALSE y=FALSE",
+        ),
+        (
+            "SELECT o ? 'p' AS x, e && [20] AS y, o - $$p$$ AS z FROM s",
+            "x=TRUE y=TRUE z={}; x=FALSE y=FALSE z={}",
+        ),
+        (
+            "SELECT SUBSTRING(at FROM ':(..):') AS x, MAKE_INTERVAL(mins => n) AS y FROM s",
+            "x=00 y=PT1M; x=01 y=PT2M",
+        ),
+        ("SELECT LEFT(ENCODE(SHA256(k), 'hex'), 8) AS x FROM s LIMIT 1", "x=ca978112"),
+        (
+            "SELECT PRINTF('%-2s|%04d|%x|%5.1f%%', k, -n, 255, 2.25::DECIMAL) AS x FROM s LIMIT 1",
+            "x=a |-001|ff|  2.3%",
+        ),
         ("SELECT n FROM s LIMIT 1", "n=1"),
         ("SELECT COUNT(*) AS c FROM TUMBLE(s, at, '1 minute')", &minutes),
         (

@@ -41,9 +41,10 @@ static VALUES: LazyLock<Vec<Value<'static>>> = LazyLock::new(|| {
 fn functions() -> impl Iterator<Item = &'static Function> {
     #[rustfmt::skip]
     let operators = [
-        &ARRAY, &BETWEEN, &BETWEEN_SYMMETRIC, &BIT_AND, &BIT_NOT, &BIT_OR, &BIT_XOR, &CONCAT_OPERATOR, &EQUALS_ANY, &FIELD,
+        &ARRAY, &BETWEEN, &BETWEEN_SYMMETRIC, &BIT_AND, &BIT_NOT, &BIT_OR, &CONCAT_OPERATOR, &EQUALS_ANY, &FIELD,
         &FIELD_TEXT, &IN, &IS_DISTINCT_FROM, &IS_FALSE, &IS_TRUE, &ITEM, &JSON_CONTAINS, &NEGATE, &PATH, &PATH_TEXT, &SHIFT_LEFT,
-        &SHIFT_RIGHT, &SLICE, &SLICE_EXCLUSIVE, &LIKE, &ILIKE, &SIMILAR_TO, &REGEX_MATCH, &REGEX_IMATCH,
+        &SHIFT_RIGHT, &SLICE, &SLICE_EXCLUSIVE, &LIKE, &ILIKE, &SIMILAR_TO, &REGEX_MATCH, &REGEX_IMATCH, &HAS_KEY, &SUBSTRING_MATCH,
+        &FIELD_OR_PATH, &FIELD_OR_PATH_TEXT,
     ];
     let named = SECTIONS.iter().flat_map(|(_, functions)| *functions);
     named.chain(operators).filter(|function| !matches!(function.body, Body::Expands(_)))
