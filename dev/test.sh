@@ -115,6 +115,7 @@ sampled_language_suites() {
     install_python
     suite examples examples/test.sh
     suite published tests/compat/python/test.sh
+    suite sql-duckdb tests/sql/test.sh
     suite conformance target/debug/conformance --languages "$all_languages"
     # Bindings cannot see the store, so the wire and the core are enough.
     suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages raw,rust
@@ -155,6 +156,7 @@ part_server() {
 part_sql() {
     build
     suite sql dev/rust-tests.sh sql -E "$sql_tests"
+    suite sql-duckdb tests/sql/test.sh
 }
 
 part_jetstream() {

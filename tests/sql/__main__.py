@@ -1,0 +1,85 @@
+"""Compares the server's SQL with DuckDB. Arguments select the tests whose names contain one of them."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Callable, Iterator
+
+import duckdb
+import everyday
+from generated import Round
+from reference import Reference
+from server import Server, started
+
+SUITE = "sql-duckdb"
+WORKERS = 2
+BINARY = Path(os.environ.get("HSTREAM_SERVER_BINARY", Path(__file__).parents[2] / "target/debug/hstream-server"))
+
+
+def seeds() -> range:
+    if "HSTREAM_TEST_SEED" in os.environ:
+        seed = int(os.environ["HSTREAM_TEST_SEED"])
+        return range(seed, seed + 1)
+    if os.environ.get("HSTREAM_TEST_FULL", "") not in ("", "0"):
+        return range(2000)
+    return range(150 if os.environ.get("HSTREAM_TEST_ALL") else 8)
+
+
+@dataclass
+class Outcome:
+    group: str
+    seconds: float
+    has_passed: bool
+
+
+def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None]]]:
+    """Yields the group and the name of each test, and a function that returns its problem."""
+    for case in everyday.cases():
+        yield case.file, case.name, partial(everyday.check, case)
+    yield "share", "the documented share", lambda *_: everyday.check_documented_share()
+    for seed in seeds():
+        for query in (Round.projection, Round.filter, Round.grouping, Round.view_read):
+            name = f"generated {query.__name__} (HSTREAM_TEST_SEED={seed})"
+            yield "generated", name, partial(Round.run, query, seed)
+
+
+def run_worker(selection: list[str], worker: int) -> list[Outcome]:
+    """Runs this worker's part of the selected tests on a server of its own."""
+    selected = [test for test in tests() if not selection or any(part in test[1] for part in selection)]
+    outcomes, reference = [], Reference()
+    with started(BINARY) as server:
+        everyday.load_tables(server, reference)
+        for group, name, test in selected[worker::WORKERS]:
+            began = time.monotonic()
+            try:
+                problem = test(server, reference)
+            except duckdb.Error as error:
+                problem = f"DuckDB cannot run it: {error}"
+            outcomes.append(Outcome(group, time.monotonic() - began, problem is None))
+            if problem is not None:
+                print(f"FAILED {name}\n    {problem}", flush=True)
+    return outcomes
+
+
+def main(selection: list[str]) -> int:
+    with ThreadPoolExecutor(WORKERS) as pool:
+        outcomes = [outcome for part in pool.map(partial(run_worker, selection), range(WORKERS)) for outcome in part]
+    if "HSTREAM_TEST_TIMES" in os.environ:
+        with open(os.environ["HSTREAM_TEST_TIMES"], "a") as times:
+            for group in {outcome.group for outcome in outcomes}:
+                seconds = sum(outcome.seconds for outcome in outcomes if outcome.group == group)
+                times.write(f"{seconds:.3f}\t{SUITE}\t{group}\n")
+    passed = sum(outcome.has_passed for outcome in outcomes)
+    print(everyday.share())
+    print(f"{SUITE}: {passed} passed, {len(outcomes) - passed} failed")
+    return int(passed < len(outcomes) or passed == 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
