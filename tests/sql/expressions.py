@@ -118,7 +118,7 @@ FORMS: dict[str, list[tuple[int, str]]] = {
         (ATOM, "substr({text}, {positive})"),
         (ATOM, "substring({text} FROM {small} FOR {small})"),
         (ATOM, "replace({text}, {text}, {part})"),
-        (ATOM, "translate({text}, 'aü日', 'Xß')"),
+        (ATOM, "translate({text}, 'aü日', 'XÖ')"),
         (ATOM, "repeat({text}, {small})"),
         (ATOM, "lpad({text}, {small}, {part})"),
         (ATOM, "rpad({text}, {small}, {part})"),
@@ -164,7 +164,7 @@ FORMS: dict[str, list[tuple[int, str]]] = {
         (ATOM, "date_trunc('{unit}', {timestamp})"),
         (ATOM, "time_bucket(INTERVAL '15 minutes', {timestamp})"),
         (ATOM, "CAST({date} AS TIMESTAMP)"),
-        (ATOM, "(CAST({timestamp} AS TIMESTAMPTZ) AT TIME ZONE {zone})"),
+        (ATOM, "(u::timestamptz AT TIME ZONE {zone})"),
     ],
 }
 EVERY_TYPE = [

@@ -164,9 +164,11 @@ impl Queries {
         let why = report.trouble().unwrap_or_else(|| {
             let is_running =
                 report.state(definition.intent, definition.terminated) == TaskStatusPb::TaskRunning;
-            match is_running && !report.positions.is_empty() {
-                true => format!("it has {} earlier rows left to read", self.lag(definition, &report).records),
-                false => "it is restoring its state from its journal".to_owned(),
+            match (is_running && !report.positions.is_empty()).then(|| self.lag(definition, &report).records)
+            {
+                Some(0) => "its node is busy with other steps and reads".to_owned(),
+                Some(rows) => format!("it has {rows} earlier rows left to read"),
+                None => "it is restoring its state from its journal".to_owned(),
             }
         });
         ServerError::new(Class::ServerNotAvailable, format!("view {view} is not ready: {why}; try again"))

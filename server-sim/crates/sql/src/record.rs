@@ -2,7 +2,6 @@
 
 use crate::struct_codec::{self, Field};
 use crate::value::{Value, quoted};
-use bytes::Bytes;
 use chrono::DateTime;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use hstream_query::engine::{Output, Rows};
@@ -342,8 +341,9 @@ pub(crate) fn of_object(json: &str) -> Result<Output, serde_json::Error> {
 }
 
 /// The encoded Struct payload of a record with the JSON flag.
-pub(crate) fn payload(record: &Bytes) -> Bytes {
-    take_apart(record).map_or_else(Bytes::new, |(_, payload)| record.slice_ref(payload))
+#[cfg(test)]
+pub(crate) fn payload(record: &bytes::Bytes) -> bytes::Bytes {
+    take_apart(record).map(|(_, payload)| record.slice_ref(payload)).unwrap_or_default()
 }
 
 /// Builds a record with the RAW flag.

@@ -7,7 +7,9 @@ pub(crate) struct Entry {
     pub(crate) names: &'static [&'static str],
     pub(crate) signature: &'static str,
     pub(crate) description: &'static str,
+    #[cfg_attr(not(test), expect(dead_code, reason = "tests run the examples and generate the reference"))]
     pub(crate) example: &'static str,
+    #[cfg_attr(not(test), expect(dead_code, reason = "tests run the examples and generate the reference"))]
     pub(crate) result: &'static str,
 }
 

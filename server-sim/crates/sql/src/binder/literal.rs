@@ -134,14 +134,18 @@ impl Binder<'_> {
 
     pub(super) fn cast(&mut self, value: &Expr, data_type: &DataType) -> Result<Bound, SqlError> {
         let target = self.target(data_type)?;
-        let value = match value {
-            // A FLOAT would lose digits of `2.50::DECIMAL`.
+        // A FLOAT would lose digits of `2.50::DECIMAL`.
+        let exact = match value {
             Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. })
-                if target.to == Type::Decimal && target.levels == 0 && !digits.contains(['e', 'E']) =>
+                if target.to == Type::Decimal =>
             {
-                Bound::text(digits.as_str())
+                rust_decimal::Decimal::from_str_exact(digits).ok()
             }
-            _ => self.bind(value)?,
+            _ => None,
+        };
+        let value = match exact {
+            Some(number) => Bound::constant(Value::of_decimal(number)),
+            None => self.bind(value)?,
         };
         self.call(self.at, Operation::Cast(target), vec![value])
     }

@@ -37,8 +37,7 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
         }
         match bind(&Context::new(Dialect::STANDARD).with_parameters(context.parameters.as_str())) {
             Ok(_) => {
-                let text =
-                    format!("this statement needs SQL dialect {} ({})", Dialect::STANDARD.0, error.text);
+                let text = format!("the syntax here needs SQL dialect {}", Dialect::STANDARD.0);
                 SqlError { class: SqlError::DIALECT, text, ..error }
             }
             Err(error) => error,

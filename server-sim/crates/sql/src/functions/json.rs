@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 
 /// `x -> '$.a.b'`
 pub(crate) static FIELD_OR_PATH: Function =
-    Function::compiling("->$", &[ANY, TEXT], ANY, &[1], |of| field_or_path(of, |found| Ok(found)));
+    Function::compiling("->$", &[ANY, TEXT.or(NUMBER)], ANY, &[1], |of| field_or_path(of, |found| Ok(found)));
 
 /// `x ->> '$.a.b'`
 pub(crate) static FIELD_OR_PATH_TEXT: Function =
-    Function::compiling("->>$", &[ANY, TEXT], TEXT, &[1], |of| field_or_path(of, as_text));
+    Function::compiling("->>$", &[ANY, TEXT.or(NUMBER)], TEXT, &[1], |of| field_or_path(of, as_text));
 
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("IS_JSON", &[TEXT], BOOLEAN, |of| {

@@ -100,12 +100,10 @@ pub(crate) static JSON_CONTAINS: Function = Function::new("@>", &[ANY; 2], BOOLE
 
 /// `x ? 'name'`: whether an object has the field, or an array has the string.
 pub(crate) static HAS_KEY: Function = Function::new("?", &[DOCUMENT, TEXT], BOOLEAN, |of| {
-    let (whole, key) = (document(&of[0])?.to_json(), text(&of[1])?);
-    Ok(Value::Boolean(match whole.as_bytes().first() {
-        Some(b'{') => json::field(&whole, key).is_some(),
-        Some(b'[') => {
-            json::elements(&whole).any(|element| json::unquoted(element).is_some_and(|it| it == key))
-        }
+    let key = text(&of[1])?;
+    Ok(Value::Boolean(match document(&of[0])? {
+        Value::Json(whole) if whole.starts_with('{') => json::field(&whole, key).is_some(),
+        Value::Json(whole) => json::elements(&whole).filter_map(json::unquoted).any(|element| element == key),
         _ => return Err(of[0].type_error("an object or an array")),
     }))
 });

@@ -67,6 +67,11 @@ pub(super) fn begins_operand(token: &Token) -> bool {
     }
 }
 
+/// Whether a symbol starts the operand of `DISTINCT`, although it could continue an expression about a column of that name.
+pub(super) fn is_prefix(token: &Token) -> bool {
+    matches!(token, Token::Minus | Token::LBracket)
+}
+
 pub(super) fn units(is_standard: bool) -> &'static [&'static str] {
     if is_standard { &UNITS } else { &UNITS[..7] }
 }
@@ -90,7 +95,11 @@ pub(super) fn mark_names(tokens: &mut [TokenWithSpan], is_standard: bool) {
             _ if !is_standard && !is_any_word(token, &FIRST_KEYWORDS) => false,
             Keyword::ANY | Keyword::SOME | Keyword::UNNEST => *next == Token::LParen,
             Keyword::ALL => *next == Token::LParen || is_modifier,
-            Keyword::DISTINCT => is_modifier || is_word(next, "FROM"),
+            Keyword::DISTINCT => {
+                is_modifier
+                    || is_word(next, "FROM")
+                    || (is_standard && *previous == Token::LParen && is_prefix(next))
+            }
             Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING => is_modifier || is_word(next, "FROM"),
             Keyword::WITH => is_modifier || is_any_word(next, &["TIME", "LOCAL"]),
             Keyword::VALUES | Keyword::TABLE => is_modifier,

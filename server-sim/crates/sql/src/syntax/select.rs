@@ -2,7 +2,7 @@
 
 use super::ast::{Emit, Item, Located, Select, Setting};
 use super::cursor::Cursor;
-use super::keywords::{begins_operand, is_any_word, is_word};
+use super::keywords::{begins_operand, is_any_word, is_prefix, is_word};
 use super::unsupported::{CLAUSES, STATEMENTS};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{Expr, OrderByExpr};
@@ -78,7 +78,8 @@ impl Cursor<'_> {
         if is_word(self.peek(0), "TOP") && matches!(self.peek(1), Token::Number(..)) {
             return Err(self.refused("TOP is not supported: end the statement with LIMIT"));
         }
-        if !(is_star || begins_operand(self.peek(1)))
+        let has_prefix = is_word(self.peek(0), "DISTINCT") && is_prefix(self.peek(1));
+        if !(is_star || has_prefix || begins_operand(self.peek(1)))
             || self.take_words(&["ALL"])
             || !self.take_words(&["DISTINCT"])
         {

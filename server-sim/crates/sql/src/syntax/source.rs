@@ -78,7 +78,7 @@ impl<'a> Source<'a> {
     /// The tokens of each argument of the call whose name is the token `name`.
     pub(crate) fn arguments(&self, name: usize) -> Vec<Range<usize>> {
         let (mut arguments, mut start, mut open) = (Vec::new(), name + 2, 0_usize);
-        for token in start..self.after_parentheses(name) {
+        for token in name + 2..self.after_parentheses(name) {
             match self.token(token) {
                 "," | ")" if open == 0 => {
                     arguments.push(start..token);

@@ -51,7 +51,8 @@ fn approximate_percentiles_have_the_stated_error() {
     const ROWS: usize = 20_000;
     let fractions: Vec<f64> = (0..=200).map(|step| f64::from(step) / 200.0).collect();
     let logarithmic = |decades: f64| move |share: f64| 10f64.powf(decades * share);
-    let cases: [(&str, &dyn Fn(f64) -> f64, f64); 5] = [
+    type Distribution<'a> = &'a dyn Fn(f64) -> f64;
+    let cases: [(&str, Distribution<'_>, f64); 5] = [
         ("4 decades", &logarithmic(4.0), 0.008),
         ("9 decades", &logarithmic(9.0), 0.016),
         ("both signs", &|share| (share * 20_000.0).round() - 7000.0, 0.016),

@@ -88,6 +88,8 @@ fn a_stored_query_keeps_the_readings_of_its_dialect() {
         ("SELECT n > 0 IS NULL AS x FROM s WHERE n = 1", "x=NULL", "x=FALSE"),
         ("SELECT e[0:1] AS x FROM s WHERE n = 1", "x=[10]", "x=[10,20]"),
         ("SELECT m * 2 AS d FROM s WHERE d > 4", "", "d=6"),
+        ("SELECT SUM(DISTINCT -n) AS x, COUNT(DISTINCT [n]) AS y FROM s", "x=NULL y=0", "x=-3 y=2"),
+        ("SELECT DISTINCT -1 AS x FROM s", "x=NULL; x=NULL", "x=-1"),
         ("SELECT o->>'$.p.q' AS x FROM s WHERE n = 1", "x=NULL", "x=7"),
     ] {
         assert_eq!(in_dialect(Dialect::FIRST, text).unwrap(), first, "{text}");

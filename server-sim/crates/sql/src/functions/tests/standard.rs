@@ -128,7 +128,7 @@ fn decimals_are_exact() {
         ("12.5::DECIMAL(10, 2)", "DECIMAL 12.50"),
         ("'2.345'::DECIMAL(3, 2)", "DECIMAL 2.35"),
         ("(-0.001)::DECIMAL(3, 2)", "DECIMAL 0.00"),
-        ("9.995::DECIMAL(3, 2)", "error: 9.995 (FLOAT) is not small enough for a DECIMAL(3, 2)"),
+        ("9.995::DECIMAL(3, 2)", "error: 9.995 (DECIMAL) is not small enough for a DECIMAL(3, 2)"),
         ("1e-40::DECIMAL(5, 2)", "DECIMAL 0.00"),
         ("1::DECIMAL / 0", "error: division by zero"),
         ("'18446744073709551615'::DECIMAL % 10", "DECIMAL 5"),
