@@ -25,7 +25,7 @@ def runs(pid):
     try:
         with open("/proc/%d/stat" % pid, encoding="utf-8") as stat:
             return stat.read().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
+    except (FileNotFoundError, ProcessLookupError):
         return False
 
 

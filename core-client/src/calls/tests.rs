@@ -12,6 +12,8 @@ const WITHOUT_ROW: &[&str] = &[
     "call_within",
     "read_shard_reader",
     "query",
+    "query_with",
+    "select",
     "admin_command_at",
     "list_streams_with_prefix",
     "list_subscriptions_with_prefix",
