@@ -84,7 +84,7 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         ),
         (
             {"store": {"type": "external", "external": {"url": "nats://nats/orders"}}},
-            ["what follows the hosts is store.name"],
+            ["Set the store's name in store.name"],
         ),
         ({"store": {"external": {"url": "nats://nats"}}}, ["no effect while store.type is nats"]),
         ({"backup": {"schedule": "daily"}}, ["/backup/schedule", "does not match"]),
