@@ -176,8 +176,9 @@ impl Splitter {
     /// A quote or a comment is not closed. It may hide statements that were meant to run.
     pub fn finish(mut self) -> Result<Option<Statement>, String> {
         let sign = match self.open {
-            Some((Kind::Text | Kind::EscapedText, line)) => Some(('\'', line)),
-            Some((Kind::Quoted(quote), line)) => Some((quote, line)),
+            Some((Kind::Text | Kind::EscapedText, line)) => Some(("'".to_owned(), line)),
+            Some((Kind::DollarText, line)) => Some(("$$".to_owned(), line)),
+            Some((Kind::Quoted(quote), line)) => Some((quote.to_string(), line)),
             Some((Kind::BlockComment, line)) => {
                 return Err(
                     self.error_message(&format!("the comment that begins in line {line} is not closed"))
@@ -250,6 +251,14 @@ mod tests {
         assert_eq!(found.iter().map(|found| found.text.as_str()).collect::<Vec<_>>(), [first, "SELECT 1"]);
         assert_eq!(split("SELECT `a;").unwrap_err(), "a.sql: a ` in line 1 is not closed");
         assert_eq!(split(r"SELECT e'\';").unwrap_err(), "a.sql: a ' in line 1 is not closed");
+    }
+
+    #[test]
+    fn dollar_quotes_hide_semicolons_quotes_and_comments() {
+        let first = "SELECT $$it's; -- a\n/* $1;$$, $$$$, $1";
+        let found = split(&format!("{first}; SELECT 1")).unwrap();
+        assert_eq!(found.iter().map(|found| found.text.as_str()).collect::<Vec<_>>(), [first, "SELECT 1"]);
+        assert_eq!(split("SELECT $$a;").unwrap_err(), "a.sql: a $$ in line 1 is not closed");
     }
 
     #[test]

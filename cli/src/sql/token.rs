@@ -12,6 +12,8 @@ pub(super) enum Kind {
     Text,
     /// `E'a text'`, with backslash escapes.
     EscapedText,
+    /// A string between `$$` and `$$`.
+    DollarText,
     /// A name between these quotes, which are double quotes or backquotes.
     Quoted(char),
     /// A keyword, a name or a number.
@@ -36,6 +38,7 @@ impl Kind {
         match text.chars().next() {
             _ if text.starts_with("--") || text.starts_with("//") => (Kind::LineComment, 2),
             _ if text.starts_with("/*") => (Kind::BlockComment, 2),
+            _ if text.starts_with("$$") => (Kind::DollarText, 2),
             Some('\'') => (Kind::Text, 1),
             Some(_) if text.starts_with("E'") || text.starts_with("e'") => (Kind::EscapedText, 2),
             Some(quote @ ('"' | '`')) => (Kind::Quoted(quote), 1),
@@ -55,6 +58,7 @@ impl Kind {
             Kind::BlockComment => text.find("*/").map(|end| end + 2),
             Kind::Text => closing(text, '\''),
             Kind::EscapedText => escaped_closing(text),
+            Kind::DollarText => text.find("$$").map(|end| end + 2),
             Kind::Quoted(quote) => closing(text, quote),
             Kind::Symbol => Some(0),
         }

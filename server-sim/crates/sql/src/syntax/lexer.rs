@@ -72,7 +72,7 @@ pub(super) fn tokens(text: &str, is_standard: bool) -> Result<(Vec<TokenWithSpan
         if first.is_whitespace() || (is_standard && first == '\u{feff}') {
             start += first.len_utf8();
         } else if rest.starts_with("//") || rest.starts_with("--") {
-            start += rest.find('\n').unwrap_or(rest.len());
+            start += rest.find(|c| c == '\n' || (is_standard && c == '\r')).unwrap_or(rest.len());
         } else if let Some(comment) = rest.strip_prefix("/*") {
             start +=
                 comment.find("*/").ok_or_else(|| error_at(text, start, "this comment is not closed"))? + 4;
@@ -110,7 +110,16 @@ fn token(rest: &str, first: char) -> Found {
         '‘' | '’' | '“' | '”' => {
             Err(format!("unexpected character {first}: write ' for a string and \" for a name"))
         }
-        _ => symbol(rest, SYMBOLS).ok_or_else(|| format!("unexpected character {first}")),
+        _ => symbol(rest, SYMBOLS).ok_or_else(|| format!("unexpected character {}", described(first))),
+    }
+}
+
+/// Describes a character for an error message. It may be invisible, or look like an ASCII symbol.
+fn described(c: char) -> String {
+    match c {
+        _ if c.is_ascii_graphic() => c.to_string(),
+        '–' | '—' | '−' => format!("{c}: write - for a minus sign and -- for a comment"),
+        _ => format!("U+{:04X}", u32::from(c)),
     }
 }
 
@@ -240,6 +249,21 @@ mod tests {
         ];
         let found: Vec<Token> = tokens(text, true).unwrap().0.into_iter().map(|token| token.token).collect();
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_comment_in_the_standard_dialect() {
+        let text = "a -- b\rWHERE c // d\r\ne";
+        assert_eq!(shown(text, true), "a WHERE c e");
+        assert_eq!(shown(text, false), "a e");
+    }
+
+    #[test]
+    fn errors_identify_pasted_characters() {
+        let refused = |text: &str| tokens(text, true).unwrap_err().text;
+        assert_eq!(refused("a\u{200b}"), "unexpected character U+200B");
+        assert_eq!(refused("\u{1b}[0m"), "unexpected character U+001B");
+        assert_eq!(refused("2 – 1"), "unexpected character –: write - for a minus sign and -- for a comment");
     }
 
     #[test]
