@@ -61,9 +61,7 @@ impl Finder {
             }
             SqlValue::Integer(number) if !is_safe(*number) => ("bigint", number.to_string().into()),
             SqlValue::Decimal(digits) if self.native => ("string", digits.as_str().into()),
-            SqlValue::Decimal(digits) if digits.parse().is_ok_and(|number| !is_safe(number)) => {
-                ("bigint", digits.as_str().into())
-            }
+            SqlValue::Decimal(digits) if is_bigint(digits) => ("bigint", digits.as_str().into()),
             _ if !self.native => return,
             SqlValue::Float(number) if !number.is_finite() => ("number", value.to_plain()),
             SqlValue::Bytes(_) => ("bytes", value.to_plain()),
@@ -81,6 +79,11 @@ impl Finder {
         self.visit(value);
         self.path.pop();
     }
+}
+
+/// Whether a plain row has this decimal as a 64-bit integer that a JavaScript number cannot hold.
+fn is_bigint(digits: &str) -> bool {
+    digits.parse().map_or_else(|_| digits.parse::<u64>().is_ok(), |number| !is_safe(number))
 }
 
 fn is_safe(number: i64) -> bool {

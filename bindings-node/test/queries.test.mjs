@@ -42,6 +42,7 @@ test('values come back native or plain', async () => {
     ["it's", "it's"],
     [7n, 7, 7],
     [-(2n ** 63n), -(2n ** 63n)],
+    [2n ** 64n - 1n, 2n ** 64n - 1n, String(2n ** 64n - 1n)],
     [2n ** 80n, String(2n ** 80n), String(2n ** 80n)],
     [time, time.toISOString()],
     [Buffer.from([0, 255]), 'AP8='],

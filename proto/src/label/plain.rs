@@ -63,6 +63,8 @@ fn json_value(node: Node<'_>) -> Result<Json, Malformed> {
 #[derive(Clone, Copy)]
 pub(super) enum Scalar<'a> {
     Integer(i64),
+    /// An integer above `i64::MAX`.
+    Unsigned(u64),
     /// A finite number.
     Float(f64),
     Text(&'a str),
@@ -92,6 +94,9 @@ impl<'a> Scalar<'a> {
         if let Ok(number) = text.parse() {
             return Scalar::Integer(number);
         }
+        if let Ok(number) = text.parse() {
+            return Scalar::Unsigned(number);
+        }
         let digits = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
         match text.parse::<f64>() {
             Ok(number) if number.is_finite() && number.to_string() == digits => Scalar::Float(number),
@@ -102,6 +107,7 @@ impl<'a> Scalar<'a> {
     pub(super) fn to_json(self) -> Json {
         match self {
             Scalar::Integer(number) => number.into(),
+            Scalar::Unsigned(number) => number.into(),
             Scalar::Float(number) => number.into(),
             Scalar::Text(text) => text.into(),
         }
@@ -112,6 +118,7 @@ impl Serialize for Scalar<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match *self {
             Scalar::Integer(number) => serializer.serialize_i64(number),
+            Scalar::Unsigned(number) => serializer.serialize_u64(number),
             Scalar::Float(number) => serializer.serialize_f64(number),
             Scalar::Text(text) => serializer.serialize_str(text),
         }
