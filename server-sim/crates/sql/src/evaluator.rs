@@ -66,15 +66,32 @@ pub(crate) struct Evaluator {
 pub(crate) struct Evaluated<'a> {
     /// Their indexes in the chunk.
     pub(crate) rows: Vec<usize>,
-    /// Values in row-major order.
-    results: Vec<Value<'a>>,
-    expressions: usize,
+    /// The values of the columns of each row.
+    columns: Vec<&'a [Value<'a>]>,
+    sources: Vec<Source<'a>>,
+    /// The values of the expressions that are neither columns nor constants, in row-major order.
+    computed: Vec<Value<'a>>,
+    computed_per_row: usize,
+}
+
+/// The location of an expression's values. Columns and constants are not copied.
+#[derive(Debug)]
+enum Source<'a> {
+    Column(usize),
+    Constant(&'a Value<'a>),
+    Computed(usize),
 }
 
 impl Evaluated<'_> {
     /// The value of an expression for the row at an index of [`Evaluated::rows`].
+    #[inline]
     pub(crate) fn result(&self, expression: usize, index: usize) -> Value<'_> {
-        self.results[index * self.expressions + expression].borrowed()
+        let value = match self.sources[expression] {
+            Source::Column(column) => self.columns[index].get(column).unwrap_or(&Value::Null),
+            Source::Constant(value) => value,
+            Source::Computed(number) => &self.computed[index * self.computed_per_row + number],
+        };
+        value.borrowed()
     }
 
     /// Calls `each` with the values of an expression for a range of rows, which it numbers from 0.
@@ -137,14 +154,20 @@ impl Evaluator {
         };
         let mut rows = Vec::with_capacity(chunk.rows);
         rows.extend((0..chunk.rows).filter(&mut holds));
-        let (mut results, mut bytes) = (Vec::with_capacity(rows.len() * self.results.len()), 0);
-        for &row in &rows {
-            let values = chunk.row(row);
-            for expression in &self.results {
-                if let Some(value) = expression.stored(values) {
-                    results.push(value.borrowed());
-                    continue;
-                }
+        let mut calls = Vec::new();
+        let sources = self.results.iter().map(|expression| match expression {
+            Expression::Column(column) => Source::Column(*column),
+            Expression::Constant(value) => Source::Constant(value),
+            Expression::Call { .. } => {
+                calls.push(expression);
+                Source::Computed(calls.len() - 1)
+            }
+        });
+        let sources = sources.collect();
+        let columns: Vec<&[Value<'_>]> = rows.iter().map(|row| chunk.row(*row)).collect();
+        let (mut computed, mut bytes) = (Vec::with_capacity(rows.len() * calls.len()), 0);
+        for (&row, values) in rows.iter().zip(&columns) {
+            for expression in &calls {
                 let value = expression.evaluate(values).unwrap_or_else(|why| {
                     failed(Failure { row, is_filter: false, why });
                     Value::Null
@@ -153,9 +176,9 @@ impl Evaluator {
                 if bytes > MAX_RESULT_BYTES {
                     return Err(format!("the values of {} rows take too much memory", rows.len()));
                 }
-                results.push(value);
+                computed.push(value);
             }
         }
-        Ok(Evaluated { rows, results, expressions: self.results.len() })
+        Ok(Evaluated { rows, columns, sources, computed, computed_per_row: calls.len() })
     }
 }

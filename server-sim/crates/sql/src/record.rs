@@ -151,7 +151,9 @@ impl<'a> Records<'a> {
         for member in struct_codec::entries(self.fields(row)) {
             let (name, value) = member.ok_or(DAMAGED)?;
             match columns.member(name) {
-                Some((name, place)) => values[*place] = read_member(name, value)?,
+                Some((name, index)) => {
+                    struct_codec::read_into(value, &mut values[*index]).ok_or_else(|| damaged(name))?
+                }
                 None if name.is_ascii() || std::str::from_utf8(name).is_ok() => {}
                 None => return Err(DAMAGED.into()),
             }
@@ -246,7 +248,11 @@ fn hash(hasher: &DefaultHashBuilder, name: &[u8]) -> u64 {
 /// Decodes the value of a field.
 #[inline(always)]
 pub(crate) fn read_member<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
-    struct_codec::read(value).ok_or_else(|| format!("{name} is damaged"))
+    struct_codec::read(value).ok_or_else(|| damaged(name))
+}
+
+fn damaged(field: &str) -> String {
+    format!("{field} is damaged")
 }
 
 /// Returns a record's header, and its fields if it is an object. Converts the wanted fields of a JSON text payload.

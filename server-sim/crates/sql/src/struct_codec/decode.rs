@@ -1,25 +1,36 @@
 //! Decodes the values of a Struct.
 
 use super::wire::{Field, field, member, members};
+use crate::number::whole;
 use crate::value::{Value, json};
 use hstreamdb_proto::structure::MAX_DEPTH;
 
 /// Reads a `google.protobuf.Value`.
 #[inline(always)]
 pub(crate) fn read(value: &[u8]) -> Option<Value<'_>> {
-    // Fast path: a number.
+    let mut read = Value::Null;
+    read_into(value, &mut read).map(|()| read)
+}
+
+/// Like [`read`], but writes the value in place. Moving it through an `Option` takes a sixth of a simple query's time.
+#[inline(always)]
+pub(crate) fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()> {
     if let [0x11, number @ ..] = value
-        && let Ok(number) = number.try_into()
+        && let Ok(number) = number.try_into().map(f64::from_le_bytes)
     {
-        return Some(Value::of_number(f64::from_le_bytes(number)));
-    }
-    // Fast path: a short string.
-    if let [0x1a, length @ ..=0x7f, text @ ..] = value
+        match whole(number) {
+            Some(integer) => *slot = Value::Integer(integer),
+            None if number.is_finite() => *slot = Value::Float(number),
+            None => *slot = Value::Null,
+        }
+    } else if let [0x1a, length @ ..=0x7f, text @ ..] = value
         && text.len() == usize::from(*length)
     {
-        return std::str::from_utf8(text).ok().map(Value::text);
+        *slot = Value::text(std::str::from_utf8(text).ok()?);
+    } else {
+        *slot = read_within(value, 0)?;
     }
-    read_within(value, 0)
+    Some(())
 }
 
 pub(super) fn read_within(mut value: &[u8], depth: usize) -> Option<Value<'_>> {

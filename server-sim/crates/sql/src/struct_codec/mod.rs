@@ -6,6 +6,6 @@ mod encode;
 mod tests;
 mod wire;
 
-pub(crate) use decode::read;
+pub(crate) use decode::{read, read_into};
 pub(crate) use encode::{write_member, write_object_of_text, write_wanted};
 pub(crate) use wire::{Field, entries, field, member, members, nested, sized, text, varint, write_varint};
