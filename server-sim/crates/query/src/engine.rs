@@ -80,6 +80,28 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         Err(SqlError { class: "Codegen", at: None, text: "a SELECT needs a FROM clause".to_owned() })
     }
 
+    /// Plans a `SELECT` that reads the current contents of its sources, and then ends.
+    ///
+    /// The query fails once it needs more than `max_bytes` of memory.
+    ///
+    /// # Errors
+    /// As [`Engine::begin`].
+    fn plan_finite(
+        &self,
+        _select: &Query,
+        _context: &Context,
+        _max_bytes: usize,
+    ) -> Result<Box<dyn FiniteQuery>, SqlError> {
+        let text = "this engine cannot read stored records: end the statement with EMIT CHANGES".to_owned();
+        Err(SqlError { class: "Codegen", at: None, text })
+    }
+
+    /// Returns whether [`Operator::snapshot`] of the only source can answer this `SELECT`, given that the source is a view.
+    /// Otherwise it needs [`Engine::plan_finite`].
+    fn is_view_read(&self, select: &Query, _context: &Context) -> bool {
+        select.sources.len() == 1
+    }
+
     /// Lists the functions, for `SHOW FUNCTIONS`.
     fn functions(&self) -> Vec<FunctionInfo> {
         Vec::new()
@@ -98,7 +120,7 @@ impl Dialect {
 }
 
 /// The settings that give a statement its meaning.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Context {
     /// The dialect of the statement.
@@ -106,12 +128,46 @@ pub struct Context {
     /// The parameter values as JSON: an array for `$1` and `?`, or an object for `$name` and `:name`. Values may have type
     /// labels such as `$timestamp`. Empty if there are none.
     pub parameters: String,
+    /// The meaning of each name in [`Query::sources`]. If this is empty, each is a stream with the same index. Parsing ignores it.
+    pub sources: Vec<Source>,
+    /// Counts the replacements that discarded the query's state. It is part of the [state keys](crate::state_prefix).
+    pub generation: u16,
+}
+
+/// A stream or a view that a query reads.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Source {
+    /// A stream.
+    Stream {
+        /// The value of [`Rows::source`] for its records. A query and its views use the same value for the same stream.
+        index: usize,
+        /// For each shard, the LSN and the batch index of the first record to process. The operator skips earlier records.
+        start: Vec<(ShardId, Lsn, u32)>,
+    },
+    /// A view that a continuous query maintains its own copy of.
+    ///
+    /// The copy begins with the view's state entries. Their keys get the [prefix](crate::state_prefix) whose slot is the index
+    /// of this source.
+    View {
+        /// The query of the view.
+        query: Query,
+        /// Its context. The streams start at the positions that belong to the copied state.
+        context: Context,
+    },
+    /// The rows of a view, which a [`FiniteQuery`] receives as records.
+    ViewRows {
+        /// The value of [`Rows::source`] for these records.
+        index: usize,
+        /// The columns of the view.
+        columns: Vec<String>,
+    },
 }
 
 impl Context {
     /// Creates a context without parameters.
     pub fn new(dialect: Dialect) -> Context {
-        Context { dialect, parameters: String::new() }
+        Context { dialect, parameters: String::new(), sources: Vec::new(), generation: 0 }
     }
 
     /// Sets [`Context::parameters`].
@@ -170,6 +226,59 @@ pub trait RowSet: Send + fmt::Debug {
 
     /// Returns the memory that the snapshot uses, in bytes.
     fn held_bytes(&self) -> usize;
+}
+
+/// A `SELECT` over the current contents of streams and views. The caller pushes records and takes rows.
+pub trait FiniteQuery: Send {
+    /// Returns the column names in order. With `*`, the list grows as rows with new fields are returned.
+    fn columns(&self) -> &[String];
+
+    /// Returns the records of a source that can affect the result. The caller may skip all others.
+    fn range(&self, source: usize) -> ScanRange;
+
+    /// Returns the sources that the caller should read together, in order of append time, if the query needs that to bound its
+    /// memory. The caller first reads all other sources, one after the other: views, then streams in ascending order of size.
+    fn ordered_sources(&self) -> Vec<usize>;
+
+    /// Processes records. Call it only after [`FiniteQuery::next_page`] has returned no rows.
+    ///
+    /// All records of the ordered sources that were appended before `watermark_ms` have been pushed, counting these.
+    ///
+    /// # Errors
+    /// The query cannot continue, for example at its memory limit.
+    fn push(&mut self, rows: &[Rows<'_>], watermark_ms: u64) -> Result<(), SqlError>;
+
+    /// Notes that all records of a source have been pushed.
+    fn end_source(&mut self, source: usize);
+
+    /// Takes the next rows, up to about `max_bytes`. Each is an encoded `google.protobuf.Struct`.
+    ///
+    /// A call does a bounded amount of work, so the page may be empty. `None` means that the query needs more input, or is finished.
+    ///
+    /// # Errors
+    /// As [`FiniteQuery::push`].
+    fn next_page(&mut self, max_bytes: usize) -> Result<Option<Vec<Bytes>>, SqlError>;
+
+    /// Returns whether all rows have been taken. With `LIMIT`, this can happen before the sources end.
+    fn is_finished(&self) -> bool;
+
+    /// Returns the rows that were dropped or had a failed expression, as the reason, their number and the last message.
+    fn failures(&self) -> Vec<(&'static str, u64, String)>;
+
+    /// Returns the memory in use, in bytes.
+    fn held_bytes(&self) -> usize;
+}
+
+/// The part of a stream that a [`FiniteQuery`] needs. The default is the whole stream.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScanRange {
+    /// The earliest append time, in milliseconds since the Unix epoch.
+    pub from_ms: Option<u64>,
+    /// The latest append time, inclusive.
+    pub to_ms: Option<u64>,
+    /// The partition keys, if only some can match.
+    pub keys: Option<Vec<String>>,
 }
 
 /// The snapshot of an operator that implements only [`Operator::select`].
@@ -283,6 +392,25 @@ pub trait Operator: Send {
     /// The runtime then splits its input, also within a stored batch.
     fn max_step_rows(&self) -> usize {
         usize::MAX
+    }
+
+    /// Returns whether the operator has work left from earlier rows, or from its restored state. The runtime then calls
+    /// [`Operator::step`] without rows, and journals each outcome, until this is `false`.
+    fn is_busy(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the operator needs the batches of all its shards in order of append time.
+    ///
+    /// A shard without unread records delays no other. All stored batches of the same millisecond belong to one step, unless
+    /// that exceeds the size of a step. Among those, the sources that [`Operator::leading_sources`] names come first.
+    fn needs_time_order(&self) -> bool {
+        false
+    }
+
+    /// Returns the values of [`Rows::source`] that fill the lookup tables of joins.
+    fn leading_sources(&self) -> Vec<usize> {
+        Vec::new()
     }
 
     /// Returns whether the query has reached its `LIMIT` and will emit no more results.

@@ -55,7 +55,7 @@ pub use quiesce::{QuiesceGate, QuiesceGuard};
 pub use results::Shards;
 pub use run::{DeadLetters, Run, RunStart};
 pub use serve::{serve, serve_snapshots};
-pub use state_table::{PARTS, part_of};
+pub use state_table::{PARTS, part_of, split_state_prefix, state_prefix};
 pub use status::{DroppedRows, QueryStats, Status};
 pub use stopped_view::StoppedView;
 pub use transient::TransientQuery;

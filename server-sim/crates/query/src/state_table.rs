@@ -9,8 +9,28 @@ use std::collections::BTreeMap;
 /// Number of parts into which the state is divided for compaction.
 pub const PARTS: u32 = 64;
 
-/// Returns the part that an operator's state key belongs to.
-pub fn part_of(key: &[u8]) -> u32 {
+/// The first bytes of every [`state_prefix`]. No other state key starts with them.
+const PREFIX_MARK: [u8; 2] = [0xfe, 0xff];
+
+/// Returns the prefix of the state keys of one operator within a query that has several.
+pub fn state_prefix(generation: u16, slot: u8) -> [u8; 5] {
+    let [high, low] = generation.to_be_bytes();
+    [PREFIX_MARK[0], PREFIX_MARK[1], high, low, slot]
+}
+
+/// Splits a key into the generation and slot of its [`state_prefix`], and the rest. Returns `None` if it has no prefix.
+pub fn split_state_prefix(key: &[u8]) -> Option<(u16, u8, &[u8])> {
+    match key.strip_prefix(&PREFIX_MARK)? {
+        [high, low, slot, rest @ ..] => Some((u16::from_be_bytes([*high, *low]), *slot, rest)),
+        _ => None,
+    }
+}
+
+/// Returns the part that an operator's state key belongs to. A [`state_prefix`] does not change it.
+pub fn part_of(mut key: &[u8]) -> u32 {
+    while let Some((_, _, rest)) = split_state_prefix(key) {
+        key = rest;
+    }
     // FNV-1a. The hash must never change, because stored journals depend on the part of each key.
     let hash = key.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)

@@ -11,14 +11,25 @@
 
 mod aggregates;
 mod binder;
+mod changes;
 mod evaluator;
+mod event_time;
+mod flow;
 mod explain;
 mod expression;
 mod finite;
 mod functions;
 mod group_by;
+mod grouped;
 mod interval;
+mod join;
+mod materialize;
+mod over;
+mod sort;
+mod unnest;
 mod limit;
+mod node;
+mod node_plans;
 mod number;
 mod plan;
 mod projection;
@@ -36,6 +47,7 @@ mod testing;
 mod time;
 mod typing;
 mod value;
+mod watermark;
 mod window;
 
 use binder::Purpose;

@@ -13,6 +13,8 @@ use std::ops::Range;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Column {
     Member(String),
+    /// A field that one operator of a query adds for the next, and that `*` leaves out. See [`hidden_field`].
+    Hidden(String),
     /// `@key`: the partition key, as a string.
     Key,
     /// `@id`: the record id, as a string.
@@ -26,13 +28,30 @@ pub(crate) enum Column {
 impl Column {
     pub(crate) fn name(&self) -> &str {
         match self {
-            Column::Member(name) => name,
+            Column::Member(name) | Column::Hidden(name) => name,
             Column::Key => "@key",
             Column::Id => "@id",
             Column::Time => "@time",
             Column::Attributes => "@attributes",
         }
     }
+
+    /// The name of the field that holds the column. Metadata has none.
+    pub(crate) fn field(&self) -> Option<String> {
+        match self {
+            Column::Member(name) => Some(name.clone()),
+            Column::Hidden(name) => Some(hidden_field(name)),
+            Column::Key | Column::Id | Column::Time | Column::Attributes => None,
+        }
+    }
+}
+
+/// The first character of the name of a hidden field.
+pub(crate) const HIDDEN: char = '\0';
+
+/// The name of the field that holds a [`Column::Hidden`].
+pub(crate) fn hidden_field(name: &str) -> String {
+    format!("{HIDDEN}{name}")
 }
 
 /// Shard, batch and index of a record.
@@ -106,11 +125,7 @@ impl<'a> Records<'a> {
 
     /// The partition key of a row.
     pub(crate) fn key(&self, row: usize) -> &'a str {
-        header_fields(self.rows[row].header)
-            .filter(|(number, _)| *number == 3)
-            .last()
-            .and_then(|(_, key)| std::str::from_utf8(key).ok())
-            .unwrap_or_default()
+        header_key(self.rows[row].header)
     }
 
     /// Iterates over a row's field names and encoded values. Yields `None` for corrupt data.
@@ -118,8 +133,8 @@ impl<'a> Records<'a> {
         struct_codec::members(self.fields(row))
     }
 
-    /// A row as a Struct.
-    fn fields(&self, row: usize) -> &[u8] {
+    /// A row as a Struct. Two Structs with different field names merge by concatenation.
+    pub(crate) fn fields(&self, row: usize) -> &[u8] {
         match &self.rows[row].members {
             Members::Stored(members) => members,
             Members::Converted(range) => &self.converted[range.clone()],
@@ -186,7 +201,7 @@ impl<'a> Records<'a> {
                     attributes.iter().map(|(name, text)| (*name, quoted(&String::from_utf8_lossy(text)))),
                 )
             }
-            Column::Member(_) => Value::Null,
+            Column::Member(_) | Column::Hidden(_) => Value::Null,
         }
     }
 }
@@ -207,13 +222,13 @@ impl Columns {
     pub(crate) fn new(columns: &[Column], wanted: &[bool]) -> Columns {
         let (mut members, mut others, hasher) = (HashTable::new(), Vec::new(), DefaultHashBuilder::default());
         for (place, column) in columns.iter().enumerate().filter(|(place, _)| wanted[*place]) {
-            match column {
-                Column::Member(name) => {
+            match column.field() {
+                Some(name) => {
                     let hash = |(name, _): &(String, usize)| hash(&hasher, name.as_bytes());
-                    let member = (name.clone(), place);
+                    let member = (name, place);
                     members.insert_unique(hash(&member), member, hash);
                 }
-                other => others.push((other.clone(), place)),
+                None => others.push((column.clone(), place)),
             }
         }
         let few = (members.len() <= MAX_LINEAR_SEARCH_NAMES).then(|| members.iter().cloned().collect());
@@ -269,6 +284,17 @@ fn members_of<'a>(
     let start = converted.len();
     struct_codec::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
     Ok((header, Members::Converted(start..converted.len())))
+}
+
+/// The key and the fields of a record that [`write`] has written.
+pub(crate) fn key_and_fields(record: &[u8]) -> (&str, &[u8]) {
+    let (header, fields) = take_apart(record).unwrap_or_default();
+    (header_key(header), fields)
+}
+
+fn header_key(header: &[u8]) -> &str {
+    let key = header_fields(header).filter(|(number, _)| *number == 3).last();
+    key.and_then(|(_, key)| std::str::from_utf8(key).ok()).unwrap_or_default()
 }
 
 /// Header and payload of a record.

@@ -246,7 +246,7 @@ impl<'a> Binder<'a> {
 
     pub(super) fn numbered(&mut self, column: Column) -> Bound {
         let types = match column {
-            Column::Member(_) => Types::ANY,
+            Column::Member(_) | Column::Hidden(_) => Types::ANY,
             Column::Key | Column::Id => Types::of(Type::Text),
             Column::Time => Types::of(Type::Timestamp),
             Column::Attributes => Types::of(Type::Json),

@@ -6,7 +6,7 @@
 use super::eviction::Evicted;
 use super::options::{GRACE_MS, accepts_any_order};
 use super::table::Table;
-use super::watermark::{Level, Watermark};
+use crate::watermark::{Level, Watermark};
 use super::window::Windows;
 use crate::plan::Grouping;
 use crate::state_codec::{signed, sized, write_signed};

@@ -1,6 +1,6 @@
 //! Retains a view's closed windows in their encoded form, which uses the least memory.
 
-use super::changes::Changes;
+use crate::changes::Changes;
 use crate::state_codec::{sized, write_sized};
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
 //! Reads the rows of a step and adds them to their groups.
 
-use super::event_time::time_of;
+use crate::event_time::time_of;
 use super::rows::Rows;
 use super::state_schema::StateSchema;
 use super::table::Table;
-use super::watermark::Watermark;
+use crate::watermark::Watermark;
 use super::window::{Late, Windows};
 use crate::plan::{Grouping, Select};
 use crate::record::Records;

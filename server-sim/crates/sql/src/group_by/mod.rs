@@ -1,9 +1,7 @@
 //! The operator for grouped queries.
 
-mod changes;
 mod clock;
 mod closed_windows;
-mod event_time;
 mod eviction;
 mod identity;
 mod input;
@@ -13,7 +11,6 @@ mod rows;
 mod state_schema;
 mod table;
 mod view;
-mod watermark;
 mod window;
 
 pub(crate) use identity::keeps_groups;
@@ -25,7 +22,7 @@ use crate::results::{Results, refused};
 use crate::struct_codec::varint;
 use crate::window::Span;
 use bytes::Bytes;
-use changes::Changes;
+use crate::changes::Changes;
 use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;

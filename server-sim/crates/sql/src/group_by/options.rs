@@ -1,6 +1,6 @@
 //! The defaults of a grouping's time options, and their description for `EXPLAIN`.
 
-use super::watermark::IDLE_TIMEOUT_MS;
+use crate::watermark::IDLE_TIMEOUT_MS;
 use crate::plan::Grouping;
 use crate::window::duration;
 

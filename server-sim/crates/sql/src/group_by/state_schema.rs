@@ -13,7 +13,7 @@
 //! Format 1 identifies the grouping and the aggregates by their text, and format 2 by their identity. [`Dialect::FIRST`] writes
 //! format 1. Release bcdba41e ignores unknown state numbers and the end of the time entry, but fails on unknown keys.
 
-use super::changes::Changes;
+use crate::changes::Changes;
 use super::identity::{GroupingIdentity, IdentityOf};
 use crate::plan::Grouping;
 use crate::state_codec::{signed, sized, text, write_sized};

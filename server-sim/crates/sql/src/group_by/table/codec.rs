@@ -1,7 +1,7 @@
 //! Encodes and decodes groups and the pages of their aggregates. `state_schema` documents the format.
 
 use super::{Status, Table, set};
-use crate::group_by::changes::Changes;
+use crate::changes::Changes;
 use crate::group_by::state_schema::{CHANGED_AT, CLOSED_AT, SPAN, StateSchema, states, write_state};
 use crate::state_codec::{self, signed, write_signed};
 use crate::window::{Shape, Span};

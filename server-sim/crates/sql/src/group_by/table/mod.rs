@@ -3,7 +3,7 @@
 mod codec;
 mod sessions;
 
-use super::changes::Changes;
+use crate::changes::Changes;
 use super::rows::Row;
 use crate::aggregates::{Column, Function};
 use crate::evaluator::Evaluated;

@@ -14,7 +14,7 @@ const SPREADSHEET_DAYS: RangeInclusive<i64> = 32_874..=58_440;
 ///
 /// # Errors
 /// The value is not a valid time, or is a number that is evidently not in milliseconds.
-pub(super) fn time_of(value: &Value<'_>) -> Result<i64, String> {
+pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, String> {
     let time = match value {
         Value::Null => return Err("it is NULL".into()),
         Value::Timestamp(time) => time.timestamp_millis(),

@@ -7,7 +7,7 @@ use hstream_query::engine::ShardProgress;
 use std::collections::BTreeMap;
 
 /// Default idle timeout.
-pub(super) const IDLE_TIMEOUT_MS: i64 = 60_000;
+pub(crate) const IDLE_TIMEOUT_MS: i64 = 60_000;
 /// A row is live if its event time is at most this far behind its append time, or at most the grace period.
 const MAX_LIVE_LAG_MS: i64 = 5 * 60_000;
 /// A row that is further ahead of its append time has no effect on its shard.
@@ -67,16 +67,16 @@ impl Shard {
 
 /// The value of the watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Level {
-    pub(super) time: i64,
+pub(crate) struct Level {
+    pub(crate) time: i64,
     /// Whether all shards have exceeded an explicit idle timeout. Then only the windows that have rows close, so that a later
     /// import can continue after them.
-    pub(super) is_flush: bool,
+    pub(crate) is_flush: bool,
 }
 
 /// The minimum of the event times of all shards that are not idle.
 #[derive(Debug)]
-pub(super) struct Watermark {
+pub(crate) struct Watermark {
     timeout: i64,
     /// Whether the statement sets the timeout. The wall clock then also closes the windows of old rows.
     is_explicit: bool,
@@ -97,7 +97,7 @@ pub(super) struct Watermark {
 }
 
 impl Watermark {
-    pub(super) fn new(grace: i64, idle_timeout: Option<i64>) -> Watermark {
+    pub(crate) fn new(grace: i64, idle_timeout: Option<i64>) -> Watermark {
         Watermark {
             timeout: idle_timeout.unwrap_or(IDLE_TIMEOUT_MS),
             is_explicit: idle_timeout.is_some(),
@@ -113,7 +113,7 @@ impl Watermark {
     }
 
     /// Sets the source shards.
-    pub(super) fn observe(&mut self, shards: &[ShardProgress]) {
+    pub(crate) fn observe(&mut self, shards: &[ShardProgress]) {
         for ShardProgress { shard, has_backlog } in shards {
             self.shard(*shard).has_backlog = *has_backlog;
         }
@@ -127,7 +127,7 @@ impl Watermark {
     }
 
     /// Records the append time and the event time of a row.
-    pub(super) fn note(&mut self, id: u64, appended: i64, time: i64) {
+    pub(crate) fn note(&mut self, id: u64, appended: i64, time: i64) {
         if time.saturating_sub(appended) > MAX_AHEAD_MS {
             self.fallback = Some(self.fallback.map_or((time, 0), |(from, lag)| (from.min(time), lag)));
             return;
@@ -163,18 +163,18 @@ impl Watermark {
     }
 
     /// Whether a shard has had a row at or after this append time.
-    pub(super) fn has_row_since(&self, id: u64, appended: i64) -> bool {
+    pub(crate) fn has_row_since(&self, id: u64, appended: i64) -> bool {
         self.shards.get(&id).is_some_and(|shard| shard.last.appended >= appended)
     }
 
     /// Records a row that `WHERE` dropped. It can hold the watermark back, but cannot advance it.
-    pub(super) fn note_filtered(&mut self, id: u64, appended: i64, time: i64) {
+    pub(crate) fn note_filtered(&mut self, id: u64, appended: i64, time: i64) {
         let activity = self.activity;
         self.shard(id).filtered = Some(Arrival { time, appended, activity });
     }
 
     /// Starts the idle timeouts, unless a row has started them.
-    pub(super) fn start(&mut self, now: i64) {
+    pub(crate) fn start(&mut self, now: i64) {
         if self.resumed == NEVER {
             self.resumed = now;
         }
@@ -187,7 +187,7 @@ impl Watermark {
     }
 
     /// Returns the watermark, given that all rows appended up to `now` have been read. It does not decrease as `now` grows.
-    pub(super) fn at(&self, now: i64) -> Option<Level> {
+    pub(crate) fn at(&self, now: i64) -> Option<Level> {
         let has_timed_out = |since: i64| now.saturating_sub(since) >= self.timeout;
         let knows_backlogs = !self.shards.contains_key(&UNKNOWN_SHARD);
         let live = self.shards.values().filter(|shard| shard.is_settled && shard.live_lag.is_some());
@@ -234,7 +234,7 @@ impl Watermark {
     }
 
     /// Returns the earliest time from `now` on at which the watermark reaches `time` without further rows.
-    pub(super) fn reaches(&self, time: i64, now: i64) -> Option<i64> {
+    pub(crate) fn reaches(&self, time: i64, now: i64) -> Option<i64> {
         let has_reached = |now: i64| self.at(now).is_some_and(|level| level.time >= time);
         let (mut low, mut high) = (now.min(MAX_TIME_MS), MAX_TIME_MS);
         if !has_reached(high) {
@@ -251,18 +251,18 @@ impl Watermark {
 /// Encoding and decoding.
 impl Watermark {
     /// The lag of event time behind append time, which is all that release bcdba41e stores.
-    pub(super) fn lag(&self) -> Option<i64> {
+    pub(crate) fn lag(&self) -> Option<i64> {
         let current = self.shards.values().filter(|shard| shard.has_rows() && !self.is_overtaken(shard.last));
         let lag = current.map(|shard| shard.last.appended.saturating_sub(shard.last.time)).max();
         lag.or(self.fallback.map(|(_, lag)| lag))
     }
 
     /// Continues from the lag that release bcdba41e has stored.
-    pub(super) fn restore_lag(&mut self, lag: i64) {
+    pub(crate) fn restore_lag(&mut self, lag: i64) {
         self.fallback = (lag <= self.max_live_lag).then_some((0, lag));
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         write_all(out, [self.activity, self.advanced, self.newest, self.resumed]);
         write_optional(out, self.fallback.map(<[i64; 2]>::from));
         let numbers = |row: Arrival| [row.time, row.appended, row.activity];
@@ -275,7 +275,7 @@ impl Watermark {
     }
 
     /// Returns `None` if the state is malformed.
-    pub(super) fn restore(&mut self, mut state: &[u8]) -> Option<()> {
+    pub(crate) fn restore(&mut self, mut state: &[u8]) -> Option<()> {
         let rest = &mut state;
         [self.activity, self.advanced, self.newest, self.resumed] = read_all(rest)?;
         self.fallback = read_optional(rest)?.map(<(i64, i64)>::from);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 /// Changes of states in the order in which they were made.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
+pub(crate) struct Changes {
     /// The concatenated keys and states.
     bytes: Vec<u8>,
     /// End offsets of each key and its state. `None` marks a deletion.
@@ -12,20 +12,20 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
 
-    pub(super) fn remove(&mut self, key: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn remove(&mut self, key: impl FnOnce(&mut Vec<u8>)) {
         key(&mut self.bytes);
         self.ends.push((self.bytes.len(), None));
     }
 
-    pub(super) fn set(&mut self, key: impl FnOnce(&mut Vec<u8>), state: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn set(&mut self, key: impl FnOnce(&mut Vec<u8>), state: impl FnOnce(&mut Vec<u8>)) {
         key(&mut self.bytes);
         let end = self.bytes.len();
         state(&mut self.bytes);
@@ -33,14 +33,14 @@ impl Changes {
     }
 
     /// Key and state of the last change, unless it was a deletion.
-    pub(super) fn last(&self) -> Option<(&[u8], &[u8])> {
+    pub(crate) fn last(&self) -> Option<(&[u8], &[u8])> {
         let (last, before) = self.ends.split_last()?;
         let start = before.last().map_or(0, |(key, state)| state.unwrap_or(*key));
         let (key, state) = (last.0, last.1?);
         Some((self.bytes.get(start..key)?, self.bytes.get(key..state)?))
     }
 
-    pub(super) fn finish(self) -> Vec<(Bytes, Option<Bytes>)> {
+    pub(crate) fn finish(self) -> Vec<(Bytes, Option<Bytes>)> {
         let (bytes, mut start) = (Bytes::from(self.bytes), 0);
         let changes = self.ends.into_iter().map(|(key, state)| {
             let change = (bytes.slice(start..key), state.map(|state| bytes.slice(key..state)));
