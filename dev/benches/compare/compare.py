@@ -5,6 +5,7 @@ per record.
 """
 
 import argparse
+import importlib
 import json
 import os
 import platform
@@ -15,8 +16,6 @@ import tempfile
 from contextlib import ExitStack, contextmanager
 from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Optional
 
-import clusters
-import engines
 import servers
 from plot import draw
 
@@ -29,6 +28,8 @@ FEW_SHARDS = 10
 MANY_KEYS = 1_000_000
 #: Number of records for each size, in a full run and in a quick one. Other sizes use as many bytes as the largest.
 RECORDS = {10: (2_000_000, 400_000), 100: (2_000_000, 400_000), 1024: (400_000, 100_000)}
+#: The module of each flag that selects another comparison. Some of them need DuckDB, so they are imported on demand.
+COMPARISONS = {"sql": "engines", "cluster": "clusters", "nexmark": "nexmark.comparison", "stored": "stored"}
 
 
 class Contender(NamedTuple):
@@ -266,14 +267,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="make compare", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="fewer records, one round: under two minutes")
     parser.add_argument("--sizes", default="100,1024", help="bytes of a record (%(default)s)")
-    parser.add_argument("--records", type=int, help="of each size (default: what takes some seconds)")
-    parser.add_argument("--rounds", type=int, help="(5, SQL and cluster: 3, quick: 1)")
+    parser.add_argument(
+        "--records", type=int, help="of each size, or events of Nexmark (default: what takes some seconds)"
+    )
+    parser.add_argument("--rounds", type=int, help="(5; SQL, stored and cluster: 3; Nexmark and quick: 1)")
     parser.add_argument("--only", default="", help="contenders whose names have one of these parts: rust,kafka")
     parser.add_argument("--all", action="store_true", help="also the published Python client and Kafka's for Node")
     parser.add_argument("--latency", type=int, metavar="RATE", help="also what records take at this many a second")
     parser.add_argument("--shards", type=int, metavar="NUMBER", help="also a stream of so many shards beside one of 10")
     parser.add_argument("--idle", type=int, metavar="NUMBER", help="also the memory of so many idle consumers")
     parser.add_argument("--sql", action="store_true", help="SQL beside Flink, and nothing else")
+    parser.add_argument("--nexmark", action="store_true", help="Nexmark beside Flink (not with --only hstream)")
+    parser.add_argument("--queries", help="the queries of Nexmark: q0,q5 (default: all)")
+    parser.add_argument("--stored", action="store_true", help="SELECT over stored records beside DuckDB")
     parser.add_argument(
         "--cluster", action="store_true", help="three copies beside three Kafka brokers, and nothing else"
     )
@@ -283,12 +289,12 @@ def main() -> None:
     for program in programs.split():
         parser.add_argument("--" + program, default="", help=argparse.SUPPRESS)
     settings = parser.parse_args()
-    settings.rounds = settings.rounds or (1 if settings.quick else 3 if settings.sql or settings.cluster else 5)
+    comparison = next((name for name in COMPARISONS if getattr(settings, name)), None)
+    settings.rounds = settings.rounds or (1 if settings.quick or settings.nexmark else 3 if comparison else 5)
     settings.only = settings.only.split(",")
-    if settings.sql or settings.cluster:
+    if comparison:
         with tempfile.TemporaryDirectory(dir=os.path.join(ROOT, ".setup"), prefix="compare-") as folder:
-            name, comparison = ("sql", engines.compare) if settings.sql else ("cluster", clusters.compare)
-            save(settings.json, name, comparison(settings, folder))
+            save(settings.json, comparison, importlib.import_module(COMPARISONS[comparison]).compare(settings, folder))
         return
     found = {}
     # Use the repository's disk, because syncs are free on an in-memory file system.

@@ -6,13 +6,13 @@ The engines alternate, and the first round of each is a warm-up. A run fails unl
 import argparse
 import os
 import shutil
-import subprocess
 import time
 from statistics import median
 from typing import Any, Callable, Dict, List, NamedTuple
 
 import rows
 import servers
+from flink_sql import FlinkSql
 from queries import show_queries
 from rest import Rest, number
 from takeover import show_takeovers
@@ -108,12 +108,7 @@ class Flink:
             files[index % len(files)].write(block)
         for file in files:
             file.close()
-        program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "flink", "Statements.java")
-        command = ["java", "-Xmx2g", "-cp", os.path.join(settings.flink, "*"), program, str(len(parts))]
-        with open(os.path.join(folder, "log"), "wb") as log:
-            self.server = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, universal_newlines=True
-            )
+        self.sql = FlinkSql(settings.flink, folder, ["-Xmx2g"], {"parallelism.default": str(len(parts))})
         ride = "line STRING, car INT, delay INT"
         time_of = ", `at` BIGINT, t AS TO_TIMESTAMP_LTZ(`at`, 3), WATERMARK FOR t AS t - INTERVAL '1' SECOND"
         self.table("rides", ride, "rides")
@@ -122,30 +117,19 @@ class Flink:
         self.table("busy", "car INT, n BIGINT, total BIGINT, longest INT", "busy")
 
     def table(self, name: str, columns: str, folder: str) -> None:
-        path = os.path.join(self.folder, folder)
-        given = "'connector' = 'filesystem', 'path' = 'file://%s', 'format' = 'json'" % path
-        self.execute("CREATE TABLE %s (%s) WITH (%s)" % (name, columns, given))
-
-    def execute(self, statement: str) -> None:
-        assert self.server.stdin and self.server.stdout
-        self.server.stdin.write(statement + "\n")
-        self.server.stdin.flush()
-        if not self.server.stdout.readline():
-            with open(os.path.join(self.folder, "log")) as log:
-                raise SystemExit("compare: Flink has failed:\n" + log.read()[-4000:])
+        self.sql.json_table(name, columns, os.path.join(self.folder, folder))
 
     def run(self, _name: str, work: Work) -> float:
-        before = servers.cpu_of(self.server.pid)
-        self.execute(work.flink)
-        used = servers.cpu_of(self.server.pid) - before
+        before = self.sql.cpu()
+        self.sql.execute(work.flink)
+        used = self.sql.cpu() - before
         result = os.path.join(self.folder, work.flink.split()[2])
         check(sum(lines(os.path.join(result, part)) for part in os.listdir(result)), work.results(self.count))
         shutil.rmtree(result)
         return used
 
     def stop(self) -> None:
-        self.server.kill()
-        self.server.wait()
+        self.sql.stop()
 
 
 def lines(path: str) -> int:

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from http.client import HTTPConnection, HTTPResponse
 from typing import Any, Iterable, Iterator, Union
 
@@ -35,15 +36,27 @@ class Rest:
     def fill(self, stream: str, lines: Iterable[bytes]) -> None:
         self.call("POST", "/v1/streams/%s/records" % stream, lines, LINES)
 
+    def fill_from(self, stream: str, path: str) -> None:
+        with open(path, "rb") as file:
+            self.fill(stream, iter(lambda: file.read(1 << 20), b""))
+
     def query(self, name: str) -> Any:
         return self.call("GET", "/v1/queries/" + name)
 
     def read(self, stream: str, parameters: str = "") -> Iterator[Any]:
         """Reads the rows of a stream over a separate connection, which is open when this returns."""
+        return (json.loads(line)["data"] for line in self.lines(stream, parameters))
+
+    def save(self, stream: str, parameters: str, path: str) -> None:
+        """Writes the records of a stream to a file, as JSON lines."""
+        with self.lines(stream, parameters) as lines, open(path, "wb") as file:
+            shutil.copyfileobj(lines, file)
+        # The server may have closed the idle connection meanwhile.
+        self.connection.close()
+
+    def lines(self, stream: str, parameters: str) -> HTTPResponse:
         connection = HTTPConnection(self.address, timeout=TIMEOUT)
-        path = "/v1/streams/%s/records?%s" % (stream, parameters)
-        lines = answered(connection, "GET", path, None, LINES)
-        return (json.loads(line)["data"] for line in lines)
+        return answered(connection, "GET", "/v1/streams/%s/records?%s" % (stream, parameters), None, LINES)
 
 
 def answered(

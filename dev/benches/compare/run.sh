@@ -24,10 +24,11 @@ fetch() {
     fi
 }
 
-if [[ " $* " = *" --sql "* ]]; then
-    fetch flink
+if [[ " $* " =~ \ --(sql|nexmark|stored)\  ]]; then
+    [[ " $* " =~ \ (--stored|--only[\ =]hstream)\  ]] || fetch flink
     build_server
-    exec python3 dev/benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
+    # This Python has DuckDB.
+    exec .setup/py/bin/python dev/benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
 fi
 fetch kafka
 build_server

@@ -58,7 +58,12 @@ class Server:
 
 
 def cpu_of(process: int) -> float:
-    with open("/proc/%d/stat" % process) as stat:
+    return cpu_in("/proc/%d/stat" % process)
+
+
+def cpu_in(stat_path: str) -> float:
+    """Reads the seconds of CPU from the `stat` file of a process or a thread."""
+    with open(stat_path) as stat:
         ticks = stat.read().rpartition(")")[2].split()[11:13]
     return sum(int(each) for each in ticks) / os.sysconf("SC_CLK_TCK")
 
@@ -70,7 +75,7 @@ def free_port() -> int:
 
 
 def hstream(program: str, folder: str, http_port: str = "none", cluster_flags: Optional[List[str]] = None) -> Server:
-    """Starts a node. `place` holds the flags for the store and the other nodes, if any."""
+    """Starts a node. `cluster_flags` holds the flags for the store and the other nodes, if any."""
     flags = ["--bind-address", "127.0.0.1", "--port", "0", "--http-port", http_port]
     cluster_flags = cluster_flags or ["--internal-port", "0", "--data-dir", os.path.join(folder, "data")]
     server = Server([program, *flags, *cluster_flags], folder, re.compile("Cluster is ready!"))
