@@ -4,6 +4,7 @@ use crate::dead_letters::dead_letter;
 use crate::engine::{Operator, Output, RowError, Rows, SqlError, Step};
 use crate::failure::{Failure, engine_failure};
 use crate::input::{Slice, StepInput};
+use crate::state_table::Positions;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
@@ -23,14 +24,31 @@ pub(crate) struct Computed {
     pub dead_letters: Vec<Output>,
 }
 
-/// Runs one step of an operator. A query with a dead-letter stream also passes its name.
+/// How a query reports row errors.
+#[derive(Debug, Default)]
+pub(crate) struct ErrorPolicy {
+    /// The name of the query, if it has a dead-letter stream.
+    pub dead_letter_query: Option<Arc<str>>,
+    /// Errors in records before these positions are ignored, because a replaced statement has reported them.
+    pub reported: Positions,
+}
+
+impl ErrorPolicy {
+    fn is_reported(&self, error: &RowError) -> bool {
+        error.place.is_some_and(|(shard, batch, index)| {
+            self.reported.get(&shard).is_some_and(|reported| (batch, index) < *reported)
+        })
+    }
+}
+
+/// Runs one step of an operator.
 ///
 /// # Errors
 /// [`Failure::Engine`]. The operator is lost in that case.
 pub(crate) async fn compute(
     mut operator: Box<dyn Operator>,
     input: StepInput,
-    dead_letter_query: Option<Arc<str>>,
+    errors: Arc<ErrorPolicy>,
 ) -> Result<Computed, Failure> {
     run_blocking(move || {
         let (mut rows, mut unreadable) = (Vec::with_capacity(input.slices.len()), Vec::new());
@@ -54,8 +72,13 @@ pub(crate) async fn compute(
         operator.observe_shards(&input.shards);
         let mut step = operator.step(&rows, input.watermark_ms)?;
         step.dropped.extend(unreadable);
-        let dead_letters =
-            dead_letter_query.map_or_else(Vec::new, |query| dead_letter(&query, &step.dropped, &rows));
+        step.dropped.retain_mut(|error| {
+            // Shard 0 marks a row that an operator has derived from several records.
+            error.place.take_if(|(shard, ..)| *shard == 0);
+            !errors.is_reported(error)
+        });
+        let query = errors.dead_letter_query.as_deref();
+        let dead_letters = query.map_or_else(Vec::new, |query| dead_letter(query, &step.dropped, &rows));
         Ok::<_, SqlError>(Computed { operator, read, step, dead_letters })
     })
     .await

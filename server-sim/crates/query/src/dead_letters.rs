@@ -13,7 +13,10 @@ const QUERY: &str = "dead-letter-query";
 /// Attribute with the error message.
 const REASON: &str = "dead-letter-reason";
 
-/// Builds one dead-letter record for each failed row.
+/// Builds one dead-letter record for each failed row of this step.
+///
+/// An error in a record of an earlier step gives none. A join can fail for a stored record any number of times, and the record
+/// must not be written twice.
 pub(crate) fn dead_letter(query: &str, dropped: &[RowError], rows: &[Rows<'_>]) -> Vec<Output> {
     if dropped.is_empty() {
         return Vec::new();

@@ -72,6 +72,11 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         true
     }
 
+    /// Returns whether the query has several operators, whose state keys have a [prefix](crate::state_prefix).
+    fn is_pipeline(&self, query: &Query, context: &Context) -> bool {
+        query.sources.len() > 1 || context.sources.iter().any(|source| matches!(source, Source::View { .. }))
+    }
+
     /// Evaluates a `SELECT` that has no source.
     ///
     /// # Errors

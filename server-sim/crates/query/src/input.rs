@@ -1,10 +1,13 @@
 //! The input of a query: its position in each source shard, and the batches that it has fetched but not processed.
 
-use crate::engine::{RowError, ShardProgress};
+use crate::engine::{Operator, RowError, ShardProgress};
 use crate::failure::Failure;
+use crate::feed::Feed;
+use crate::state_table::Positions;
+use crate::time_order::Fill;
 use crate::watermark::{IDLE_LAG_MS, Watermark};
 use hstream_records::decoder::Unpacked;
-use hstream_records::followers::{BULK_READ_LIMITS, TailEvent, Tailer};
+use hstream_records::tailer::TailEvent;
 use hstream_store::{Gap, GapKind, LogStore, Lsn, ShardId, StoreError, StoredBatch, now_ms};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -12,7 +15,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Row and byte limits of one fetch, and so of a step. A fetch may exceed them by one batch.
+/// Row and byte limits of one fetch, and so of a step. A fetch may exceed them by one batch. In time order, it may take twice as
+/// much to complete a millisecond.
 const MAX_FETCH_ROWS: u32 = 64 << 10;
 const MAX_FETCH_BYTES: usize = 4 << 20;
 
@@ -66,6 +70,10 @@ pub(crate) struct Input {
     /// A gap that follows the queued batches.
     gap: Option<(ShardId, Gap)>,
     watermark: Watermark,
+    /// Whether the queue is in order of append time.
+    is_time_ordered: bool,
+    /// In time order, the append time of each shard's first batch after the queue, if it is known.
+    next_times: Vec<(ShardId, u64)>,
 }
 
 impl Input {
@@ -73,15 +81,28 @@ impl Input {
     pub fn new(log: Arc<dyn LogStore>, sources: BTreeMap<ShardId, (Lsn, usize)>, watermark_ms: u64) -> Input {
         let start = |(shard, (batch, source))| (shard, Position { batch, offset: 0, source });
         let positions = sources.into_iter().map(start).collect();
-        Input { log, positions, queue: VecDeque::new(), gap: None, watermark: Watermark::from(watermark_ms) }
+        Input {
+            log,
+            positions,
+            queue: VecDeque::new(),
+            gap: None,
+            watermark: Watermark::from(watermark_ms),
+            is_time_ordered: false,
+            next_times: Vec::new(),
+        }
     }
 
     pub fn positions(&self) -> &BTreeMap<ShardId, Position> {
         &self.positions
     }
 
-    pub fn positions_mut(&mut self) -> &mut BTreeMap<ShardId, Position> {
-        &mut self.positions
+    /// Moves the given shards to new positions. Call it before [`Input::feed`].
+    pub fn seek(&mut self, positions: &Positions) {
+        for (shard, position) in &mut self.positions {
+            if let Some(next) = positions.get(shard) {
+                (position.batch, position.offset) = *next;
+            }
+        }
     }
 
     /// Returns the first batch of each shard that is not completely processed.
@@ -89,10 +110,11 @@ impl Input {
         self.positions.iter().map(|(shard, position)| (*shard, position.batch))
     }
 
-    /// Opens a tailer at the current positions. It reads the shards in round-robin order, so a backlog starves none of them.
-    pub fn tailer(&self) -> Result<Tailer, Failure> {
-        let starts = self.next_batches().map(|(shard, batch)| (shard, Some((batch, 0))));
-        Tailer::open(self.log.clone(), starts, BULK_READ_LIMITS).map_err(unreadable)
+    /// Opens a feed at the current positions.
+    pub fn feed(&mut self, operator: &dyn Operator) -> Result<Feed, Failure> {
+        self.is_time_ordered = operator.needs_time_order();
+        let starts = self.positions.iter().map(|(shard, next)| (*shard, next.batch, next.source));
+        Feed::open(self.log.clone(), starts, operator).map_err(unreadable)
     }
 
     pub fn push(&mut self, shard: ShardId, batch: StoredBatch) {
@@ -100,14 +122,27 @@ impl Input {
     }
 
     /// Queues the available batches up to the next gap, unless earlier input is left. Returns whether more input is waiting.
-    pub async fn fetch(&mut self, tailer: &mut Tailer) -> Result<bool, Failure> {
-        let (mut rows, mut bytes) = (0_u32, 0);
+    pub async fn fetch(&mut self, feed: &mut Feed) -> Result<bool, Failure> {
         if !self.is_empty() {
             return Ok(true);
         }
-        while rows < MAX_FETCH_ROWS && bytes < MAX_FETCH_BYTES {
-            match tailer.try_next().await.map_err(unreadable)? {
-                None => return Ok(false),
+        let has_more = self.fill_queue(feed).await?;
+        if let Feed::TimeOrder(merge) = feed {
+            self.next_times = merge.next_times().collect();
+        }
+        Ok(has_more)
+    }
+
+    async fn fill_queue(&mut self, feed: &mut Feed) -> Result<bool, Failure> {
+        let (mut rows, mut bytes) = (0_u32, 0);
+        while rows < 2 * MAX_FETCH_ROWS && bytes < 2 * MAX_FETCH_BYTES {
+            let fill = match rows >= MAX_FETCH_ROWS || bytes >= MAX_FETCH_BYTES {
+                true => Fill::Full,
+                false if self.queue.is_empty() => Fill::Empty,
+                false => Fill::Partial,
+            };
+            match feed.try_next(fill).await.map_err(unreadable)? {
+                None => return Ok(fill == Fill::Full),
                 Some(TailEvent::Batch { shard, batch, .. }) => {
                     (rows, bytes) = (rows.saturating_add(batch.records), bytes + batch.bytes.len());
                     self.push(shard, batch);
@@ -140,10 +175,26 @@ impl Input {
         })
     }
 
-    /// Takes the input of the next step. It splits a batch only if that batch alone has more than `max_rows` records.
-    pub fn take(&mut self, max_rows: usize) -> StepInput {
+    /// Takes the input of an operator's next step. A busy operator gets no rows.
+    pub fn take(&mut self, operator: &dyn Operator) -> StepInput {
+        let slices = if operator.is_busy() { Vec::new() } else { self.take_slices(operator.max_step_rows()) };
+        if self.queue.is_empty() {
+            // Otherwise a shard whose next batch is much later would hold back the watermark until the merge reaches that batch.
+            self.next_times.drain(..).for_each(|(shard, time_ms)| self.watermark.note(shard, time_ms));
+        }
+        let progress =
+            |shard: &ShardId| ShardProgress { shard: *shard, has_backlog: self.has_backlog(*shard) };
+        let shards = self.positions.keys().map(progress).collect();
+        StepInput { slices, shards, watermark_ms: self.watermark_ms() }
+    }
+
+    /// Splits a batch only if that batch alone has more than `max_rows` records. In time order, the same holds for the batches of
+    /// one millisecond.
+    fn take_slices(&mut self, max_rows: usize) -> Vec<Slice> {
         let (mut slices, mut room) = (Vec::new(), u32::try_from(max_rows).unwrap_or(u32::MAX).max(1));
-        while let Some(fetched) = self.queue.pop_front() {
+        while !self.would_split_millisecond(slices.last(), room)
+            && let Some(fetched) = self.queue.pop_front()
+        {
             let (shard, StoredBatch { lsn, records, time_ms, .. }) = (fetched.shard, &fetched.batch);
             let Some(position) = self.positions.get_mut(&shard).filter(|next| *lsn >= next.batch) else {
                 continue;
@@ -163,10 +214,17 @@ impl Input {
             }
             slices.push(Slice { source: position.source, fetched, records: first..end });
         }
-        let progress =
-            |shard: &ShardId| ShardProgress { shard: *shard, has_backlog: self.has_backlog(*shard) };
-        let shards = self.positions.keys().map(progress).collect();
-        StepInput { slices, shards, watermark_ms: self.watermark_ms() }
+        slices
+    }
+
+    /// Whether the queue begins a millisecond after that of `last`, and has more than `room` records in it.
+    fn would_split_millisecond(&self, last: Option<&Slice>, room: u32) -> bool {
+        let (true, Some(last), Some(next)) = (self.is_time_ordered, last, self.queue.front()) else {
+            return false;
+        };
+        let batches = self.queue.iter().take_while(|fetched| fetched.batch.time_ms == next.batch.time_ms);
+        last.fetched.batch.time_ms != next.batch.time_ms
+            && batches.map(|fetched| u64::from(fetched.batch.records)).sum::<u64>() > room.into()
     }
 
     /// Takes the gap, once the batches before it are processed, so that positions never decrease.
@@ -200,8 +258,13 @@ impl Input {
         self.watermark.read(&*self.log, self.positions.iter().map(|(shard, next)| (*shard, next.batch)))
     }
 
+    /// Returns when an operator next needs a step even without rows.
+    pub fn next_step(&mut self, operator: &dyn Operator) -> Option<Instant> {
+        if operator.is_busy() { Some(Instant::now()) } else { Some(self.reaches(operator.due_ms()?)) }
+    }
+
     /// Returns the instant at which the watermark reaches `due_ms` if no more records arrive.
-    pub fn reaches(&mut self, due_ms: u64) -> Instant {
+    fn reaches(&mut self, due_ms: u64) -> Instant {
         if due_ms <= self.watermark_ms() {
             return Instant::now();
         }

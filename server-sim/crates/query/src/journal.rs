@@ -98,11 +98,22 @@ pub(crate) struct Replay {
     /// The pieces of an incomplete entry, and the LSN of the first.
     pieces: Vec<Bytes>,
     begun: Lsn,
+    was_trimmed: bool,
 }
 
 impl Replay {
     pub fn is_complete(&self) -> bool {
         self.next > self.up_to
+    }
+
+    /// The first LSN that has not been read.
+    pub fn next(&self) -> Lsn {
+        self.next
+    }
+
+    /// Whether a run has trimmed entries before the replay reached them.
+    pub fn was_trimmed(&self) -> bool {
+        self.was_trimmed
     }
 }
 
@@ -235,19 +246,20 @@ impl Journal {
         let next = self.log.trim_point(self.shard)?;
         (self.lengths, self.len) = (VecDeque::new(), 0);
         (self.entries, self.changes) = (VecDeque::new(), 0);
-        Ok(Replay { next, up_to, pieces: Vec::new(), begun: next })
+        Ok(Replay { next, up_to, pieces: Vec::new(), begun: next, was_trimmed: false })
     }
 
     /// Replays the entries that one read from the store completes.
     pub async fn continue_replay(
         &mut self,
-        Replay { next, up_to, pieces, begun }: &mut Replay,
+        Replay { next, up_to, pieces, begun, was_trimmed }: &mut Replay,
         mut each: impl FnMut(Lsn, Entry),
     ) -> Result<(), Failure> {
         let chunk = self.log.read(self.shard, *next, READ_LIMITS).await?;
         if chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
             return Err(Failure::Damaged("a part of it is lost".to_owned()));
         }
+        *was_trimmed |= chunk.gap.is_some();
         if chunk.next <= *next {
             return Err(Failure::Damaged("it ends before its last entry".to_owned()));
         }

@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use crate::journal::{Entry, Journal};
 use crate::run::RunStart;
+use crate::state_table::{KeyKind, OFFSET_GUARD, Positions, StateTable};
 use hstream_store::ShardId;
 
 /// Fences all earlier runs of a query, and copies its journal into the empty shard `to`. A later run can use either journal.
@@ -10,6 +11,28 @@ use hstream_store::ShardId;
 /// # Errors
 /// See [`Failure`].
 pub async fn copy_journal(start: RunStart, to: ShardId) -> Result<(), Failure> {
+    copy(start, to, |_| ()).await
+}
+
+/// Like [`copy_journal`], but copies only the counters and the results that may not be written yet. The operator's state, the
+/// watermark and the positions are omitted. Returns those positions.
+///
+/// # Errors
+/// See [`Failure`].
+pub async fn copy_journal_without_state(start: RunStart, to: ShardId) -> Result<Positions, Failure> {
+    let (mut table, guard) = (StateTable::default(), KeyKind::Results.shard(OFFSET_GUARD.0));
+    let kept = [KeyKind::Results, KeyKind::Dropped, KeyKind::Totals];
+    let filter = |entry: &mut Entry| {
+        table.apply(entry);
+        entry
+            .changes
+            .retain(|change| change.key != guard && kept.iter().any(|kind| kind.of(&change.key).is_some()));
+    };
+    copy(start, to, filter).await?;
+    Ok(table.positions())
+}
+
+async fn copy(start: RunStart, to: ShardId, mut filter: impl FnMut(&mut Entry)) -> Result<(), Failure> {
     let RunStart { log, query, number, journal, max_batch_bytes, figures, .. } = start;
     let open = |shard| Journal::new(log.clone(), shard, query, number, max_batch_bytes, figures.clone());
     let (mut original, mut copy) = (open(journal), open(to));
@@ -18,12 +41,15 @@ pub async fn copy_journal(start: RunStart, to: ShardId) -> Result<(), Failure> {
     while !replay.is_complete() {
         // Each append waits for the disk, so entries that only add to the previous one are merged with it.
         let mut entries: Vec<Entry> = Vec::new();
-        let merge = |_, entry: Entry| match entries.last_mut() {
-            Some(last) if entry.parts.is_empty() && entry.renumbered.is_empty() && last.is_small() => {
-                last.changes.extend(entry.changes);
-                last.results.extend(entry.results);
+        let merge = |_, mut entry: Entry| {
+            filter(&mut entry);
+            match entries.last_mut() {
+                Some(last) if entry.parts.is_empty() && entry.renumbered.is_empty() && last.is_small() => {
+                    last.changes.extend(entry.changes);
+                    last.results.extend(entry.results);
+                }
+                _ => entries.push(entry),
             }
-            _ => entries.push(entry),
         };
         original.continue_replay(&mut replay, merge).await?;
         for entry in entries {

@@ -9,10 +9,13 @@
 //! | `serve` | The main loop, which groups source batches into steps |
 //! | `run` | One run: recovery, steps and journal compaction |
 //! | `input` | Source positions; divides fetched batches into steps |
+//! | `feed`, `time_order` | Read the source shards alternately, or merge them by append time |
 //! | `compute` | Runs steps on the blocking thread pool |
 //! | `dead_letters` | Builds dead-letter records |
+//! | `scan` | Finite queries over stored records |
 //! | `transient` | Push queries without a journal |
 //! | `view_reads`, `stopped_view` | Reads from a running view, and from the journal of a stopped one |
+//! | `view_state`, `seed` | Copy the state of a view into a query that reads the view |
 //! | `watermark` | The append-time watermark |
 //! | `journal`, `journal_copy` | The write-ahead journal, and moving it to another shard |
 //! | `state_table` | The key-value state that the journal describes |
@@ -28,6 +31,7 @@ mod dead_letters;
 mod deprecated;
 pub mod engine;
 mod failure;
+mod feed;
 mod input;
 mod journal;
 mod journal_copy;
@@ -36,6 +40,8 @@ mod recovery;
 mod restore;
 mod results;
 mod run;
+pub mod scan;
+mod seed;
 mod serve;
 mod state_table;
 mod status;
@@ -44,22 +50,26 @@ mod stopped_view;
 pub mod test_engine;
 #[cfg(test)]
 mod tests;
+mod time_order;
 mod transient;
 mod view_reads;
+mod view_state;
 mod watermark;
 
 pub use engine::Engine;
 pub use failure::Failure;
-pub use journal_copy::copy_journal;
+pub use journal_copy::{copy_journal, copy_journal_without_state};
 pub use quiesce::{QuiesceGate, QuiesceGuard};
 pub use results::Shards;
 pub use run::{DeadLetters, Run, RunStart};
+pub use seed::Seed;
 pub use serve::{serve, serve_snapshots};
-pub use state_table::{PARTS, part_of, split_state_prefix, state_prefix};
+pub use state_table::{PARTS, Positions, part_of, split_state_prefix, state_prefix};
 pub use status::{DroppedRows, QueryStats, Status};
 pub use stopped_view::StoppedView;
 pub use transient::TransientQuery;
 pub use view_reads::{SnapshotRead, ViewRead};
+pub use view_state::ViewState;
 
 #[doc(hidden)]
 #[allow(deprecated)]

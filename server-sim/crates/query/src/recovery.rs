@@ -3,11 +3,31 @@
 use crate::compute::run_blocking;
 use crate::engine::Operator;
 use crate::failure::Failure;
-use crate::journal::{Change, Journal, ResultBatch};
+use crate::journal::{Change, Entry, Journal, ResultBatch};
 use crate::restore::RestoreBuffer;
 use crate::state_table::{KeyKind, PARTS, StateTable};
 use bytes::Bytes;
 use hstream_store::{FIRST_LSN, Lsn, ShardId};
+
+/// The outcome of the journal entries that have been replayed.
+#[derive(Debug, Default)]
+pub(crate) struct JournalState {
+    pub table: StateTable,
+    /// The operator's state.
+    pub entries: RestoreBuffer,
+}
+
+impl JournalState {
+    pub fn apply(&mut self, entry: &Entry) {
+        self.table.apply(entry);
+        entry.parts.iter().for_each(|part| self.entries.clear(*part));
+        for Change { key, value } in &entry.changes {
+            if let Some(key) = KeyKind::State.of(key) {
+                self.entries.set(key, value.as_deref());
+            }
+        }
+    }
+}
 
 /// The state that a journal describes.
 pub(crate) struct Recovered {
@@ -31,27 +51,19 @@ pub(crate) async fn recover(
     mut operator: Box<dyn Operator>,
     mut results: impl FnMut(Lsn, &[ShardId], Vec<ResultBatch>),
 ) -> Result<Recovered, Failure> {
-    let (mut table, mut parts) = (StateTable::default(), vec![FIRST_LSN; PARTS as usize]);
-    let mut states = RestoreBuffer::default();
+    let (mut state, mut parts) = (JournalState::default(), vec![FIRST_LSN; PARTS as usize]);
     let replayed = journal.replay(up_to, |lsn, entry| {
+        state.apply(&entry);
         for part in &entry.parts {
-            table.clear(*part);
-            states.clear(*part);
             parts.get_mut(*part as usize).into_iter().for_each(|at| *at = lsn);
-        }
-        for Change { key, value } in entry.changes {
-            match KeyKind::State.of(&key) {
-                Some(key) => states.set(key, value.as_deref()),
-                // A slice would keep the whole entry in memory.
-                None => table.set(Bytes::copy_from_slice(&key), value.as_deref().map(Bytes::copy_from_slice)),
-            }
         }
         results(lsn, &entry.renumbered, entry.results);
     });
     replayed.await?;
+    let JournalState { table, entries } = state;
     run_blocking(move || {
         let mut obsolete = Vec::new();
-        let counts = states.hand_over(|key, state| {
+        let counts = entries.hand_over(|key, state| {
             if !operator.restore(key, state)? {
                 obsolete.push(KeyKind::State.key(key));
             }

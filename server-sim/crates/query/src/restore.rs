@@ -7,6 +7,7 @@ use crate::state_table::{PARTS, part_of};
 use hstream_store::varint;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
+use std::convert::Infallible;
 
 /// A key and its state, or `None` for a deletion.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -55,6 +56,26 @@ impl RestoreBuffer {
         }
         Ok(counts)
     }
+
+    /// Returns the latest state of every key, in key order, in pages of about `max_bytes`. [`entries`] decodes a page.
+    pub fn into_pages(self, max_bytes: usize) -> Vec<Vec<u8>> {
+        let (mut pages, mut page) = (Vec::new(), Vec::new());
+        let Ok(_) = self.hand_over(|key, state| {
+            write(&mut page, (key, Some(state)));
+            if page.len() >= max_bytes {
+                page.shrink_to_fit();
+                pages.push(std::mem::take(&mut page));
+            }
+            Ok::<(), Infallible>(())
+        });
+        pages.extend((!page.is_empty()).then_some(page));
+        pages
+    }
+}
+
+/// Returns the keys and states in a page.
+pub(crate) fn entries(page: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    changes(page).filter_map(|(key, state)| Some((key, state?)))
 }
 
 /// Reduces a part's changes to its live entries in key order, and counts them.

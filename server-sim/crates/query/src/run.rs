@@ -1,15 +1,16 @@
 //! One run of a query. It resumes where the previous run stopped and writes each result exactly once.
 
-use crate::compute::{Computed, compute, run_blocking, step_cancelled};
+use crate::compute::{Computed, ErrorPolicy, compute, run_blocking, step_cancelled};
 use crate::counters;
 use crate::engine::{Operator, Output, RowError, Step};
 use crate::failure::Failure;
+use crate::feed::Feed;
 use crate::input::Input;
 use crate::journal::{Change, Entry, Journal};
 use crate::quiesce::QuiesceGate;
 use crate::recovery::{Recovered, recover};
 use crate::results::{Kind, Results, Shards};
-use crate::state_table::{KeyKind, StateTable};
+use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, stored_number};
 use crate::status::QueryStats;
 use bytes::Bytes;
 use futures::future::join;
@@ -31,9 +32,6 @@ const TRIM_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(3) } else 
 const POSITION_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// The steps of one stored batch share a journal entry up to this size. Beyond it, the journal records a position within the batch.
 const MAX_SHARED_ENTRY_BYTES: usize = if cfg!(test) { 128 } else { 32 << 20 };
-/// While a position is within a batch, the table has this invalid producer state for shard 0, which does not exist. Release
-/// `bcdba41e` ignores [`KeyKind::Offset`] and would count rows twice. This entry makes it abort the query instead.
-const OFFSET_GUARD: (ShardId, &[u8]) = (0, &[0xff]);
 
 /// The parameters of a run.
 #[derive(Debug)]
@@ -81,8 +79,7 @@ pub struct Run {
     operator: Option<Box<dyn Operator>>,
     input: Input,
     stats: QueryStats,
-    /// The name of the query, if it has a dead-letter stream.
-    dead_letter_query: Option<Arc<str>>,
+    errors: Arc<ErrorPolicy>,
     quiesce: QuiesceGate,
     /// LSN of the latest full rewrite of each table part.
     parts: Vec<Lsn>,
@@ -122,12 +119,9 @@ impl Run {
         results.restore(table.about(KeyKind::Results).filter(|(key, _)| **key != guard))?;
         let since = (!obsolete.is_empty()).then(Instant::now);
         let pending = (obsolete.into_iter().map(|key| (key, None)).collect(), since);
-        let number = |key: Bytes| Some(u64::from_be_bytes(table.get(&key)?[..].try_into().ok()?));
-        let mut input = Input::new(log, sources, number(KeyKind::Clock.key(&[])).unwrap_or(0));
-        for (shard, position) in input.positions_mut() {
-            position.batch = number(KeyKind::Position.shard(*shard)).unwrap_or(position.batch);
-            position.offset = number(KeyKind::Offset.shard(*shard)).map_or(0, |offset| offset as u32);
-        }
+        let mut input = Input::new(log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
+        input.seek(&table.positions());
+        let errors = Arc::new(ErrorPolicy { dead_letter_query, reported: table.reported() });
         {
             let mut status = stats.status();
             status.positions = input.next_batches().collect();
@@ -141,7 +135,7 @@ impl Run {
             operator: Some(operator),
             input,
             stats,
-            dead_letter_query,
+            errors,
             quiesce,
             parts,
             counts,
@@ -167,9 +161,19 @@ impl Run {
         &mut self.input
     }
 
+    /// Opens a feed at the current positions.
+    pub(crate) fn feed(&mut self) -> Result<Feed, Failure> {
+        self.input.feed(self.operator.as_deref().ok_or_else(step_cancelled)?)
+    }
+
+    /// Whether the operator has work left from earlier rows.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.is_busy())
+    }
+
     /// When the operator next needs a step even without rows.
     pub(crate) fn due(&mut self) -> Option<Instant> {
-        Some(self.input.reaches(self.operator.as_ref()?.due_ms()?))
+        self.input.next_step(self.operator.as_deref()?)
     }
 
     pub(crate) fn is_due(&mut self) -> bool {
@@ -209,7 +213,7 @@ impl Run {
     pub async fn step(&mut self, batches: Vec<(ShardId, StoredBatch)>) -> Result<(), Failure> {
         batches.into_iter().for_each(|(shard, batch)| self.input.push(shard, batch));
         self.advance().await?;
-        while self.input.has_batches() && !self.is_finished() {
+        while (self.input.has_batches() || self.is_busy()) && !self.is_finished() {
             self.advance().await?;
         }
         Ok(())
@@ -219,7 +223,11 @@ impl Run {
     pub(crate) async fn advance(&mut self) -> Result<(), Failure> {
         let mut entry = Entry::default();
         let mut bytes = self.add_step(&mut entry).await?;
-        while self.input.is_within_batch() && bytes < MAX_SHARED_ENTRY_BYTES && !self.is_finished() {
+        while self.input.is_within_batch()
+            && bytes < MAX_SHARED_ENTRY_BYTES
+            && !self.is_busy()
+            && !self.is_finished()
+        {
             bytes += self.add_step(&mut entry).await?;
         }
         if entry.results.is_empty() && entry.changes.is_empty() {
@@ -231,10 +239,10 @@ impl Run {
     /// Runs one step of the operator and adds its outcome to `entry`. Returns the number of added bytes.
     async fn add_step(&mut self, entry: &mut Entry) -> Result<usize, Failure> {
         let operator = self.operator.take().ok_or_else(step_cancelled)?;
-        let input = self.input.take(operator.max_step_rows());
+        let input = self.input.take(&*operator);
         let shards: BTreeSet<ShardId> = input.slices.iter().map(|slice| slice.fetched.shard).collect();
         let watermark_ms = input.watermark_ms;
-        let computed = compute(operator, input, self.dead_letter_query.clone()).await?;
+        let computed = compute(operator, input, self.errors.clone()).await?;
         let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
             computed;
         self.operator = Some(operator);
@@ -324,7 +332,10 @@ impl Run {
 
     fn count(&mut self, read: u64, written: u64, dropped: Vec<RowError>) {
         let mut status = self.stats.status();
-        status.positions.extend(self.input.next_batches());
+        // Rows count as lag until the operator has finished its work on them.
+        if !self.is_busy() {
+            status.positions.extend(self.input.next_batches());
+        }
         let changed = counters::add(&mut status, read, written, dropped);
         drop(status);
         changed.into_iter().for_each(|(key, value)| self.pend(key, Some(value)));
@@ -412,10 +423,6 @@ impl Run {
         }
         Ok(())
     }
-}
-
-fn stored_number(number: u64) -> Bytes {
-    Bytes::copy_from_slice(&number.to_be_bytes())
 }
 
 fn too_large_result(output: &Output) -> RowError {

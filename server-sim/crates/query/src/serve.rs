@@ -56,7 +56,7 @@ async fn main_loop<R: Read>(
     let read_before = stats.status().read;
     let mut permit = quiesce.step().await;
     let mut run = Run::begin(start, operator).await?;
-    let mut tailer = run.input().tailer()?;
+    let mut feed = run.feed()?;
     // The run is healthy once it has passed the row at which the previous run stopped, or has no work left.
     let mut unproven_until = Some(read_before.max(stats.status().read));
     let mut deleted: Option<Vec<ShardId>> = None;
@@ -65,7 +65,7 @@ async fn main_loop<R: Read>(
         run.advance().await?;
     }
     while !run.is_finished() {
-        let has_more = run.input().fetch(&mut tailer).await?;
+        let has_more = run.input().fetch(&mut feed).await?;
         let has_rows = run.input().has_batches();
         if has_rows || run.is_due() {
             run.advance().await?;
@@ -94,7 +94,7 @@ async fn main_loop<R: Read>(
                 return run.end().await;
             }
         }
-        let has_input = !run.input().is_empty() || tailer.has_found();
+        let has_input = !run.input().is_empty() || feed.has_found();
         let rest = if has_input { None } else { run.rest().await? };
         if unproven_until.take_if(|read| !is_busy || stats.status().read > *read).is_some() {
             stats.set_healthy();
@@ -114,14 +114,14 @@ async fn main_loop<R: Read>(
                 false
             }
             () = ready(()), if is_busy => false,
-            ready = tailer.ready() => ready.map_err(unreadable).map(|()| false)?,
+            ready = feed.ready() => ready.map_err(unreadable).map(|()| false)?,
             () = view_reads.arrival() => false,
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => false,
         };
         permit = quiesce.step().await;
         if is_stopped {
-            // Nodes of earlier releases can continue only from the start of a batch.
-            while run.input().is_within_batch() && !run.is_finished() {
+            // Nodes of earlier releases can continue only from the start of a batch. A stopped view must have whole rows.
+            while (run.input().is_within_batch() || run.is_busy()) && !run.is_finished() {
                 run.advance().await?;
             }
             return run.end().await;

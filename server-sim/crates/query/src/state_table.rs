@@ -2,12 +2,16 @@
 //!
 //! The journal records every change. Compaction rewrites one part of the table at a time, so that older entries can be trimmed.
 
+use crate::journal::{Change, Entry};
 use bytes::{BufMut as _, Bytes, BytesMut};
-use hstream_store::ShardId;
+use hstream_store::{Lsn, ShardId};
 use std::collections::BTreeMap;
 
 /// Number of parts into which the state is divided for compaction.
 pub const PARTS: u32 = 64;
+
+/// For each shard, the LSN of a batch and the index of a record in it.
+pub type Positions = BTreeMap<ShardId, (Lsn, u32)>;
 
 /// The first bytes of every [`state_prefix`]. No other state key starts with them.
 const PREFIX_MARK: [u8; 2] = [0xfe, 0xff];
@@ -38,6 +42,10 @@ pub fn part_of(mut key: &[u8]) -> u32 {
     (hash >> 32) as u32 % PARTS
 }
 
+/// While a position is within a batch, the table has this invalid producer state for shard 0, which does not exist. Release
+/// `bcdba41e` ignores [`KeyKind::Offset`] and would count rows twice. This entry makes it abort the query instead.
+pub(crate) const OFFSET_GUARD: (ShardId, &[u8]) = (0, &[0xff]);
+
 /// The kind of a table entry. The discriminant is the first byte of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyKind {
@@ -45,6 +53,8 @@ pub(crate) enum KeyKind {
     Position = b'p' as isize,
     /// The number of processed records in the next batch of a shard, if it is not 0.
     Offset = b'o' as isize,
+    /// The position in a shard before which row errors are ignored, because a replaced statement has reported them.
+    Reported = b'e' as isize,
     /// The next result for a shard.
     Results = b'r' as isize,
     /// Rows that were dropped for a reason.
@@ -82,6 +92,14 @@ impl KeyKind {
     }
 }
 
+pub(crate) fn stored_number(number: u64) -> Bytes {
+    Bytes::copy_from_slice(&number.to_be_bytes())
+}
+
+pub(crate) fn stored_position((batch, offset): (Lsn, u32)) -> Bytes {
+    [&batch.to_be_bytes()[..], &offset.to_be_bytes()].concat().into()
+}
+
 /// All entries except the operator's state, which the operator holds itself.
 #[derive(Debug, Default)]
 pub(crate) struct StateTable {
@@ -92,6 +110,41 @@ pub(crate) struct StateTable {
 impl StateTable {
     pub fn get(&self, key: &[u8]) -> Option<&Bytes> {
         self.values.get(key)
+    }
+
+    pub fn number(&self, key: &[u8]) -> Option<u64> {
+        Some(u64::from_be_bytes(self.get(key)?[..].try_into().ok()?))
+    }
+
+    /// The next record to process in each shard that has a journalled position.
+    pub fn positions(&self) -> Positions {
+        let position = |(key, _): (&Bytes, _)| {
+            let shard = KeyKind::Position.shard_of(key)?;
+            let offset = self.number(&KeyKind::Offset.shard(shard)).map_or(0, |offset| offset as u32);
+            Some((shard, (self.number(key)?, offset)))
+        };
+        self.about(KeyKind::Position).filter_map(position).collect()
+    }
+
+    /// The entries of the kind [`KeyKind::Reported`].
+    pub fn reported(&self) -> Positions {
+        let position = |(key, value): (&Bytes, &Bytes)| {
+            let (batch, offset) = value.split_first_chunk()?;
+            let position = (Lsn::from_be_bytes(*batch), u32::from_be_bytes(offset.try_into().ok()?));
+            Some((KeyKind::Reported.shard_of(key)?, position))
+        };
+        self.about(KeyKind::Reported).filter_map(position).collect()
+    }
+
+    /// Applies a journal entry, apart from the operator's state.
+    pub fn apply(&mut self, entry: &Entry) {
+        entry.parts.iter().for_each(|part| self.clear(*part));
+        for Change { key, value } in &entry.changes {
+            if KeyKind::State.of(key).is_none() {
+                // A slice would keep the whole entry in memory.
+                self.set(Bytes::copy_from_slice(key), value.as_deref().map(Bytes::copy_from_slice));
+            }
+        }
     }
 
     pub fn set(&mut self, key: Bytes, value: Option<Bytes>) {

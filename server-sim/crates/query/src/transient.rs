@@ -1,13 +1,14 @@
 //! Push queries, which serve one connected reader and store nothing.
 
-use crate::compute::{Computed, compute, step_cancelled};
+use crate::compute::{Computed, compute, run_blocking, step_cancelled};
 use crate::counters;
 use crate::engine::{Operator, Output};
 use crate::failure::Failure;
+use crate::feed::Feed;
 use crate::input::{Input, unreadable};
+use crate::seed::Seed;
 use crate::status::QueryStats;
 use futures::future::BoxFuture;
-use hstream_records::followers::Tailer;
 use hstream_store::{LogStore, Lsn, ShardId};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// A query without a journal. It stops when it is dropped.
 pub struct TransientQuery {
-    tailer: Tailer,
+    feed: Feed,
     input: Input,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
@@ -45,9 +46,30 @@ impl TransientQuery {
         sources: BTreeMap<ShardId, (Lsn, usize)>,
         operator: Box<dyn Operator>,
     ) -> Result<TransientQuery, Failure> {
-        let input = Input::new(log, sources, 0);
+        TransientQuery::start(Input::new(log, sources, 0), operator)
+    }
+
+    /// Like [`TransientQuery::open`], for a query that begins with the state and the positions of `seed`.
+    ///
+    /// # Errors
+    /// As [`TransientQuery::open`]; [`Failure::Engine`].
+    pub async fn open_seeded(
+        log: Arc<dyn LogStore>,
+        sources: BTreeMap<ShardId, (Lsn, usize)>,
+        mut operator: Box<dyn Operator>,
+        seed: Seed,
+    ) -> Result<TransientQuery, Failure> {
+        let mut input = Input::new(log, sources, 0);
+        input.seek(&seed.positions);
+        if !seed.views.is_empty() {
+            operator = run_blocking(move || seed.restore(&mut *operator).map(|()| operator)).await?;
+        }
+        TransientQuery::start(input, operator)
+    }
+
+    fn start(mut input: Input, operator: Box<dyn Operator>) -> Result<TransientQuery, Failure> {
         Ok(TransientQuery {
-            tailer: input.tailer()?,
+            feed: input.feed(&*operator)?,
             input,
             operator: Some(operator),
             stats: QueryStats::default(),
@@ -93,7 +115,7 @@ impl TransientQuery {
     }
 
     fn due(&mut self) -> Option<Instant> {
-        Some(self.input.reaches(self.operator.as_ref()?.due_ms()?))
+        self.input.next_step(self.operator.as_deref()?)
     }
 
     fn is_busy(&mut self) -> bool {
@@ -114,7 +136,7 @@ impl TransientQuery {
                     continue;
                 }
                 () = ready(()), if is_busy => {}
-                ready = self.tailer.ready() => ready.map_err(unreadable)?,
+                ready = self.feed.ready() => ready.map_err(unreadable)?,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
             if self.next_step > Instant::now() {
@@ -125,10 +147,10 @@ impl TransientQuery {
     }
 
     async fn step(&mut self) -> Result<Vec<Output>, Failure> {
-        let has_more = self.input.fetch(&mut self.tailer).await?;
+        let has_more = self.input.fetch(&mut self.feed).await?;
         let operator = self.operator.take().ok_or_else(step_cancelled)?;
-        let input = self.input.take(operator.max_step_rows());
-        let Computed { operator, read, mut step, .. } = compute(operator, input, None).await?;
+        let input = self.input.take(&*operator);
+        let Computed { operator, read, mut step, .. } = compute(operator, input, Arc::default()).await?;
         let pace = operator.pace();
         self.operator = Some(operator);
         if let Some((shard, gap)) = self.input.take_gap() {

@@ -101,7 +101,8 @@ impl<'a, R: Read> ViewReads<'a, R> {
             self.waiting.push(read);
         }
         let is_ready = |read: &mut R| {
-            read.is_abandoned() || read.waits_for().iter().all(|(shard, lsn)| run.has_read(*shard, *lsn))
+            let has_read = |(shard, lsn): &(ShardId, Lsn)| run.has_read(*shard, *lsn);
+            read.is_abandoned() || (!run.is_busy() && read.waits_for().iter().all(has_read))
         };
         let ready: Vec<R> = self.waiting.extract_if(.., is_ready).collect();
         for read in ready {
