@@ -49,7 +49,7 @@ pub struct AppendOutcome {
 /// A message from the client in a call of `Select`, which reads the finite result of a SELECT.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SelectRequest {
-    /// First message only: a SELECT from a view, or without FROM.
+    /// First message only: a SELECT without EMIT.
     #[prost(string, tag = "1")]
     pub sql: ::prost::alloc::string::String,
     /// First message only: the parameters as JSON, an array or an object. Values may have type labels. Empty if there are none.
@@ -58,7 +58,7 @@ pub struct SelectRequest {
     /// The number of further responses that the server may send. The first response needs no credit.
     #[prost(uint32, tag = "3")]
     pub credit: u32,
-    /// First message only: if the statement is a push query or its source is a stream, respond with `is_push_query` instead of an error.
+    /// First message only: never read stored records. If the statement can run as a push query over a stream, respond with `is_push_query`.
     #[prost(bool, tag = "4")]
     pub detect_push_query: bool,
 }
@@ -68,7 +68,7 @@ pub struct SelectResponse {
     /// The rows, each an encoded google.protobuf.Struct with its fields in column order.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub rows: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// First response only: the column names in order.
+    /// The column names in order: in the first response, and again whenever `*` has found further fields.
     #[prost(string, repeated, tag = "2")]
     pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// All warnings so far. They replace those of earlier responses.
@@ -80,6 +80,22 @@ pub struct SelectResponse {
     /// The statement was not run, and the client has to call `PushQuery`. See `detect_push_query`.
     #[prost(bool, tag = "5")]
     pub is_push_query: bool,
+    /// Set in every response of a scan. A scan also sends responses without rows, to report its progress.
+    #[prost(message, optional, tag = "6")]
+    pub progress: ::core::option::Option<ScanProgress>,
+}
+/// The progress of a SELECT over stored records.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScanProgress {
+    /// The number of records read so far.
+    #[prost(uint64, tag = "1")]
+    pub records: u64,
+    /// Their stored size.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// An estimate of the number of records to read, counting those already read. A LIMIT can end the scan earlier.
+    #[prost(uint64, tag = "3")]
+    pub total_records: u64,
 }
 /// A reason why a result may be incomplete or out of date.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -39,7 +39,7 @@ mod view;
 
 pub(crate) use forwarded::ForwardedCalls;
 pub(crate) use raw_service::RawService;
-pub(crate) use select::{Pages, ReadOrigin, Selection};
+pub(crate) use select::{Pages, ReadOrigin, Selection, Streams};
 pub use service::Api;
 pub(crate) use statement::run as run_statement;
 pub(crate) use stats::{QUERY_COUNTERS, VIEW_READS};

@@ -5,7 +5,7 @@ use super::encoded_rows::{EncodedRows, decoded};
 use super::peer::{Peer, forward_as_client};
 use super::placement;
 use super::query::{queries, state};
-use super::select::{ReadOrigin, Selection, whole_result};
+use super::select::{ReadOrigin, Selection, Streams, whole_result};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -98,8 +98,8 @@ pub(super) async fn execute_encoded(
         let text = "a view is read by SELECT … FROM view, without EMIT CHANGES";
         return Err(status(ServerError::new(Class::InvalidSqlStatement, text)));
     };
-    let opened = Selection { sql, query, context, namespace }.open(node, &call).await?;
-    whole_result(node, opened, |row| row).await
+    let opened = Selection { sql, query, context, namespace }.open(node, &call, Streams::Ignore).await?;
+    whole_result(node, &call, opened, |row| row).await
 }
 
 pub(super) fn to_wire(shown: &QueryDetails) -> wire::View {

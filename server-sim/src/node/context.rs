@@ -9,6 +9,7 @@ use crate::cluster::{Member, MemberState, Members, NodeId, Peers, Phase};
 use crate::error::{Class, ServerError};
 use crate::limits::{Budget, CallLimits, PermitPool};
 use crate::listener::Advertised;
+use crate::query::Scans;
 use crate::stats::Stats;
 use crate::store::StoreId;
 use std::sync::Arc;
@@ -51,6 +52,8 @@ pub struct NodeContext {
     pub(crate) deliveries: Arc<Budget>,
     /// Memory budget for the snapshots of views that clients are reading.
     pub(crate) snapshots: Arc<Budget>,
+    /// The state of `SELECT` statements over stored records.
+    pub(crate) scans: Scans,
     /// Cancelled when the node stops, which ends long calls.
     pub(crate) stop: CancellationToken,
 }

@@ -40,7 +40,7 @@ use crate::io::{Connectors, ConnectorsStart};
 use crate::limits::Budget;
 use crate::listener::Advertised;
 use crate::net::Net;
-use crate::query::{Queries, QueryContext, QueryReaders};
+use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
 use crate::stats::{CountedLog, Stats};
 use crate::store::disk::Disk;
@@ -296,6 +296,7 @@ impl Node {
             responses,
             deliveries: Budget::new(config.limits.response_memory, config.limits.stall),
             snapshots: Budget::new(config.limits.response_memory, config.limits.stall),
+            scans: Scans::new(&config.limits),
             stop: client_server.stop.clone(),
             config,
         });

@@ -8,12 +8,17 @@
 //! | `manager` | lookups, cleanup and shutdown |
 //! | `dialects` | the dialect in which a statement is parsed |
 //! | `statement`, `validation` | statements that create a query, and their checks |
-//! | `sources` | the source streams of a query, and their deletion |
+//! | `resolving`, `inputs` | the streams and views that a statement names; their stored form |
+//! | `view_copies` | copies views into the queries that read them |
+//! | `seeding` | fills a new journal before its query runs |
+//! | `sources` | the deletion of source streams |
 //! | `creating`, `replacing`, `changing` | create, replace, pause, resume, terminate and delete |
 //! | `views`, `stopped_views` | reads of views; the cached state of views that do not run |
+//! | `scan`, `scan_memory` | `SELECT` over stored records; the memory budget for it |
 //! | `supervision` | starts the queries that this node owns |
 //! | `rights` | authorisation |
 //! | `push` | push queries: hidden queries whose rows go to one client |
+//! | `transient` | push queries over HTTP, which store nothing |
 //! | `temporary` | push queries of upstream and earlier clients, which create a query, a stream and a subscription |
 //! | `warnings` | the warnings that accompany a result |
 //! | `quiesce` | suspends all queries for a backup |
@@ -28,19 +33,26 @@ mod creating;
 mod definition;
 mod dialects;
 mod handle;
+mod inputs;
 mod manager;
 mod push;
 mod quiesce;
 mod replacing;
 mod report;
+mod resolving;
 mod rights;
 mod run_loop;
+mod scan;
+mod scan_memory;
+mod seeding;
 mod sources;
 mod statement;
 mod stopped_views;
 mod supervision;
 mod temporary;
+mod transient;
 mod validation;
+mod view_copies;
 mod views;
 pub(crate) mod warnings;
 
@@ -51,4 +63,6 @@ pub(crate) use manager::{Queries, QueryDetails};
 pub(crate) use push::{PushId, PushResults};
 pub(crate) use quiesce::{QuiesceRequest, journals};
 pub(crate) use report::Report;
+pub(crate) use scan::{RunningScan, ScanSource, Scans, ViewPages};
 pub(crate) use statement::{NewQuery, invalid_sql};
+pub(crate) use transient::Transient;

@@ -22,6 +22,15 @@ pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = Qu
         .map(|(reason, rows, why)| about_rows("an expression of this SELECT failed for", reason, rows, &why))
 }
 
+/// Builds the warning for the records that a scan could not read. Their number is 0 if it is unknown.
+pub(super) fn skipped_records(reason: &str, records: u64, last_error: &str) -> QueryWarning {
+    if records > 0 {
+        return about_rows("this SELECT skipped", reason, records, last_error);
+    }
+    let message = format!("this SELECT skipped records: {}", quoted(last_error));
+    QueryWarning { reason: reason.to_owned(), rows: 0, message }
+}
+
 fn about_rows(what: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
     let noun = if rows == 1 { "row" } else { "rows" };
     let message = format!("{what} {rows} {noun} ({reason}); last error: {}", quoted(last_error));

@@ -61,14 +61,14 @@ async fn view_memory(server: &Server) -> u64 {
     used.unwrap().parse().unwrap()
 }
 
-async fn start_cluster(folder: &TempDir, limits: Limits) -> TestCluster {
+pub async fn start_cluster(folder: &TempDir, limits: Limits) -> TestCluster {
     let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(hstream_sql::Sql) as _));
     let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, limits, ..NodeConfig::default() };
     TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap()
 }
 
 /// Returns the view's owner, and a client that sends all calls to another node.
-async fn through_another_node(cluster: &TestCluster, client: &Client) -> (u32, Client) {
+pub async fn through_another_node(cluster: &TestCluster, client: &Client) -> (u32, Client) {
     let owner = client.lookup_resource(ResourceKind::View, "v").await.unwrap().id;
     let other = cluster.address(owner % 3 + 1).unwrap().to_string();
     let builder = Client::builder().url(format!("hstream://{other}"));
@@ -92,7 +92,7 @@ async fn a_large_view_streams_and_is_released_when_its_reader_leaves_or_loses_it
         client.execute_query(SELECT).await.unwrap_err(),
     ] {
         assert!(
-            refused.kind() == ErrorKind::Overloaded && refused.to_string().contains("client.query"),
+            refused.kind() == ErrorKind::Overloaded && refused.to_string().contains("client.select"),
             "{refused}"
         );
     }

@@ -5,6 +5,7 @@ mod lifecycle;
 mod push_queries;
 mod results;
 mod revocation;
+mod scans;
 mod statement_rights;
 mod with_tokens;
 

@@ -81,10 +81,7 @@ async fn the_kind_of_source_decides_between_a_push_query_and_a_read() {
     assert!(client.query("SELECT n FROM orders").await.unwrap().is_push());
     assert_eq!(client.query("SELECT n FROM nowhere").await.unwrap_err().kind(), ErrorKind::NotFound);
     for (error, advice) in [
-        (
-            client.select("SELECT n FROM orders", &Parameters::default()).await.unwrap_err(),
-            "orders is a stream",
-        ),
+        (client.query("SELECT n FROM orders ORDER BY n").await.unwrap_err(), "orders is a stream"),
         (client.query("SELECT * FROM totals EMIT CHANGES").await.unwrap_err(), "totals is a view"),
         (client.execute_query("SELECT * FROM totals EMIT CHANGES").await.unwrap_err(), "totals is a view"),
     ] {

@@ -2,6 +2,7 @@
 
 use super::pages::Pages;
 use super::selection::{ReadOrigin, Selection};
+use super::statement::Streams;
 use crate::api::query::queries;
 use crate::api::subscription::first_of;
 use crate::error::{Class, Result, ServerError};
@@ -27,12 +28,13 @@ pub(in crate::api) async fn select(
     let call = ReadOrigin::of(&request);
     let mut requests = request.into_inner();
     let first = first_of(&mut requests).await.map_err(status)?;
-    let credit = first.credit;
+    let (credit, streams) =
+        (first.credit, if first.detect_push_query { Streams::Advise } else { Streams::Scan });
     let Some(selection) = classify(node, first).await.map_err(status)? else {
         let response = SelectResponse { is_push_query: true, end: true, ..SelectResponse::default() };
         return Ok(Response::new(stream::iter([Ok(response)]).boxed()));
     };
-    let (page, rest) = selection.open_or_advise(node, &call).await?;
+    let (page, rest) = selection.open(node, &call, streams).await?;
     let charge = node.responses.reserve(page.encoded_len()).await;
     let (sender, mut receiver) = mpsc::channel(1);
     if let Some(pages) = rest {
@@ -42,7 +44,7 @@ pub(in crate::api) async fn select(
                 outcome = send_rest(&node, pages, requests, credit, &sender) => outcome,
                 () = sender.closed() => return,
             };
-            // The snapshot is released by now. Sending fails if the client has disconnected.
+            // The snapshot or scan is released by now. Sending fails if the client has disconnected.
             if let Err(error) = outcome {
                 let _ = sender.send(Err(error)).await;
             }

@@ -2,9 +2,10 @@
 //!
 //! | file | job |
 //! | --- | --- |
+//! | `statement` | resolves the sources, and chooses between a view read and a scan |
 //! | `selection` | finds the view's owner, and waits for a failover |
 //! | `pages` | the rest of an open result, on this node or on the owner |
-//! | `snapshot`, `remote` | the two sources of pages |
+//! | `snapshot`, `remote` | the pages of a view read |
 //! | `call` | the `Select` RPC |
 //! | `unary` | whole results for the RPCs of the upstream protocol |
 
@@ -13,9 +14,11 @@ mod pages;
 mod remote;
 mod selection;
 mod snapshot;
+mod statement;
 mod unary;
 
 pub(super) use call::select;
 pub(crate) use pages::Pages;
 pub(crate) use selection::{ReadOrigin, Selection};
+pub(crate) use statement::Streams;
 pub(super) use unary::whole_result;

@@ -2,13 +2,12 @@
 
 use super::remote::RemoteResult;
 use super::snapshot::Snapshot;
-use crate::error::{Class, ServerError};
+use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::Definition;
+use crate::query::RunningScan;
 use futures::future::BoxFuture;
 use hstream_streams::status::status;
 use hstreamdb_proto::extension::SelectResponse;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -21,35 +20,34 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) enum Source {
     Local(Snapshot),
     Remote(Box<RemoteResult>),
+    Scan(Box<RunningScan>),
 }
 
-/// The pages after the first one. Dropping this releases the snapshot, on whichever node holds it.
+/// The pages after the first one. Dropping this cancels a scan, or releases a snapshot on whichever node holds it.
 pub(crate) struct Pages {
     node: Access,
     source: Source,
-    /// Resolves when the caller loses its right to the view, or this node stops.
+    /// Resolves when the caller loses its right to a source, or this node stops.
     ended: BoxFuture<'static, ServerError>,
 }
 
 impl Pages {
-    /// Takes the first page, and returns it with the others, if there are any.
+    /// Takes the first page, and returns it with the others, if there are any. `check` tests the rights of the caller.
     pub(super) async fn open(
         node: &Access,
-        view: Option<&Arc<Definition>>,
+        check: impl Fn(&Access) -> Result<()> + Send + Sync + 'static,
         source: Source,
     ) -> Result<(SelectResponse, Option<Pages>), Status> {
-        let view = view.cloned();
-        let check = move |node: &Access| view.iter().try_for_each(|view| view.check_read(node.caller()));
         let mut pages = Pages { node: node.clone(), source, ended: Box::pin(node.ends_read(check)) };
         let first = pages.next().await?;
         let rest = (!first.end).then_some(pages);
         Ok((first, rest))
     }
 
-    /// Returns the next page. Do not call this after the last page or an error.
+    /// Returns the next page. A page of a scan may have no rows. Do not call this after the last page or an error.
     ///
     /// # Errors
-    /// The caller has lost its right, or this node or the view's owner is no longer available.
+    /// A scan has failed, the caller has lost its right, or this node or the view's owner is no longer available.
     pub(crate) async fn next(&mut self) -> Result<SelectResponse, Status> {
         let page = async {
             match &mut self.source {
@@ -59,6 +57,7 @@ impl Pages {
                     Ok(snapshot.page())
                 }
                 Source::Remote(remote) => remote.page().await,
+                Source::Scan(scan) => scan.page().await,
             }
         };
         tokio::select! {
@@ -68,16 +67,30 @@ impl Pages {
         }
     }
 
+    /// Returns the scan, unless this is a view read.
+    pub(super) fn scan(&mut self) -> Option<&mut RunningScan> {
+        match &mut self.source {
+            Source::Scan(scan) => Some(scan),
+            Source::Local(_) | Source::Remote(_) => None,
+        }
+    }
+
     /// Awaits the client's readiness for the next page.
     ///
     /// # Errors
     /// The client takes too long, the caller has lost its right, or this node stops.
     pub(super) async fn wait_for<T>(&mut self, client: impl Future<Output = T>) -> Result<T, Status> {
-        let (node, is_local, began) = (&self.node, matches!(self.source, Source::Local(_)), Instant::now());
+        let (node, began) = (&self.node, Instant::now());
+        let budgets = match self.source {
+            Source::Local(_) => vec![&node.snapshots],
+            Source::Remote(_) => Vec::new(),
+            // A scan may be in the middle of a view's snapshot.
+            Source::Scan(_) => vec![&node.snapshots, &node.scans.memory.budget],
+        };
         let stalled = async {
             sleep(node.config.limits.stall.min(MAX_STALL)).await;
             // A read that waits for memory takes all that is free.
-            while began.elapsed() < MAX_STALL && (!is_local || node.snapshots.has_room(1)) {
+            while began.elapsed() < MAX_STALL && budgets.iter().all(|budget| budget.has_room(1)) {
                 sleep(STALL_CHECK_INTERVAL).await;
             }
         };

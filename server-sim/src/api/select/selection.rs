@@ -30,35 +30,48 @@ const TIMEOUT_SHARE: f64 = 0.85;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The call on whose behalf a statement reads.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ReadOrigin {
-    origin: Origin,
+    origin: Arc<Origin>,
     /// Whether another node has forwarded the call. That node also retries it.
-    is_forwarded: bool,
+    pub(super) is_forwarded: bool,
+    /// The deadline for the first page.
     pub(in crate::api) deadline: Instant,
+    /// The deadline for the response of a unary call, if its client has set a timeout.
+    pub(super) response_deadline: Option<Instant>,
 }
 
 impl ReadOrigin {
     pub(crate) fn of<T>(request: &Request<T>) -> ReadOrigin {
         let timeout = response::timeout_of(request.metadata()).map(|timeout| timeout.mul_f64(TIMEOUT_SHARE));
         let deadline = Instant::now() + timeout.map_or(MAX_WAIT, |timeout| timeout.min(MAX_WAIT));
-        ReadOrigin { origin: Origin::of(request), is_forwarded: is_forwarded(request.metadata()), deadline }
+        ReadOrigin {
+            origin: Arc::new(Origin::of(request)),
+            is_forwarded: is_forwarded(request.metadata()),
+            deadline,
+            response_deadline: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
+        }
+    }
+
+    /// Returns the same call, for a view read that begins now.
+    pub(super) fn renewed(self) -> ReadOrigin {
+        ReadOrigin { deadline: Instant::now() + MAX_WAIT, ..self }
     }
 }
 
-/// A parsed `SELECT` from a view, or without `FROM`.
+/// A parsed `SELECT` without `EMIT`.
 #[derive(Debug)]
 pub(crate) struct Selection {
     /// The statement as the caller sent it.
     pub sql: String,
     pub query: Query,
     pub context: Context,
-    /// Prefix of the view's name.
+    /// Prefix of the names of the sources.
     pub namespace: String,
 }
 
 /// The first page of a result, and the others if there are any.
-type Opened = (SelectResponse, Option<Pages>);
+pub(super) type Opened = (SelectResponse, Option<Pages>);
 
 impl Selection {
     /// Returns the name of the view, or `None` for a `SELECT` without `FROM`.
@@ -66,33 +79,14 @@ impl Selection {
         self.query.sources.first().map(|name| format!("{}{name}", self.namespace))
     }
 
-    /// Like [`open`](Self::open), with an error that advises `EMIT CHANGES` if the source is a stream.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub(crate) async fn open_or_advise(&self, node: &Access, call: &ReadOrigin) -> Result<Opened, Status> {
-        if let Some(name) =
-            self.view().filter(|name| node.as_server().streams.by_name(name).is_some() && node.can_see(name))
-            && queries(node)
-                .map_err(status)?
-                .view(&name)
-                .await
-                .is_err_and(|error| error.class() == Some(Class::ViewNotFound))
-        {
-            let text = format!("{name} is a stream: end the statement with EMIT CHANGES to read new records");
-            return Err(status(ServerError::new(Class::InvalidSqlStatement, text)));
-        }
-        self.open(node, call).await
-    }
-
     /// Takes a snapshot of the result and returns its first page.
     ///
     /// # Errors
     /// The statement's error. [`Class::ServerNotAvailable`] with the reason if the view does not answer in time.
-    pub(in crate::api) async fn open(&self, node: &Access, call: &ReadOrigin) -> Result<Opened, Status> {
+    pub(super) async fn read_view(&self, node: &Access, call: &ReadOrigin) -> Result<Opened, Status> {
         let Some(name) = self.view() else {
             let snapshot = Snapshot::evaluate(node, &self.query, &self.context).map_err(status)?;
-            return Pages::open(node, None, Source::Local(snapshot)).await;
+            return Pages::open(node, |_| Ok(()), Source::Local(snapshot)).await;
         };
         let queries = queries(node).map_err(status)?;
         let (mut reason, mut readable) = (None, None);
@@ -133,11 +127,13 @@ impl Selection {
         reason: &mut Option<String>,
     ) -> Result<Opened, Status> {
         let owner = placement::owner(node, Kind::Query, &view.id).await.map_err(status)?;
+        let checked = view.clone();
+        let check = move |node: &Access| checked.check_read(node.caller());
         if owner == node.me() {
             let on_wait =
                 || *reason = Some("other large results are using this node's memory for views".to_owned());
             let snapshot = Snapshot::of_view(node, view, &self.query, &self.context, on_wait).await;
-            return Pages::open(node, Some(view), Source::Local(snapshot.map_err(status)?)).await;
+            return Pages::open(node, check, Source::Local(snapshot.map_err(status)?)).await;
         }
         if call.is_forwarded {
             return Err(status(placement::wrong_node(Kind::View)));
@@ -155,7 +151,7 @@ impl Selection {
             )
             .await
             {
-                Ok(remote) => return Pages::open(node, Some(view), Source::Remote(Box::new(remote))).await,
+                Ok(remote) => return Pages::open(node, check, Source::Remote(Box::new(remote))).await,
                 // The owner runs an earlier release.
                 Err(error) if error.code() == Code::Unimplemented && self.context.parameters.is_empty() => {}
                 Err(error) => return Err(error),

@@ -87,7 +87,7 @@ impl Snapshot {
                 .cloned()
                 .chain(warnings::failed_expressions(&*self.rows))
                 .collect(),
-            is_push_query: false,
+            ..SelectResponse::default()
         }
     }
 }

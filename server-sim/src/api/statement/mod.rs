@@ -9,7 +9,7 @@ mod insert;
 use super::encoded_rows::{EncodedRows, decoded};
 use super::peer::{Peer, forward_as_client};
 use super::query::{create_named, queries};
-use super::select::{ReadOrigin, Selection, whole_result};
+use super::select::{ReadOrigin, Selection, Streams, whole_result};
 use super::structure::structure;
 use super::{connector, placement, query, stream, view};
 use crate::cluster::ownership::Kind as Owned;
@@ -18,7 +18,7 @@ use crate::node::access::Access;
 use crate::query::NewQuery;
 use bytes::Bytes;
 use catalog::{is_missing, stream_json};
-use hstream_query::engine::{Command, Context, Kind, Options, Query, Statement};
+use hstream_query::engine::{Command, Context, Kind, Options, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use prost::Message as _;
@@ -47,7 +47,8 @@ pub(super) async fn execute_encoded(
     let rows = match command {
         Command::Statement(Statement::Select { query, emits: false, .. }) => {
             let selection = Selection { sql, query, context, namespace: String::new() };
-            return whole_result(node, selection.open_or_advise(node, &call).await?, in_view_row).await;
+            let opened = selection.open(node, &call, Streams::Scan).await?;
+            return whole_result(node, &call, opened, in_view_row).await;
         }
         // The general error for an expired deadline says that a change may have been applied.
         Command::Statement(Statement::Show(_)) | Command::Describe(..) => {
@@ -196,25 +197,15 @@ async fn run_statement(
         Statement::Pause(_, id) => done(query::pause(node, wire::PauseQueryRequest { id }).await),
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {
-            let queries = queries(node)?;
-            let plan = queries.context().engine()?.describe_plan(&query, context);
-            Ok(vec![json!({"explain": plan.map_err(|error| queries.sql_error(&error))?})])
+            Ok(vec![json!({"explain": queries(node)?.explain(node.caller(), &query, context).await?})])
         }
-        Statement::Select { query, emits: true, .. } => Err(refuse_push(node, &query)),
+        Statement::Select { emits: true, .. } => {
+            let text =
+                "SELECT … EMIT CHANGES never ends: run it with `hstream sql`, client.query or POST /v1/sql";
+            Err(ServerError::new(Class::InvalidSqlStatement, text))
+        }
         Statement::Select { .. } | Statement::CreateConnector { .. } => Err(unsupported()),
     }
-}
-
-fn refuse_push(node: &Access, query: &Query) -> ServerError {
-    let resources = node.as_server();
-    let names = query.sources.iter().filter(|name| resources.streams.by_name(name).is_none());
-    let mut refusals = names.map(|name| resources.queries.no_stream(node.caller(), name));
-    // A view is refused for a better reason.
-    refusals.find(|error| !is_missing(error)).unwrap_or_else(|| {
-        let text =
-            "SELECT … EMIT CHANGES never ends: run it with `hstream sql`, client.query or POST /v1/sql";
-        ServerError::new(Class::InvalidSqlStatement, text)
-    })
 }
 
 fn stream_of(name: String, options: &Options) -> wire::Stream {

@@ -40,6 +40,7 @@ fn limits(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         node.responses.usage("response_memory"),
         node.deliveries.usage("delivery_memory"),
         node.snapshots.usage("view_memory"),
+        node.scans.memory.budget.usage("scan_memory"),
     ];
     usage.extend(node.calls.usage());
     usage.extend(snapshot.memory.usage());

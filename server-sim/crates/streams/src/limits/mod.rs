@@ -36,7 +36,8 @@ pub struct Limits {
     /// Memory in bytes for responses to readers. Default 128 MiB.
     ///
     /// Consumers, lists, snapshots of views, HTTP responses, and large batches unpacked for HTTP each have a
-    /// separate budget of this size.
+    /// separate budget of this size. `SELECT` statements over stored records share 16 times as much, up to 4 GiB,
+    /// and one statement may take half of that.
     pub response_memory: usize,
     /// Timeout for receiving a request, from its first byte to its last. Default 60 s.
     pub complete_within: Duration,

@@ -46,12 +46,16 @@ struct Sql {
     /// `$name` and `:name`.
     #[schema(value_type = Option<serde_json::Value>)]
     params: Option<Box<RawValue>>,
-    /// For `SELECT … EMIT CHANGES`: add a line `{"warnings": […]}` when the query has dropped further rows.
+    /// For `SELECT … EMIT CHANGES`: add a line `{"warnings": […]}` when the query has dropped further rows. For other
+    /// `SELECT` statements: if the result has warnings, end the array with such an element.
     #[serde(default)]
     warnings: bool,
 }
 
 /// Runs a SQL statement and returns its rows. The body is JSON or the plain statement.
+///
+/// A `SELECT` without `EMIT` reads the records that its streams hold when it starts, or the rows of its views, and returns an
+/// array. Closing the connection cancels it.
 ///
 /// `SELECT … EMIT CHANGES` streams one result per line until it reaches its `LIMIT` or the client closes the connection.
 #[utoipa::path(post, path = "/v1/sql", tag = "Queries",
@@ -78,7 +82,7 @@ async fn run_sql(
         Command::Statement(Statement::Select { query, .. }) => {
             let selection = Selection { sql, query, context, namespace: String::new() };
             let call = ReadOrigin::of(&calls.request(()));
-            as_read(node, async move |node| rows::respond(&node, &selection, &call).await).await
+            as_read(node, async move |node| rows::respond(&node, &selection, &call, warnings).await).await
         }
         _ if parameters.is_empty() => Ok(Json(execute(&calls, sql).await?).into_response()),
         // `ExecuteQuery` takes no parameters, and any node can run these statements.

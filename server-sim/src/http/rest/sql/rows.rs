@@ -1,6 +1,6 @@
 //! Sends the finite result of a `SELECT` as one JSON array, page by page.
 
-use crate::api::{Pages, ReadOrigin, Selection};
+use crate::api::{Pages, ReadOrigin, Selection, Streams};
 use crate::http::problem::Problem;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
@@ -18,8 +18,12 @@ use serde_json::{Value, json};
 const WARNINGS: &str = "hstream-warnings";
 /// Maximum size of that header. Proxies commonly accept 4 KiB for all headers.
 const MAX_WARNINGS_BYTES: usize = 3072;
+/// The response begins when the rows have this size, or have ended.
+const MAX_BUFFERED_BYTES: usize = 128 * 1024;
 
-/// Runs the statement. A failure after the first page aborts the response, so the array stays unclosed.
+/// Runs the statement. A failure after the first [`MAX_BUFFERED_BYTES`] aborts the response, so the array stays unclosed.
+///
+/// With `with_warnings`, a result that has warnings ends with an element that lists them.
 ///
 /// # Errors
 /// The statement's error.
@@ -27,12 +31,23 @@ pub(super) async fn respond(
     node: &Access,
     selection: &Selection,
     call: &ReadOrigin,
+    with_warnings: bool,
 ) -> Result<Response, Problem> {
-    let (first, rest) = selection.open_or_advise(node, call).await.map_err(status_to_problem)?;
-    let text = elements(&first, true)?;
-    let body = match rest {
+    let (mut first, mut rest) = selection.open(node, call, Streams::Scan).await.map_err(status_to_problem)?;
+    // A small result gets its status and its warnings right, however long its scan takes.
+    let size = |page: &SelectResponse| page.rows.iter().map(|row| row.len() + 2).sum::<usize>();
+    let mut bytes = size(&first);
+    while let Some(pages) = rest.as_mut().filter(|_| !first.end && bytes < MAX_BUFFERED_BYTES) {
+        let page = pages.next().await.map_err(status_to_problem)?;
+        bytes += size(&page);
+        first.rows.extend(page.rows);
+        first = SelectResponse { rows: first.rows, ..page };
+    }
+    let mut array = Array { is_empty: true, with_warnings };
+    let text = array.elements(&first, "[")?;
+    let body = match rest.filter(|_| !first.end) {
         None => Body::from(text.whole()),
-        Some(pages) => streaming_body::written(|writer| write(text, pages, writer)),
+        Some(pages) => streaming_body::written(|writer| write(text, array, pages, writer)),
     };
     let mut response = ([(CONTENT_TYPE, "application/json")], body).into_response();
     if let Some(warnings) = header(&first.warnings) {
@@ -41,15 +56,21 @@ pub(super) async fn respond(
     Ok(response)
 }
 
-async fn write(first: Text, mut pages: Pages, mut writer: BodyWriter) -> Result<(), Disconnected> {
+async fn write(
+    first: Text,
+    mut array: Array,
+    mut pages: Pages,
+    mut writer: BodyWriter,
+) -> Result<(), Disconnected> {
     writer.write(first).await?;
     loop {
+        writer.flush().await?;
         let page = pages.next().await.map_err(status_to_problem);
         let (text, is_last) =
-            page.and_then(|page| Ok((elements(&page, false)?, page.end))).map_err(|problem| {
+            page.and_then(|page| Ok((array.elements(&page, "")?, page.end))).map_err(|problem| {
                 tracing::warn!(
                     error = problem.message,
-                    "a REST response with the rows of a view was aborted"
+                    "a REST response with the rows of a SELECT was aborted"
                 );
                 Disconnected
             })?;
@@ -60,22 +81,36 @@ async fn write(first: Text, mut pages: Pages, mut writer: BodyWriter) -> Result<
     }
 }
 
-/// Writes a page as its part of the array. Only a result's sole page can be empty.
-fn elements(page: &SelectResponse, is_first: bool) -> Result<Text, Problem> {
-    let mut text = Text::default();
-    if is_first {
-        text.push("[");
+/// The state of the JSON array.
+struct Array {
+    is_empty: bool,
+    with_warnings: bool,
+}
+
+impl Array {
+    /// Writes a page as its part of the array, after `prefix`.
+    fn elements(&mut self, page: &SelectResponse, prefix: &str) -> Result<Text, Problem> {
+        let mut text = Text::default();
+        text.push(prefix);
+        for row in &page.rows {
+            self.push(&mut text, &plain(row)?);
+        }
+        if page.end {
+            if self.with_warnings && !page.warnings.is_empty() {
+                let warnings: Vec<Value> = page.warnings.iter().map(warning_json).collect();
+                self.push(&mut text, &json!({ "warnings": warnings }).to_string());
+            }
+            text.push("]");
+        }
+        Ok(text)
     }
-    for (index, row) in page.rows.iter().enumerate() {
-        if index > 0 || !is_first {
+
+    fn push(&mut self, text: &mut Text, element: &str) {
+        if !std::mem::take(&mut self.is_empty) {
             text.push(",");
         }
-        text.push(&plain(row)?);
+        text.push(element);
     }
-    if page.end {
-        text.push("]");
-    }
-    Ok(text)
 }
 
 /// Converts an encoded row to plain JSON.
