@@ -242,8 +242,9 @@ impl NativeClient {
         })
     }
 
-    /// Starts a query.
+    /// Starts a query. With `stored`, it reads the stored records of streams.
     #[napi]
+    #[allow(clippy::too_many_arguments)]
     pub fn query(
         &self,
         env: &Env,
@@ -252,9 +253,10 @@ impl NativeClient {
         sql: String,
         parameters: String,
         native: bool,
+        stored: bool,
     ) -> Result<()> {
         let (client, port, parameters) = (self.inner.clone(), self.port.clone(), parameters_of(&parameters)?);
-        let start = async move { QueryDelivery::start(&client, &sql, &parameters).await };
+        let start = async move { QueryDelivery::open(&client, &sql, &parameters, stored).await };
         self.port.run(env, to, limits, start, move |query| NativeRows::new(query, native, port))
     }
 

@@ -58,6 +58,16 @@ impl NativeRows {
         json!(self.query.query().warnings()).to_string()
     }
 
+    /// The progress of a scan as JSON, or `null`.
+    #[napi(getter)]
+    pub fn progress(&self) -> String {
+        let progress = self.query.query().progress();
+        json!(progress.map(
+            |read| json!({"records": read.records, "bytes": read.bytes, "totalRecords": read.total_records})
+        ))
+        .to_string()
+    }
+
     /// The warnings that no earlier call has returned, as JSON.
     #[napi]
     pub fn take_warnings(&self) -> String {

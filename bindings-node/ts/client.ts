@@ -261,7 +261,8 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    *
    * A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push query. It sees
    * the records that are appended after the promise resolves, or all records with `WITH (START = EARLIEST)`. It ends at
-   * its `LIMIT`, or when you leave the loop, call `close` or abort `signal`. Use `executeQuery` for other statements.
+   * its `LIMIT`, or when you leave the loop, call `close` or abort `signal`. Use `select` to read only the stored
+   * records, and `executeQuery` for other statements.
    *
    * The server binds `params` to the placeholders, so the values need no quoting.
    *
@@ -273,7 +274,22 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /** Starts a `SELECT` with values for its placeholders: an array for `$1` and `?`, an object for `$name` and `:name`. */
   query(sql: string, params: QueryParameters | null | undefined, options?: QueryOptions): PendingRows
   query(sql: string, params?: QueryParameters | null, options?: QueryOptions): PendingRows {
-    return Rows.start(this.#native, this.#keepAlive, sql, params, options)
+    return Rows.start(this.#native, this.#keepAlive, false, sql, params, options)
+  }
+
+  /**
+   * Like `query`, but reads stored data, so the rows always end.
+   *
+   * The `SELECT` reads the records that its streams hold when it starts, and the current rows of its views. Leaving the
+   * loop, `close` and `signal` cancel it on the server.
+   *
+   * Rejects with `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory limit.
+   */
+  select(sql: string, options?: QueryOptions): PendingRows
+  /** Reads stored data, with values for the statement's placeholders. */
+  select(sql: string, params: QueryParameters | null | undefined, options?: QueryOptions): PendingRows
+  select(sql: string, params?: QueryParameters | null, options?: QueryOptions): PendingRows {
+    return Rows.start(this.#native, this.#keepAlive, true, sql, params, options)
   }
 
   /** Returns the client's metrics by name: counters, gauges, and the count, total and maximum of each duration. */

@@ -33,5 +33,5 @@ export { KeyReader, PolledReader, Reader, ShardReader, StreamReader, type ReadGa
 export { ReceivedBatch, RecordId, type ReceivedRecord } from './record.js'
 export type * from './resources.js'
 export type { RowOptions } from './row-values.js'
-export { Rows, type PendingRows, type QueryOptions, type QueryWarning } from './rows.js'
+export { Rows, type PendingRows, type QueryOptions, type QueryWarning, type ScanProgress } from './rows.js'
 export type { ReadableOptions, WritableOptions } from './streams.js'

@@ -100,6 +100,7 @@ export interface NativeReader {
 export interface NativeRows {
   readonly columns: string[]
   readonly warnings: string
+  readonly progress: string
   takeWarnings(): string
   checkFinite(): void
   nextBatch(...call: CallTarget): void
@@ -130,7 +131,7 @@ export interface NativeClient {
   consumer(...call: [...CallTarget, subscription: string, options: string, listener: number]): void
   reader(...call: [...CallTarget, stream: string, of: ReadTarget, options: string]): void
   polledReader(...call: [...CallTarget, stream: string, shard: bigint, options: string]): void
-  query(...call: [...CallTarget, sql: string, parameters: string, native: boolean]): void
+  query(...call: [...CallTarget, sql: string, parameters: string, native: boolean, stored: boolean]): void
   readShardReader(...call: [...CallTarget, readerId: string, maxBatches: number, waitMs: number]): void
   close(to: number, timeoutMs: number): void
 }

@@ -19,7 +19,17 @@ export interface QueryWarning {
   message: string
 }
 
-/** Options of `client.query`. `timeoutMs` limits the start. Aborting `signal` ends the query at any time. */
+/** The progress of a `SELECT` over stored records. */
+export interface ScanProgress {
+  /** The number of records that the server has read. */
+  records: number
+  /** Their stored size. */
+  bytes: number
+  /** An estimate of the number of records to read, counting those already read. */
+  totalRecords: number
+}
+
+/** Options of `client.query` and `client.select`. `timeoutMs` limits the start. Aborting `signal` ends the query at any time. */
 export interface QueryOptions extends CallOptions, RowOptions {
   /** Called during a read, once for each reason. Default: `process.emitWarning`, with the type `QueryWarning`. */
   onWarning?: ((warning: QueryWarning) => void) | undefined
@@ -44,7 +54,7 @@ function emitWarning({ message, reason }: QueryWarning): void {
 }
 
 /**
- * An async iterable of the rows of a query, returned by `client.query`. Leaving the loop closes it.
+ * An async iterable of the rows of a query, returned by `client.query` or `client.select`. Leaving the loop closes it.
  *
  * Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded. Integers outside the safe
  * range of `number` are `bigint`. An error that ends the query rejects every read until `close`.
@@ -68,14 +78,15 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   static start(
     client: NativeClient,
     keepAlive: KeepAlive,
+    stored: boolean,
     sql: string,
     params: QueryParameters | null | undefined,
     options: QueryOptions | undefined,
   ): PendingRows {
     const started =
       options === undefined && isOptions(sql, params)
-        ? Rows.#start(client, keepAlive, sql, undefined, params as QueryOptions)
-        : Rows.#start(client, keepAlive, sql, params, options ?? {})
+        ? Rows.#start(client, keepAlive, stored, sql, undefined, params as QueryOptions)
+        : Rows.#start(client, keepAlive, stored, sql, params, options ?? {})
     return Object.assign(started, {
       all: async () => (await started).all(),
       [Symbol.asyncIterator]: (): AsyncIterator<Row, undefined> => {
@@ -88,6 +99,7 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   static async #start(
     client: NativeClient,
     keepAlive: KeepAlive,
+    stored: boolean,
     sql: string,
     params: QueryParameters | null | undefined,
     options: QueryOptions,
@@ -98,12 +110,15 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
     }
     const text = parametersText(params)
     const inner = await ask<NativeRows>(keepAlive, 'query', options, (...to) =>
-      client.query(...to, sql, text, options.native ?? false),
+      client.query(...to, sql, text, options.native ?? false, stored),
     )
     return new Rows(inner, keepAlive, options)
   }
 
-  /** The names of the columns, in order. Empty if they are not known, as for `SELECT *` on a stream. */
+  /**
+   * The names of the columns, in order. Empty if they are not known, as for a push query with `*`. For `*` over stored
+   * records, the list grows as rows with further fields arrive.
+   */
   get columns(): string[] {
     return this.#native.columns
   }
@@ -111,6 +126,11 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   /** One warning for each reason why the result may be incomplete, with its current count of rows. */
   get warnings(): QueryWarning[] {
     return JSON.parse(this.#native.warnings) as QueryWarning[]
+  }
+
+  /** How much the server has read, or `null` unless the statement reads stored records. */
+  get progress(): ScanProgress | null {
+    return JSON.parse(this.#native.progress) as ScanProgress | null
   }
 
   /** Waits for at least one row and resolves with all available rows, or `null` after the last row or `close`. */

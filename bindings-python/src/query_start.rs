@@ -13,21 +13,27 @@ pub struct QueryStart {
     /// `None` while the query is starting.
     outcome: watch::Sender<Option<Result<QueryDelivery>>>,
     cancel: CancelToken,
-    /// An asyncio caller can append before the query has started. The query must still see those records.
+    /// An asyncio caller can append before the query has started. A push query must still see those records.
     barrier: Mutex<Option<WriteBarrier>>,
     may_emit_changes: bool,
 }
 
 impl QueryStart {
-    pub fn spawn(client: &Client, caller: &Caller, sql: &str, parameters: Parameters) -> Arc<Self> {
+    pub fn spawn(
+        client: &Client,
+        caller: &Caller,
+        sql: &str,
+        parameters: Parameters,
+        stored: bool,
+    ) -> Arc<Self> {
         let start = Arc::new(QueryStart {
             outcome: watch::Sender::new(None),
             cancel: CancelToken::new(),
-            barrier: Mutex::new((!caller.is_blocking()).then(|| write_barrier(client))),
+            barrier: Mutex::new((!caller.is_blocking() && !stored).then(|| write_barrier(client))),
             may_emit_changes: sql.to_ascii_uppercase().contains("EMIT"),
         });
         let (client, sql, weak) = (client.clone(), sql.to_owned(), Arc::downgrade(&start));
-        let starting = async move { QueryDelivery::start(&client, &sql, &parameters).await };
+        let starting = async move { QueryDelivery::open(&client, &sql, &parameters, stored).await };
         caller.runtime().spawn(&start.cancel, starting, move |outcome| {
             if let Some(start) = weak.upgrade() {
                 start.finish(outcome);

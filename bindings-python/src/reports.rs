@@ -2,7 +2,8 @@
 
 use crate::{errors, gate, record_id};
 use hstreamdb::{
-    BatchReport, CloseReport, ConsumerEvent, ConsumerStats, Error, QueryWarning, RecordId, StopReport,
+    BatchReport, CloseReport, ConsumerEvent, ConsumerStats, Error, QueryWarning, RecordId, ScanProgress,
+    StopReport,
 };
 use pyo3::{
     prelude::*,
@@ -26,6 +27,11 @@ fn exception(py: Python<'_>, error: Option<&Error>) -> Option<Py<PyAny>> {
 /// `QueryWarning(message, reason, rows)`.
 pub fn query_warning(py: Python<'_>, warning: QueryWarning) -> PyResult<Py<PyAny>> {
     make(py, "QueryWarning", (warning.message, warning.reason, warning.rows))
+}
+
+/// `ScanProgress(records, bytes, total_records)`.
+pub fn scan_progress(py: Python<'_>, progress: ScanProgress) -> PyResult<Py<PyAny>> {
+    make(py, "ScanProgress", (progress.records, progress.bytes, progress.total_records))
 }
 
 /// `Pending(records, bytes)`.

@@ -38,14 +38,14 @@ pub struct RowsBase {
     left: Mutex<VecDeque<Py<PyAny>>>,
 }
 
-/// An async iterator over the rows of a query, returned by `Client.query`. `async with` closes it.
+/// An async iterator over the rows of a query, returned by `Client.query` or `select`. `async with` closes it.
 ///
 /// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Rows;
 
-/// An iterator over the rows of a query, returned by `SyncClient.query`. `with` closes it.
+/// An iterator over the rows of a query, returned by `SyncClient.query` or `select`. `with` closes it.
 ///
 /// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb.sync")]
@@ -61,9 +61,11 @@ impl RowsBase {
         sql: &str,
         parameters: Parameters,
         native: bool,
+        stored: bool,
     ) -> PyResult<Py<PyAny>> {
         caller.check(py)?;
-        let start = ForkGuard::new(gate::detach(py, || QueryStart::spawn(client, caller, sql, parameters)));
+        let start =
+            ForkGuard::new(gate::detach(py, || QueryStart::spawn(client, caller, sql, parameters, stored)));
         if caller.is_blocking() {
             let start = start.clone();
             drop(blocking::run(py, caller.runtime(), async move { start.wait().await })?);
@@ -183,7 +185,8 @@ impl RowsBase {
         this.collect(py).map(Bound::into_any).inspect_err(|_| this._abandon())
     }
 
-    /// The names of the columns, in order. Empty if they are not known, as for `SELECT *` on a stream.
+    /// The names of the columns, in order. Empty if they are not known, as for a push query with `*`.
+    /// For `*` over stored records, the list grows as rows with further fields arrive.
     ///
     /// Raises `ClosedError` until the query has started.
     #[getter]
@@ -198,6 +201,14 @@ impl RowsBase {
     fn warnings(&self, py: Python<'_>) -> PyResult<Vec<Py<PyAny>>> {
         let warnings = self.started(py)?.query().warnings();
         warnings.into_iter().map(|warning| reports::query_warning(py, warning)).collect()
+    }
+
+    /// How much the server has read, as `ScanProgress`. `None` unless the statement reads stored records.
+    ///
+    /// Raises `ClosedError` until the query has started.
+    #[getter]
+    fn progress(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
+        self.started(py)?.query().progress().map(|progress| reports::scan_progress(py, progress)).transpose()
     }
 
     /// Passes the new warnings to `warnings.warn`.

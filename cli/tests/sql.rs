@@ -117,8 +117,6 @@ fn a_push_query_ends_at_its_limit_and_warns_while_it_runs() {
     let cluster = with_rides();
     let limited = "SELECT line, delay FROM rides EMIT CHANGES LIMIT 1 WITH (START = EARLIEST); SELECT 2 AS n";
     assert_eq!(cluster.printed(&["sql", "-e", limited]), "{\"line\":\"U1\",\"delay\":60}\n{\"n\":2}\n");
-    let (code, _, stderr) = cluster.run(&["sql", "-e", "SELECT line FROM rides"]);
-    assert!(code == Some(1) && stderr.contains("EMIT CHANGES"), "{stderr}");
 
     let failing = "SELECT line FROM rides WHERE 1 / delay > 5 EMIT CHANGES WITH (START = EARLIEST)";
     let mut child = cluster.spawn(&["sql", "-e", failing]);
@@ -130,4 +128,51 @@ fn a_push_query_ends_at_its_limit_and_warns_while_it_runs() {
     assert_eq!(child.wait().unwrap().code(), Some(0));
     assert!(warning.as_ref().unwrap().starts_with("hstream: warning: "), "{warning:?}");
     assert_eq!(receiver.iter().count(), 0, "an unchanged warning is printed once");
+}
+
+#[test]
+fn a_plain_select_prints_stored_rows() {
+    let cluster = with_rides();
+    for (sql, expected) in [
+        ("SELECT * FROM rides LIMIT 1", "{\"line\":\"U1\",\"delay\":60}\n"),
+        ("WITH late AS (SELECT * FROM rides WHERE delay > 0) SELECT COUNT(*) AS n FROM late", "{\"n\":2}\n"),
+        ("(SELECT MAX(delay) AS n FROM rides) UNION ALL (SELECT 1) ORDER BY n", "{\"n\":1}\n{\"n\":300}\n"),
+    ] {
+        assert_eq!(cluster.printed(&["sql", "-e", sql]), expected, "{sql}");
+    }
+}
+
+#[test]
+fn a_long_scan_shows_its_progress_on_a_terminal_until_ctrl_c() {
+    // Runs a command on a pseudo-terminal, and types Ctrl-C when it shows progress.
+    const TERMINAL: &str = "
+import os, pty, signal, sys
+signal.alarm(60)
+pid, terminal = pty.fork()
+if pid == 0:
+    os.execv(sys.argv[1], sys.argv[1:])
+shown = b''
+while b'MiB' not in shown:
+    shown += os.read(terminal, 1024)
+os.write(terminal, b'\\x03')
+print(shown.decode(), os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+";
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.file("rows", "{\"n\": 1}\n".repeat(3000));
+    cluster.printed(&["append", "s", "rows"]);
+    let endless = "SELECT a.n FROM s AS a, s AS b, s AS c WHERE a.n + b.n + c.n < 0";
+    let mut command = std::process::Command::new("python3");
+    command.args([
+        "-c",
+        TERMINAL,
+        env!("CARGO_BIN_EXE_hstream"),
+        "--service-url",
+        &cluster.url,
+        "sql",
+        "-e",
+        endless,
+    ]);
+    let (_, shown, stderr) = parts(command.output().unwrap());
+    assert!(shown.contains("\rRead ") && shown.contains(" of 3000 records ("), "{shown} {stderr}");
+    assert!(shown.ends_with(" 130\n"), "{shown} {stderr}");
 }

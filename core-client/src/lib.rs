@@ -53,7 +53,7 @@ pub use producer::{
 pub use push_query::{Parameters, Rows};
 pub use reader::{
     GapKind, PolledReader, PolledReaderBuilder, QueryWarning, ReadFrom, ReadGap, Reader, ReaderBatches,
-    ReaderBuilder, StreamPosition,
+    ReaderBuilder, ScanProgress, StreamPosition,
 };
 pub use record::{
     HRecord, Offset, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,

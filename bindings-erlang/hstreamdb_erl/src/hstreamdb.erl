@@ -63,6 +63,7 @@
 ]).
 %% Queries.
 -export([query/2, query/3, query/4, query_all/2, query_all/3, query_all/4, read_rows/2, query_info/1, close_query/1]).
+-export([select/2, select/3, select/4, select_all/2, select_all/3, select_all/4]).
 %% Records.
 -export([record_id_to_binary/1, record_to_row/1, record_to_row/2, hrecord_encode/1, hrecord_decode/1]).
 %% The upstream API.
@@ -115,6 +116,7 @@
     parameters/0,
     native_value/0,
     query_warning/0,
+    query_info/0,
     event/0,
     event_function/0,
     error/0,
@@ -186,6 +188,11 @@
     | {bytes, binary()}.
 %% A reason why a result may be incomplete or out of date. `rows' is 0 if the warning is not about rows.
 -type query_warning() :: #{reason := binary(), rows := non_neg_integer(), message := binary()}.
+-type query_info() :: #{
+    columns := [binary()],
+    warnings := [query_warning()],
+    progress => #{records := non_neg_integer(), bytes := non_neg_integer(), total_records := non_neg_integer()}
+}.
 %% `event' is the event's name, and the other keys depend on it. `dropped' is the number of earlier events that were
 %% dropped because the callback was too slow.
 -type event() :: #{event := atom(), atom() => term()}.
@@ -580,7 +587,8 @@ query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
 %%
 %% A `SELECT' from a view or without `FROM' ends after its last row. A `SELECT' from a stream is a push query. It sees
 %% the records that are appended from now on, or all records with `WITH (START = EARLIEST)'. It ends at its `LIMIT',
-%% with {@link close_query/1}, or when the last process that holds its handle exits or drops it.
+%% with {@link close_query/1}, or when the last process that holds its handle exits or drops it. Use {@link select/4}
+%% to read only the stored records.
 %%
 %% The server binds the parameters, so they need no quoting. Options:
 %% <ul>
@@ -593,7 +601,7 @@ query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
 %% (the message has the position); `not_found' for an unknown stream or view; `unimplemented' if the server does not
 %% support queries or parameters.
 -spec query(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
-query(Client, Sql, Parameters, Options) -> hstreamdb_query:start(handle(Client), Sql, Parameters, Options).
+query(Client, Sql, Parameters, Options) -> hstreamdb_query:start(query, handle(Client), Sql, Parameters, Options).
 
 -spec query_all(client(), text()) -> {ok, [row()]} | {error, error()}.
 query_all(Client, Sql) -> query_all(Client, Sql, []).
@@ -604,11 +612,31 @@ query_all(Client, Sql, Parameters) -> query_all(Client, Sql, Parameters, #{}).
 %% @doc Like {@link query/4}, but waits for all rows and returns them. A push query without `LIMIT' is
 %% `invalid_argument'.
 -spec query_all(client(), text(), parameters(), options()) -> {ok, [row()]} | {error, error()}.
-query_all(Client, Sql, Parameters, Options) ->
-    case query(Client, Sql, Parameters, Options) of
-        {ok, Rows} -> hstreamdb_query:all(Rows);
-        {error, _} = Error -> Error
-    end.
+query_all(Client, Sql, Parameters, Options) -> hstreamdb_query:all(query(Client, Sql, Parameters, Options)).
+
+-spec select(client(), text()) -> {ok, rows()} | {error, error()}.
+select(Client, Sql) -> select(Client, Sql, []).
+
+-spec select(client(), text(), parameters()) -> {ok, rows()} | {error, error()}.
+select(Client, Sql, Parameters) -> select(Client, Sql, Parameters, #{}).
+
+%% @doc Like {@link query/4}, but reads stored data, so the rows always end.
+%%
+%% The `SELECT' reads the records that its streams hold when it starts, and the current rows of its views. {@link
+%% close_query/1} cancels it on the server. It fails with `invalid_argument' if it has `EMIT CHANGES' or exceeds its
+%% memory limit.
+-spec select(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
+select(Client, Sql, Parameters, Options) -> hstreamdb_query:start(select, handle(Client), Sql, Parameters, Options).
+
+-spec select_all(client(), text()) -> {ok, [row()]} | {error, error()}.
+select_all(Client, Sql) -> select_all(Client, Sql, []).
+
+-spec select_all(client(), text(), parameters()) -> {ok, [row()]} | {error, error()}.
+select_all(Client, Sql, Parameters) -> select_all(Client, Sql, Parameters, #{}).
+
+%% @doc Like {@link select/4}, but waits for all rows and returns them.
+-spec select_all(client(), text(), parameters(), options()) -> {ok, [row()]} | {error, error()}.
+select_all(Client, Sql, Parameters, Options) -> hstreamdb_query:all(select(Client, Sql, Parameters, Options)).
 
 %% @doc Waits for at least one row and returns all available rows, or `eof' after the last row or {@link
 %% close_query/1}. Rows arrive in order and exactly once. No row is lost after `timeout': the next call returns it.
@@ -619,8 +647,9 @@ query_all(Client, Sql, Parameters, Options) ->
 read_rows(Rows, Timeout) -> hstreamdb_query:read(Rows, Timeout).
 
 %% @doc Returns the names of the columns in order, and the current warnings. There are no names if they are not known,
-%% as for `SELECT *' on a stream.
--spec query_info(rows()) -> #{columns := [binary()], warnings := [query_warning()]}.
+%% as for a push query with `*'. A `SELECT' over stored records also has its `progress', and with `*' its list of
+%% columns grows as rows with further fields arrive.
+-spec query_info(rows()) -> query_info().
 query_info(Rows) -> hstreamdb_query:info(Rows).
 
 %% @doc Ends a query and deletes its resources on the server. Can be called again after an error.

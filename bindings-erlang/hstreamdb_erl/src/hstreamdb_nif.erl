@@ -50,7 +50,7 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/4,
+    query/5,
     own_query/2,
     query_info/1,
     take_warnings/1,
@@ -112,7 +112,7 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/4,
+    query/5,
     own_query/2,
     query_info/1,
     take_warnings/1,
@@ -287,7 +287,7 @@ close_reader(_Reader) -> erlang:nif_error(not_loaded).
 close_polled(_Reader) -> erlang:nif_error(not_loaded).
 
 -spec query(reference(), binary(), hstreamdb:parameters(), boolean()) -> started().
-query(_Client, _Sql, _Parameters, _Native) -> erlang:nif_error(not_loaded).
+query(_Client, _Sql, _Parameters, _Native, _Stored) -> erlang:nif_error(not_loaded).
 
 -spec own_query(reference(), pid()) -> ok.
 own_query(_Rows, _Owner) -> erlang:nif_error(not_loaded).

@@ -3,18 +3,19 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([start/4, read/2, all/1, info/1, close/1, row/2]).
+-export([start/5, read/2, all/1, info/1, close/1, row/2]).
 -export_type([t/0]).
 
 -record(rows, {handle :: reference(), on_warning :: fun((hstreamdb:query_warning()) -> term())}).
 -type t() :: #rows{}.
 
--spec start(reference(), hstreamdb:text(), hstreamdb:parameters(), hstreamdb:options()) ->
+-spec start(query | select, reference(), hstreamdb:text(), hstreamdb:parameters(), hstreamdb:options()) ->
     {ok, t()} | {error, hstreamdb:error()}.
-start(Client, Sql, Parameters, Options) ->
+start(Call, Client, Sql, Parameters, Options) ->
     case options([native, on_warning, owner], Options) of
         {ok, [Native, OnWarning, Owner]} ->
-            Started = hstreamdb_nif:query(Client, hstreamdb_term:text(Sql), Parameters, Native =:= true),
+            Text = hstreamdb_term:text(Sql),
+            Started = hstreamdb_nif:query(Client, Text, Parameters, Native =:= true, Call =:= select),
             started(hstreamdb_reply:call(Started), OnWarning, Owner);
         {error, _} = Error ->
             Error
@@ -42,9 +43,11 @@ read(#rows{handle = Handle, on_warning = OnWarning} = Rows, Timeout) ->
             Read
     end.
 
-%% Collects the remaining rows and closes the query.
--spec all(t()) -> {ok, [hstreamdb:row()]} | {error, hstreamdb:error()}.
-all(#rows{handle = Handle} = Rows) ->
+%% Collects the rows of a query that has started, and closes it.
+-spec all({ok, t()} | {error, hstreamdb:error()}) -> {ok, [hstreamdb:row()]} | {error, hstreamdb:error()}.
+all({error, _} = Error) ->
+    Error;
+all({ok, #rows{handle = Handle} = Rows}) ->
     try hstreamdb_nif:check_finite(Handle) of
         ok -> collect(Rows, []);
         {error, _} = Error -> Error
@@ -59,10 +62,14 @@ collect(Rows, Batches) ->
         {error, _} = Error -> Error
     end.
 
--spec info(t()) -> #{columns := [binary()], warnings := [hstreamdb:query_warning()]}.
+-spec info(t()) -> hstreamdb:query_info().
 info(#rows{handle = Handle}) ->
-    {Columns, Warnings} = hstreamdb_nif:query_info(Handle),
-    #{columns => Columns, warnings => Warnings}.
+    {Columns, Warnings, Progress} = hstreamdb_nif:query_info(Handle),
+    Info = #{columns => Columns, warnings => Warnings},
+    case Progress of
+        nil -> Info;
+        {Records, Bytes, Total} -> Info#{progress => #{records => Records, bytes => Bytes, total_records => Total}}
+    end.
 
 -spec close(t()) -> ok | {error, hstreamdb:error()}.
 close(#rows{handle = Handle}) -> hstreamdb_reply:call(hstreamdb_nif:close_query(Handle)).

@@ -62,9 +62,10 @@ fn query<'a>(
     sql: String,
     parameters: Term<'a>,
     native: bool,
+    stored: bool,
 ) -> Term<'a> {
     let (client, given) = (client.0.clone(), Given::of(parameters));
-    let starting = async move { QueryDelivery::start(&client, &sql, &given.encode()?).await };
+    let starting = async move { QueryDelivery::open(&client, &sql, &given.encode()?, stored).await };
     start(env, starting, move |env, query| {
         (atoms::ok(), ResourceArc::new(RowsResource { query, native })).encode(env)
     })
@@ -129,11 +130,12 @@ fn warning_terms(env: Env<'_>, warnings: Vec<QueryWarning>) -> Vec<Term<'_>> {
     warnings.into_iter().map(|warning| fields_term(env, fields(warning))).collect()
 }
 
-/// Returns `{Columns, Warnings}`.
+/// Returns `{Columns, Warnings, Progress}`. The last is `nil` unless the query reads stored records.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn query_info(env: Env<'_>, rows: ResourceArc<RowsResource>) -> Term<'_> {
     let query = rows.query.query();
-    (query.columns(), warning_terms(env, query.warnings())).encode(env)
+    let progress = query.progress().map(|read| (read.records, read.bytes, read.total_records));
+    (query.columns(), warning_terms(env, query.warnings()), progress).encode(env)
 }
 
 /// Returns the warnings that no earlier call has returned.

@@ -29,6 +29,7 @@ from .reports import (
     HandlerFailure,
     Pending,
     QueryWarning,
+    ScanProgress,
     StopReport,
 )
 from .resources import ClientEvent, Node, ReadGap
@@ -488,7 +489,7 @@ class Client(ClientCalls):
         A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push
         query. It sees the records that are appended after this call, or all records with `WITH (START =
         EARLIEST)`. It ends at its `LIMIT`, or when the iterator is closed or garbage-collected. Use
-        `execute_query` for other statements.
+        `select` to read only the stored records, and `execute_query` for other statements.
 
         `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
         server binds the values, so they need no quoting. A `datetime` without a time zone means local time.
@@ -499,6 +500,16 @@ class Client(ClientCalls):
 
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
+        """
+
+    def select(self, sql: str, params: Params = ..., *, native: bool = ...) -> "Rows":
+        """Like `query`, but reads stored data, so the rows always end.
+
+        The `SELECT` reads the records that its streams hold when it starts, and the current rows of its
+        views. Closing the iterator cancels it on the server.
+
+        The iterator raises `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory
+        limit.
         """
 
     def __aenter__(self) -> Awaitable["Client"]: ...
@@ -660,7 +671,7 @@ class SyncClient(SyncClientCalls):
         A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push
         query. It sees the records that are appended after this call, or all records with `WITH (START =
         EARLIEST)`. It ends at its `LIMIT`, or when the iterator is closed or garbage-collected. Use
-        `execute_query` for other statements.
+        `select` to read only the stored records, and `execute_query` for other statements.
 
         `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
         server binds the values, so they need no quoting. A `datetime` without a time zone means local time.
@@ -671,6 +682,16 @@ class SyncClient(SyncClientCalls):
 
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
+        """
+
+    def select(self, sql: str, params: Params = ..., *, native: bool = ...) -> "SyncRows":
+        """Like `query`, but reads stored data, so the rows always end.
+
+        The `SELECT` reads the records that its streams hold when it starts, and the current rows of its
+        views. Closing the iterator cancels it on the server.
+
+        The iterator raises `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory
+        limit.
         """
 
     def __enter__(self) -> "SyncClient": ...
@@ -1392,7 +1413,8 @@ class SyncPolledReader:
 
 @final
 class Rows:
-    """An async iterator over the rows of a query, returned by `Client.query`. `async with` closes it.
+    """An async iterator over the rows of a query, returned by `Client.query` or `select`. `async with`
+    closes it.
 
     Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
     bounded.
@@ -1416,7 +1438,8 @@ class Rows:
 
     @property
     def columns(self) -> List[str]:
-        """The names of the columns, in order. Empty if they are not known, as for `SELECT *` on a stream.
+        """The names of the columns, in order. Empty if they are not known, as for a push query with `*`. For
+        `*` over stored records, the list grows as rows with further fields arrive.
 
         Raises `ClosedError` until the query has started.
         """
@@ -1424,6 +1447,13 @@ class Rows:
     @property
     def warnings(self) -> List[QueryWarning]:
         """One `QueryWarning` for each reason why the result may be incomplete, with its current count of rows.
+
+        Raises `ClosedError` until the query has started.
+        """
+
+    @property
+    def progress(self) -> Optional[ScanProgress]:
+        """How much the server has read, as `ScanProgress`. `None` unless the statement reads stored records.
 
         Raises `ClosedError` until the query has started.
         """
@@ -1453,7 +1483,7 @@ class Rows:
 
 @final
 class SyncRows:
-    """An iterator over the rows of a query, returned by `SyncClient.query`. `with` closes it.
+    """An iterator over the rows of a query, returned by `SyncClient.query` or `select`. `with` closes it.
 
     Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
     bounded.
@@ -1477,7 +1507,8 @@ class SyncRows:
 
     @property
     def columns(self) -> List[str]:
-        """The names of the columns, in order. Empty if they are not known, as for `SELECT *` on a stream.
+        """The names of the columns, in order. Empty if they are not known, as for a push query with `*`. For
+        `*` over stored records, the list grows as rows with further fields arrive.
 
         Raises `ClosedError` until the query has started.
         """
@@ -1485,6 +1516,13 @@ class SyncRows:
     @property
     def warnings(self) -> List[QueryWarning]:
         """One `QueryWarning` for each reason why the result may be incomplete, with its current count of rows.
+
+        Raises `ClosedError` until the query has started.
+        """
+
+    @property
+    def progress(self) -> Optional[ScanProgress]:
+        """How much the server has read, as `ScanProgress`. `None` unless the statement reads stored records.
 
         Raises `ClosedError` until the query has started.
         """

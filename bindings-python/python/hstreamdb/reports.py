@@ -137,6 +137,16 @@ class QueryWarning(UserWarning):
         self.rows = rows
 
 
+class ScanProgress(NamedTuple):
+    """The progress of a `SELECT` over stored records."""
+
+    #: The number of records that the server has read, and their stored size.
+    records: int
+    bytes: int
+    #: An estimate of the number of records to read, counting those already read.
+    total_records: int
+
+
 __all__: Tuple[str, ...] = (
     "BatchReport",
     "CloseReport",
@@ -145,6 +155,7 @@ __all__: Tuple[str, ...] = (
     "HandlerFailure",
     "Pending",
     "QueryWarning",
+    "ScanProgress",
     "StopReport",
     "UnresolvedShard",
 )

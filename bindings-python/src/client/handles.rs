@@ -135,7 +135,8 @@ impl ClientBase {
     ///
     /// A `SELECT` from a view or without `FROM` ends after its last row. A `SELECT` from a stream is a push query. It
     /// sees the records that are appended after this call, or all records with `WITH (START = EARLIEST)`. It ends at
-    /// its `LIMIT`, or when the iterator is closed or garbage-collected. Use `execute_query` for other statements.
+    /// its `LIMIT`, or when the iterator is closed or garbage-collected. Use `select` to read only the stored
+    /// records, and `execute_query` for other statements.
     ///
     /// `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The server
     /// binds the values, so they need no quoting. A `datetime` without a time zone means local time.
@@ -154,6 +155,24 @@ impl ClientBase {
         native: bool,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        RowsBase::make(py, &self.core, &self.caller, sql, parameters, native)
+        RowsBase::make(py, &self.core, &self.caller, sql, parameters, native, false)
+    }
+
+    /// Like `query`, but reads stored data, so the rows always end.
+    ///
+    /// The `SELECT` reads the records that its streams hold when it starts, and the current rows of its views. Closing
+    /// the iterator cancels it on the server.
+    ///
+    /// The iterator raises `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory limit.
+    #[pyo3(signature = (sql, params = None, *, native = false))]
+    fn select(
+        &self,
+        py: Python<'_>,
+        sql: &str,
+        params: Option<&Bound<'_, PyAny>>,
+        native: bool,
+    ) -> PyResult<Py<PyAny>> {
+        let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
+        RowsBase::make(py, &self.core, &self.caller, sql, parameters, native, true)
     }
 }

@@ -11,6 +11,13 @@ impl ColumnOrder {
         ColumnOrder(names.into_iter().enumerate().rev().map(|(position, name)| (name, position)).collect())
     }
 
+    /// Adopts the columns that the server has reported, if any. With `*`, a scan finds them one by one.
+    pub fn update(&mut self, columns: &[String]) {
+        if !columns.is_empty() {
+            *self = ColumnOrder::new(columns.to_vec());
+        }
+    }
+
     /// Returns the sort key of a column. Columns that the list does not name go at the position of `*`, or last.
     pub fn position(&self, name: &str) -> usize {
         let without_spaces = || self.0.get(&name.split_whitespace().collect::<String>());

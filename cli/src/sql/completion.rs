@@ -154,6 +154,10 @@ mod tests {
         assert_eq!(proposals("SELECT a FROM s wher"), ["where "]);
         assert_eq!(proposals("SELECT COU"), ["COUNT "]);
         assert_eq!(proposals("select a or date_"), ["date_trunc "]);
+        assert_eq!(proposals("wi"), ["with "]);
+        assert_eq!(proposals("SELECT a FROM s qual"), ["qualify "]);
+        assert_eq!(proposals("SELECT a FROM s UNION A"), ["ALL "]);
+        assert_eq!(proposals("SELECT a FROM s CROSS JOIN UN"), ["UNNEST "]);
         assert_eq!(proposals("CREATE OR R"), ["REPLACE "]);
         assert_eq!(proposals("SELECT a FROM v ORDER "), ["BY "]);
         assert_eq!(proposals("DESCRIBE `wo"), ["worst "]);

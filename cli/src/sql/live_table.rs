@@ -16,7 +16,7 @@ const MIN_COLUMN_WIDTH: usize = 8;
 /// Draws rows as they arrive. When a value does not fit, its column grows and the header is redrawn.
 #[derive(Debug, Default)]
 pub(super) struct LiveTable {
-    order: ColumnOrder,
+    pub order: ColumnOrder,
     columns: Vec<Column>,
     /// The most recently drawn widths. Empty before the first row.
     widths: Vec<usize>,

@@ -12,6 +12,7 @@ mod input;
 mod listing;
 mod live_table;
 mod names;
+mod progress;
 mod rows;
 mod session;
 mod shell;

@@ -11,7 +11,7 @@ use hstreamdb::{ReceivedRecord, Row, Rows};
 use serde::Serializer as _;
 use std::io::{IsTerminal as _, Write as _, stdout};
 
-/// The field that `--json` prints around each row of a view, as in the server's response to `ExecuteQuery`.
+/// The field that `--json` prints around each row of a finite result, as in the server's response to `ExecuteQuery`.
 const VIEW_ROW: &str = "SELECTVIEW";
 
 /// Prints the rows of one SELECT as they arrive.
@@ -39,9 +39,15 @@ impl RowPrinter {
         }
     }
 
+    /// Prints rows. `columns` are those of the result so far.
+    ///
     /// # Errors
     /// A row cannot be decoded, or writing to stdout failed.
-    pub fn print(&mut self, records: &[ReceivedRecord]) -> Result<()> {
+    pub fn print(&mut self, records: &[ReceivedRecord], columns: &[String]) -> Result<()> {
+        match self {
+            RowPrinter::Lines(order) | RowPrinter::Table(LiveTable { order, .. }) => order.update(columns),
+            RowPrinter::Json { .. } => {}
+        }
         let lines = |line: &dyn Fn(Row) -> Result<String>| -> Result<String> {
             records.iter().map(|record| Ok(line(record.to_plain()?)? + "\n")).collect()
         };

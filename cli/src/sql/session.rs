@@ -2,6 +2,7 @@
 
 use super::answer;
 use super::listing;
+use super::progress::ProgressLine;
 use super::rows::{RowPrinter, json_line};
 use super::statement::Statement;
 use super::warnings::{WarningLog, warn};
@@ -18,8 +19,8 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 /// Timeout for the server to end a push query after its reader stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between checks for new warnings of a push query.
-const WARNING_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between checks for new warnings of a push query, and for the progress of a scan.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The client and the options for running statements.
 pub(super) struct Session<'a> {
@@ -82,7 +83,7 @@ impl Session<'_> {
         Ok(answer)
     }
 
-    /// Prints the rows of a view or a push query as they arrive.
+    /// Prints the rows of a SELECT as they arrive.
     async fn select(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
         let (mut stop, is_push) = (pin!(stop), statement.is_push_query());
         let interrupted = if is_push { Outcome::Ended } else { Outcome::GivenUp };
@@ -133,18 +134,24 @@ impl Session<'_> {
     ) -> Result<usize> {
         let limit = self.count.filter(|_| rows.is_push()).and_then(|count| usize::try_from(count).ok());
         let (limit, mut count) = (limit.unwrap_or(usize::MAX), 0);
-        let mut checks = interval(WARNING_INTERVAL);
+        let mut checks = interval(CHECK_INTERVAL);
+        let mut line = ProgressLine::new();
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while count < limit {
             tokio::select! {
                 biased;
-                // The warnings of a view follow its rows.
-                _ = checks.tick(), if rows.is_push() => warnings.report(rows.warnings(), false, self.show),
+                _ = checks.tick() => match rows.progress() {
+                    Some(progress) => line.show(&progress),
+                    None if rows.is_push() => warnings.report(rows.warnings(), false, self.show),
+                    // The warnings of a finite result follow its rows.
+                    None => {}
+                },
                 batch = rows.next_records() => {
                     let Some(mut batch) = batch? else { break };
                     batch.truncate(limit - count);
                     count += batch.len();
-                    printer.print(&batch)?;
+                    line.clear();
+                    printer.print(&batch, &rows.columns())?;
                 }
             }
             // Rows may always be ready, and the caller must get a chance to stop.

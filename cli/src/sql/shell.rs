@@ -17,6 +17,7 @@ Statements end with a semicolon and may have several lines:
   SHOW STREAMS;                                            also QUERIES, VIEWS, CONNECTORS, FUNCTIONS
   CREATE STREAM rides;
   INSERT INTO rides (line, delay) VALUES ('U2', 410);
+  SELECT * FROM rides LIMIT 10;                            stored rows
   SELECT * FROM rides EMIT CHANGES;                        live rows, until Ctrl-C
   CREATE STREAM late AS SELECT line FROM rides WHERE delay > 300;
   CREATE VIEW worst AS SELECT line, MAX(delay) AS top FROM rides GROUP BY line;

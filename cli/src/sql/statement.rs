@@ -33,7 +33,9 @@ impl Statement {
     }
 
     pub fn is_select(&self) -> bool {
-        code(&self.text).next().is_some_and(|first| first.is("SELECT"))
+        code(&self.text)
+            .next()
+            .is_some_and(|first| first.is("SELECT") || first.is("WITH") || first.text == "(")
     }
 
     /// The stream or view that it creates or writes into.
@@ -50,7 +52,7 @@ impl Statement {
         let mut names = Vec::new();
         let mut item: Vec<Token<'_>> = Vec::new();
         let mut depth = 0;
-        for token in code(&self.text).skip(1) {
+        for token in self.select_list() {
             match token.text {
                 "(" | "[" | "{" => depth += 1,
                 ")" | "]" | "}" => depth -= 1,
@@ -69,6 +71,17 @@ impl Statement {
             }
         }
         names
+    }
+
+    /// The tokens after the first `SELECT` that is outside of a `WITH` clause.
+    fn select_list(&self) -> impl Iterator<Item = Token<'_>> {
+        let mut depth = 0;
+        let tokens = code(&self.text).skip_while(|token| token.text == "(");
+        let before = move |token: &Token<'_>| {
+            depth += i32::from(token.text == "(") - i32::from(token.text == ")");
+            depth > 0 || !token.is("SELECT")
+        };
+        tokens.skip_while(before).skip(1)
     }
 }
 
@@ -278,6 +291,8 @@ mod tests {
         assert!(!one("SELECT 'EMIT CHANGES' FROM v").is_push_query());
         assert!(!one("EXPLAIN SELECT a FROM s EMIT CHANGES").is_push_query());
         assert!(one("Select a FROM v").is_select());
+        assert!(one("(SELECT a FROM s) UNION ALL (SELECT a FROM t)").is_select());
+        assert!(one("with t AS (SELECT a FROM s) SELECT a FROM t EMIT CHANGES").is_push_query());
     }
 
     #[test]
@@ -292,5 +307,7 @@ mod tests {
         let select = "SELECT line, s.car, COUNT( * ), SUM(a, b) AS \"n m\", a -> 'FROM' FROM s, t";
         assert_eq!(one(select).selected(), ["line", "car", "COUNT(*)", "n m", "a->'FROM'"]);
         assert_eq!(one("SELECT * FROM s").selected(), ["*"]);
+        assert_eq!(one("WITH t AS (SELECT a, b FROM s) SELECT b, * FROM t").selected(), ["b", "*"]);
+        assert_eq!(one("(SELECT b, a FROM s) UNION (SELECT c, d FROM t)").selected(), ["b", "a"]);
     }
 }

@@ -1,6 +1,6 @@
 //! [`QueryDelivery`]: the rows and warnings of a query, for bindings.
 
-use super::{Parameters, PushQuery};
+use super::{Parameters, PushQuery, handle::Streams};
 use crate::{
     cancel_safe::{CancelSafe, PendingDelivery},
     client::Client,
@@ -28,12 +28,13 @@ pub struct QueryDelivery {
 }
 
 impl QueryDelivery {
-    /// Starts a query.
+    /// Starts a query like [`Client::select`] if `stored` is set, and otherwise like [`Client::query_with`].
     ///
     /// # Errors
-    /// As for [`Client::query_with`].
-    pub async fn start(client: &Client, sql: &str, parameters: &Parameters) -> Result<Self> {
-        let rows = CancelSafe::new(PushQuery::start_with(client, sql, parameters).await?);
+    /// As for those methods.
+    pub async fn open(client: &Client, sql: &str, parameters: &Parameters, stored: bool) -> Result<Self> {
+        let streams = if stored { Streams::Scan } else { Streams::Follow };
+        let rows = CancelSafe::new(PushQuery::open(client, sql, parameters, streams).await?);
         Ok(QueryDelivery { rows, has_limit: has_limit(sql), reported: Arc::default() })
     }
 
@@ -76,7 +77,7 @@ impl QueryDelivery {
             return Ok(());
         }
         Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(
-            "a query over a stream has no last row; read the rows in a loop, or add EMIT CHANGES LIMIT with a count",
+            "a query over a stream has no last row; use select for the stored records, read the rows in a loop, or add EMIT CHANGES LIMIT with a count",
         ))
     }
 
@@ -90,9 +91,14 @@ impl QueryDelivery {
     }
 }
 
+/// Whether the outermost `SELECT` has a `LIMIT`.
 fn has_limit(sql: &str) -> bool {
     let (text, tokens) = without_comments(sql);
-    tokens.into_iter().filter_map(|token| text.get(token)).any(|word| word.eq_ignore_ascii_case("LIMIT"))
+    let mut depth = 0;
+    tokens.into_iter().filter_map(|token| text.get(token)).any(|word| {
+        depth += i32::from(word == "(") - i32::from(word == ")");
+        depth == 0 && word.eq_ignore_ascii_case("LIMIT")
+    })
 }
 
 /// Like [`rows_of`](super::rows_of), as the text of a JSON array. The fields of each row are in column order.

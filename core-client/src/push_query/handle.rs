@@ -10,7 +10,7 @@ use crate::{
     cluster::{BoundCall, Closable, with_timers},
     error::{Error, ErrorKind, Result},
     lock::Mutex,
-    reader::{QueryWarning, Reader, ResultInfo, select},
+    reader::{QueryWarning, Reader, ResultInfo, ScanProgress, select},
     record::{ReceivedBatch, ReceivedRecord},
 };
 use futures::future::BoxFuture;
@@ -39,8 +39,8 @@ pub struct PushQuery(Arc<Running>);
 pub(super) enum Streams {
     /// Start a push query.
     Follow,
-    /// Fail.
-    Refuse,
+    /// Read its stored records.
+    Scan,
 }
 
 struct Running {
@@ -127,7 +127,12 @@ impl PushQuery {
 
     /// See [`Rows::columns`](crate::Rows::columns).
     pub fn columns(&self) -> Vec<String> {
-        self.0.info.columns.clone()
+        self.0.info.columns()
+    }
+
+    /// See [`Rows::progress`](crate::Rows::progress).
+    pub fn progress(&self) -> Option<ScanProgress> {
+        self.0.info.progress()
     }
 
     /// See [`Rows::warnings`](crate::Rows::warnings).
@@ -207,9 +212,7 @@ impl Running {
                 let text = "SELECT … EMIT CHANGES has no finite result; run it with query";
                 return match streams {
                     Streams::Follow => Running::push(client, &statement, parameters).await,
-                    Streams::Refuse => {
-                        Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(text))
-                    }
+                    Streams::Scan => Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(text)),
                 };
             }
             // Only the server knows whether the source is a view.

@@ -2,7 +2,13 @@
 
 use super::handle::{PushQuery, Streams};
 use super::parameters::Parameters;
-use crate::{admin::Row, client::Client, error::Result, reader::QueryWarning, record::ReceivedRecord};
+use crate::{
+    admin::Row,
+    client::Client,
+    error::Result,
+    reader::{QueryWarning, ScanProgress},
+    record::ReceivedRecord,
+};
 use hstreamdb_proto::label::TypedRow;
 use std::collections::VecDeque;
 
@@ -13,7 +19,8 @@ impl Client {
     ///
     /// A `SELECT` from a stream is a push query, with or without `EMIT CHANGES`. It yields rows until it is closed or
     /// reaches its `LIMIT`. It reads the records appended after this call; end the statement with
-    /// `WITH (START = EARLIEST)` to include existing records.
+    /// `WITH (START = EARLIEST)` to include existing records. To read only the stored records, use
+    /// [`select`](Self::select).
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -54,19 +61,33 @@ impl Client {
         PushQuery::open(self, sql, parameters, Streams::Follow).await.map(Rows::new)
     }
 
-    /// Like [`query_with`](Self::query_with), but never starts a push query, so the rows always end.
+    /// Runs a `SELECT` over stored data, so the rows always end.
+    ///
+    /// The statement reads the records that its streams hold when it starts, and the current rows of its views. If a
+    /// stream and a view have the same name, it reads the view. Closing or dropping the rows cancels it on the server.
+    ///
+    /// ```no_run
+    /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
+    /// let mut rows = client.select("SELECT * FROM orders LIMIT 10", &Default::default()).await?;
+    /// while let Some(row) = rows.next().await? {
+    ///     println!("{row:?}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
-    /// As [`query_with`](Self::query_with). `InvalidArgument` if the statement reads a stream.
+    /// As [`query_with`](Self::query_with). `InvalidArgument` if the statement has `EMIT CHANGES`. Upstream servers
+    /// and earlier releases read only views, and report a stream as `NotFound`.
     pub async fn select(&self, sql: &str, parameters: &Parameters) -> Result<Rows> {
-        PushQuery::open(self, sql, parameters, Streams::Refuse).await.map(Rows::new)
+        PushQuery::open(self, sql, parameters, Streams::Scan).await.map(Rows::new)
     }
 }
 
 /// The rows of a query, returned by [`Client::query`]. Each row is delivered once, in result order.
 ///
 /// The client prefetches a bounded number of rows. The server keeps further rows until the client has space
-/// for them. It abandons the rest of a view's result if the client takes nothing for ten minutes, or for one minute
+/// for them. It abandons the rest of a finite result if the client takes nothing for ten minutes, or for one minute
 /// while other reads wait for memory.
 ///
 /// # Examples
@@ -115,7 +136,9 @@ impl Rows {
     /// - `FailedPrecondition` or `NotFound` if a push query has ended on the server, or its source was deleted.
     /// - `PermissionDenied` if the token may no longer read a source.
     /// - `Unavailable` if the cluster is unreachable for [`max_outage`](crate::ClientBuilder::max_outage), or if a
-    ///   node fails in the middle of a view's result.
+    ///   node fails in the middle of a finite result.
+    /// - `InvalidArgument` if a `SELECT` over stored records exceeds its memory limit, and `Overloaded` if other
+    ///   statements hold the node's memory.
     ///
     /// `Codec` if rows cannot be decoded. The next call continues after them.
     pub async fn next(&mut self) -> Result<Option<Row>> {
@@ -172,13 +195,20 @@ impl Rows {
     /// Returns the column names in order.
     ///
     /// The vector is empty if they are unknown: for a push query with `*`, and on upstream servers and earlier releases.
+    /// For `*` over stored records, it grows as rows with further fields arrive.
     pub fn columns(&self) -> Vec<String> {
         self.query.columns()
     }
 
+    /// Returns how much the server has read, or `None` unless this is a `SELECT` over stored records. The server reports
+    /// its progress five times a second, also while it finds no rows.
+    pub fn progress(&self) -> Option<ScanProgress> {
+        self.query.progress()
+    }
+
     /// Returns the warnings so far, one per reason.
     ///
-    /// For a view they are complete after the last row. For a push query they grow, and can lag behind the rows by ten
+    /// For a finite result they are complete after the last row. For a push query they grow, and can lag behind the rows by ten
     /// seconds.
     pub fn warnings(&self) -> Vec<QueryWarning> {
         self.query.warnings()

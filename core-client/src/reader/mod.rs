@@ -30,8 +30,8 @@ pub use gap::{GapKind, ReadGap};
 pub(crate) use polled::PolledReaderOptions;
 pub use polled::{PolledReader, PolledReaderBuilder};
 pub use position::{ReadFrom, StreamPosition};
-pub use result_info::QueryWarning;
 pub(crate) use result_info::ResultInfo;
+pub use result_info::{QueryWarning, ScanProgress};
 
 use crate::cluster::{Closable, Cluster, OutageCause, with_timers};
 use crate::consumer::prefetch::Prefetch;

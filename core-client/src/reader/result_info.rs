@@ -1,4 +1,4 @@
-//! The columns and warnings of a query result.
+//! The columns, warnings and progress of a query result.
 
 use crate::lock::Mutex;
 use hstreamdb_proto::extension as wire;
@@ -23,16 +23,48 @@ impl fmt::Display for QueryWarning {
     }
 }
 
+/// The progress of a `SELECT` over stored records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ScanProgress {
+    /// The number of records that the server has read.
+    pub records: u64,
+    /// Their stored size.
+    pub bytes: u64,
+    /// An estimate of the number of records to read, counting those already read. A `LIMIT` can end the scan earlier.
+    pub total_records: u64,
+}
+
 /// Shared by the task that receives a result and the handle that returns its rows.
 #[derive(Debug, Default)]
 pub(crate) struct ResultInfo {
-    pub columns: Vec<String>,
+    columns: Mutex<Vec<String>>,
     warnings: Mutex<Vec<QueryWarning>>,
+    progress: Mutex<Option<ScanProgress>>,
 }
 
 impl ResultInfo {
     pub fn new(columns: Vec<String>) -> Self {
-        ResultInfo { columns, warnings: Mutex::default() }
+        ResultInfo { columns: Mutex::new(columns), ..ResultInfo::default() }
+    }
+
+    pub fn columns(&self) -> Vec<String> {
+        self.columns.lock().clone()
+    }
+
+    pub fn progress(&self) -> Option<ScanProgress> {
+        *self.progress.lock()
+    }
+
+    /// Takes the columns, warnings and progress of a page, if it has them.
+    pub(super) fn take_from(&self, page: &mut wire::SelectResponse) {
+        if !page.columns.is_empty() {
+            *self.columns.lock() = std::mem::take(&mut page.columns);
+        }
+        if let Some(wire::ScanProgress { records, bytes, total_records }) = page.progress {
+            *self.progress.lock() = Some(ScanProgress { records, bytes, total_records });
+        }
+        self.update(std::mem::take(&mut page.warnings));
     }
 
     pub fn warnings(&self) -> Vec<QueryWarning> {

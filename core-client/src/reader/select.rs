@@ -66,11 +66,11 @@ pub(crate) async fn open(
     let (node, opened) =
         cluster.call_contact(Operation::sql_read("query"), None, Target::Any, attempt).await?;
     let (first, call) = opened.into_inner();
-    let mut first = first.ok_or_else(|| ended_early().with_node(&node))?;
+    let first = first.ok_or_else(|| ended_early().with_node(&node))?;
     if first.is_push_query {
         return Ok(None);
     }
-    let info = Arc::new(ResultInfo::new(std::mem::take(&mut first.columns)));
+    let info = Arc::new(ResultInfo::default());
     let mut pages = Pages::new(info.clone());
     let queue = pages.queue.clone();
     let mut tasks = Vec::new();
@@ -149,8 +149,8 @@ impl Pages {
     }
 
     /// Buffers a page as a batch of records. Returns whether it is the last page.
-    fn add(&mut self, page: SelectResponse) -> Result<bool> {
-        self.info.update(page.warnings);
+    fn add(&mut self, mut page: SelectResponse) -> Result<bool> {
+        self.info.take_from(&mut page);
         if page.rows.is_empty() {
             return Ok(page.end);
         }
@@ -168,13 +168,20 @@ impl Pages {
         Ok(page.end)
     }
 
-    /// Describes a failure after the first page. The snapshot is lost, so the read cannot resume.
+    /// Describes a failure after the first page. The server has released the result, so the read cannot resume.
     fn incomplete(&self, error: Error) -> Error {
-        let mut message = format!("the result is incomplete after {} rows; run the query again", self.rows);
+        let error = error.with_operation("query").with_may_have_been_applied(false);
+        let may_pass =
+            matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Overloaded | ErrorKind::Timeout);
+        if self.rows == 0 && !may_pass {
+            return error;
+        }
+        let advice = if may_pass { "; run the query again" } else { "" };
+        let mut message = format!("the result is incomplete after {} rows{advice}", self.rows);
         // The details of a server's error are displayed after the message.
         if error.extra().is_none() {
             message = format!("{message}: {}", error.message());
         }
-        error.with_operation("query").with_may_have_been_applied(false).with_message(message)
+        error.with_message(message)
     }
 }

@@ -39,15 +39,20 @@ in Rust. The default is the client's `total_timeout_ms`.
 const ROWS: &str = r#"
 ## Rows of a SELECT
 
-`query` runs any `SELECT`: a push query over a stream, a read of a view, or `SELECT 1`. The query starts when it is called. Closing the rows stops it on the
+Two calls run a `SELECT`. They take the same arguments and return the same kind of rows. The statement starts at the call, and closing the rows stops it on the
 server.
+
+| Source | `select` | `query` |
+| --- | --- | --- |
+| A stream | Reads its [stored records](#stored-records), and ends. | Follows its new records as a [push query](#push-queries). |
+| A view, or no `FROM` | Reads the current rows, and ends. | The same. |
 
 | | Python | Node.js | Erlang |
 | --- | --- | --- | --- |
-| Collect a finite result | `await client.query(sql, params).all()` | `await client.query(sql, params).all()` | `hstreamdb:query_all(Client, Sql, Params)` |
+| Collect a finite result | `await client.select(sql, params).all()` | `await client.select(sql, params).all()` | `hstreamdb:select_all(Client, Sql, Params)` |
 | Stream the rows | `async for row in client.query(sql)` | `for await (const row of client.query(sql))` | `hstreamdb:query/3`, then `read_rows/2` |
 | Native values | `native=True` | `{ native: true }` | `#{native => true}` |
-| Columns and warnings | `rows.columns`, `rows.warnings` | `rows.columns`, `rows.warnings` | `hstreamdb:query_info(Rows)` |
+| Columns, warnings, progress | `rows.columns`, `rows.warnings`, `rows.progress` | `rows.columns`, `rows.warnings`, `rows.progress` | `hstreamdb:query_info(Rows)` |
 | A new warning goes to | `warnings.warn` | `process.emitWarning`, or `onWarning` | `logger`, or `on_warning` |
 | A received record as a row | `record.row()`, `batch.rows()` | `record.row()` | `hstreamdb:record_to_row(Record)` |
 
@@ -57,7 +62,7 @@ With `hstreamdb.sync`, leave out `await` and `async`. In Rust, write `let mut ro
 - **Values** have no type labels. As plain JSON, numbers are numbers; dates, times and intervals are ISO 8601 strings; and bytes are Base64 strings. A decimal
   is a string if a double would lose digits. In Rust, `next_typed` returns typed values in column order.
 - **Parameters** are written `$1` or `?`, or `$name` or `:name`. The server binds them, so a value never becomes part of the statement. In Rust, use
-  `query_with`. Upstream servers and earlier releases fail with `Unimplemented`.
+  `query_with` or `select`. Upstream servers and earlier releases fail with `Unimplemented`.
 - **Columns** lists the names in order. It is empty for a push query with `*`, and with upstream servers and earlier releases.
 - **Warnings** report dropped rows and failed expressions by reason, and a view that is paused, terminated or aborted.
 - **Errors** in the statement give the line and column. After an error has ended a query, every further read returns that error.
@@ -83,6 +88,17 @@ Parameters take these values. Rows have them with the option `native`.
 - A parameter that SQL would change fails with `InvalidArgument`, which names it. Examples are NaN, a decimal with too many digits, and an object that has the
   form of a [type label](protocol.md#type-labels), such as `{"$date": "2026-01-02"}`.
 
+### Stored records
+
+- `select` reads [the records](sql.md#stored-records) that the streams hold when the statement starts. If a stream and a view have the same name, it reads the view.
+- Rows arrive while the server reads. The server pauses when the client's buffer is full.
+- `progress` has the number of records read, their size in bytes, and an estimate of the total number. It is updated five times a second.
+- With `*`, `columns` grows as rows with further fields arrive.
+- A read fails with `InvalidArgument` if the statement exceeds its memory limit, and with `Overloaded` if other statements hold the node's memory for 10 s.
+- If the node fails, the read fails with `Unavailable` and says that the result is incomplete.
+- `execute_query` also reads stored records, up to 30 MiB and within the timeout of the call.
+- Upstream servers and earlier releases report the stream as `NotFound`.
+
 ### Reading views
 
 - The result reflects all earlier appends. It arrives in pages, so it can have millions of rows.
@@ -95,7 +111,8 @@ Parameters take these values. Rows have them with the option `native`.
 
 ### Push queries
 
-A `SELECT` from a stream is a push query, with or without `EMIT CHANGES`. If a stream and a view have the same name, `query` reads the stream.
+With `query`, a `SELECT` from a stream is a push query, with or without `EMIT CHANGES`. A statement that needs an end of its input, such as one with `ORDER BY`,
+fails with `InvalidArgument`. If a stream and a view have the same name, `query` reads the stream.
 
 - The query processes records that are appended after it starts. To include existing records, end the statement with `WITH (START = EARLIEST)`.
 - It runs until you close it. With `EMIT CHANGES LIMIT n`, it ends after `n` rows.

@@ -138,13 +138,16 @@ impl Queries {
     }
 }
 
-/// Returns the shards of a stream with their current tails.
+/// Returns the shards of a stream with their current tails, or none if no key can match.
 fn shards_of(
     log: &dyn LogStore,
     source: usize,
     stream: &Stream,
     range: &ScanRange,
 ) -> Result<Vec<StreamShard>, StoreError> {
+    if range.keys.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(Vec::new());
+    }
     let with_keys: Option<HashSet<ShardId>> = range
         .keys
         .as_ref()

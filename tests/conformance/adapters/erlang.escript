@@ -143,9 +143,16 @@ run(<<"select">>, #{<<"sql">> := Sql} = Command, State) ->
     Select = fun(Rows) ->
         {ok, Read} = rows(Rows, infinity, infinity, []),
         ok = hstreamdb:close_query(Rows),
-        #{<<"rows">> => plain(Read), <<"columns">> => maps:get(columns, hstreamdb:query_info(Rows))}
+        #{columns := Columns} = Info = hstreamdb:query_info(Rows),
+        #{records := Records} = maps:get(progress, Info, #{records => 0}),
+        #{<<"rows">> => plain(Read), <<"columns">> => Columns, <<"records_read">> => Records}
     end,
-    {with(hstreamdb:query(client(State), Sql, maps:get(<<"params">>, Command, [])), Select), State};
+    Call =
+        case Command of
+            #{<<"stored">> := true} -> select;
+            #{} -> query
+        end,
+    {with(hstreamdb:Call(client(State), Sql, maps:get(<<"params">>, Command, [])), Select), State};
 run(<<"first_row">>, #{<<"stream">> := Stream}, State) ->
     First = fun(Reader) ->
         {ok, [Record | _]} = hstreamdb:read(Reader, infinity),

@@ -134,10 +134,10 @@ const commands = {
     }
     return { rows: read }
   },
-  select: async ({ sql, params }) => {
-    const result = await client.query(sql, params)
+  select: async ({ sql, params, stored }) => {
+    const result = await (stored ? client.select(sql, params) : client.query(sql, params))
     try {
-      return { rows: plain(await result.all()), columns: result.columns }
+      return { rows: plain(await result.all()), columns: result.columns, records_read: result.progress?.records ?? 0 }
     } finally {
       await result.close()
     }

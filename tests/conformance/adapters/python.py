@@ -243,9 +243,11 @@ class Adapter:
             pass
         return {"rows": read}
 
-    async def select(self, sql, params=None):
-        async with self.client.query(sql, params) as rows:
-            return {"rows": plain(await rows.all()), "columns": rows.columns}
+    async def select(self, sql, params=None, stored=False):
+        async with (self.client.select if stored else self.client.query)(sql, params) as rows:
+            found = plain(await rows.all())
+            read = rows.progress.records if rows.progress else 0
+            return {"rows": found, "columns": rows.columns, "records_read": read}
 
     async def first_row(self, stream):
         async with self.client.stream_reader(stream) as reader:

@@ -322,13 +322,16 @@ impl Adapter {
 
 async fn select(client: &Client, command: &Value) -> Result<Value, Error> {
     let parameters = command.get("params").map(|values| Parameters::from_json(&values.to_string()));
-    let mut rows =
-        client.query_with(text(command, "sql"), &parameters.transpose()?.unwrap_or_default()).await?;
+    let (sql, parameters) = (text(command, "sql"), parameters.transpose()?.unwrap_or_default());
+    let mut rows = match command["stored"] == true {
+        true => client.select(sql, &parameters).await?,
+        false => client.query_with(sql, &parameters).await?,
+    };
     let mut all = Vec::new();
     while let Some(row) = rows.next().await? {
         all.push(shown(row.into()));
     }
-    let answer = json!({ "rows": all, "columns": rows.columns() });
+    let answer = json!({ "rows": all, "columns": rows.columns(), "records_read": rows.progress().map_or(0, |read| read.records) });
     rows.close().await?;
     Ok(answer)
 }
