@@ -32,6 +32,27 @@ impl Changes {
         self.ends.push((end, Some(self.bytes.len())));
     }
 
+    /// Adds later changes.
+    pub(crate) fn append(&mut self, later: Changes) {
+        if self.is_empty() {
+            *self = later;
+            return;
+        }
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&later.bytes);
+        self.ends
+            .extend(later.ends.iter().map(|(key, state)| (start + key, state.map(|state| start + state))));
+    }
+
+    /// The keys of the deletions.
+    pub(crate) fn deleted(&self) -> impl Iterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().filter_map(move |(key, state)| {
+            let key = std::mem::replace(&mut start, state.unwrap_or(*key))..*key;
+            self.bytes.get(key).filter(|_| state.is_none())
+        })
+    }
+
     /// Key and state of the last change, unless it was a deletion.
     pub(crate) fn last(&self) -> Option<(&[u8], &[u8])> {
         let (last, before) = self.ends.split_last()?;

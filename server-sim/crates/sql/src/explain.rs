@@ -1,10 +1,34 @@
 //! Produces the plain-text query plan for `EXPLAIN`.
 
-use crate::group_by::describe_time;
+use crate::group_by;
+use crate::binder::{self, Purpose};
 use crate::plan::{Grouping, Item, Select};
+use crate::planner;
+use hstream_query::engine::{Context, Query, SqlError};
+
+/// Describes a query. One that cannot run continuously is described as it would run once.
+pub(crate) fn describe(query: &Query, context: &Context) -> Result<String, SqlError> {
+    let continuous = binder::blocks(query, context, Purpose::Stream).and_then(|blocks| {
+        match planner::is_pipeline(&blocks, context) {
+            true => planner::continuous(blocks, context).map(|(pipeline, _)| pipeline.describe()),
+            false => Ok(explain(&blocks.root.select)),
+        }
+    });
+    let Err(error) = continuous else { return continuous };
+    // A finite query reads the rows of a view, not its sources.
+    let context = Context::new(context.dialect).with_parameters(context.parameters.as_str());
+    match binder::blocks(query, &context, Purpose::Read)? {
+        _ if query.is_view || binder::emits(query, &context) => Err(error),
+        blocks if blocks.is_simple() => Ok(explain(&blocks.root.select)),
+        _ => {
+            let plan = planner::finite(query, &context)?.pipeline.describe();
+            Ok(format!("{plan}\nThis query runs only over stored records: {}.", error.text))
+        }
+    }
+}
 
 /// One sentence per step.
-pub(crate) fn explain(select: &Select) -> String {
+fn explain(select: &Select) -> String {
     let mut steps = vec![match select.query.sources.first() {
         Some(source) => format!("Reads each record of {source}."),
         None => "Starts with one empty row.".to_owned(),
@@ -13,7 +37,7 @@ pub(crate) fn explain(select: &Select) -> String {
         steps.push(format!("Keeps the rows where {condition} is TRUE."));
     }
     if let Some(grouping) = &select.grouping {
-        grouped(grouping, select.query.is_view, &mut steps);
+        steps.extend(group_by::describe(grouping, select.query.is_view));
     }
     let items = select.items.iter().filter_map(|item| match item {
         Item::All => Some("all fields"),
@@ -49,26 +73,6 @@ pub(crate) fn explain(select: &Select) -> String {
     steps.extend((select.offset > 0).then(|| format!("Skips the first {} rows.", select.offset)));
     steps.extend(select.limit.map(|limit| format!("Ends after {limit} rows.")));
     steps.join("\n")
-}
-
-fn grouped(grouping: &Grouping, is_view: bool, steps: &mut Vec<String>) {
-    if let Some(window) = &grouping.window {
-        let time = grouping.time.as_ref().map_or("append time", |time| &time.text);
-        steps.push(format!("Divides the rows by {time} into {}.", window.describe()));
-    }
-    let by = match grouping.by.iter().map(|key| key.text.as_str()).collect::<Vec<_>>().join(", ") {
-        by if by.is_empty() => "Puts all rows in one group".to_owned(),
-        by => format!("Groups the rows by {by}"),
-    };
-    let aggregates: Vec<&str> = grouping.aggregates.iter().map(|aggregate| aggregate.text.as_str()).collect();
-    steps.push(match aggregates.as_slice() {
-        [] => format!("{by}."),
-        aggregates => format!("{by}, and computes {}.", aggregates.join(", ")),
-    });
-    steps.extend(describe_time(grouping, is_view));
-    if let Some((_, condition)) = &grouping.having {
-        steps.push(format!("Keeps the groups where {condition} is TRUE."));
-    }
 }
 
 #[cfg(test)]

@@ -69,10 +69,7 @@ impl Results {
     /// # Errors
     /// There are too many results for one step.
     pub(crate) fn check(&self) -> Result<(), SqlError> {
-        match self.out.len() {
-            ..=MAX_STEP_BYTES => Ok(()),
-            _ => Err(refused("the results of one step take too much memory: select fewer columns")),
-        }
+        check_step_bytes(self.out.len())
     }
 
     /// Total size of the records.
@@ -91,6 +88,15 @@ impl Results {
     }
 }
 
+/// # Errors
+/// Results of this size are too many for one step.
+pub(crate) fn check_step_bytes(bytes: usize) -> Result<(), SqlError> {
+    match bytes {
+        ..=MAX_STEP_BYTES => Ok(()),
+        _ => Err(refused("the results of one step take too much memory: select fewer columns")),
+    }
+}
+
 /// Writes one field of a result.
 ///
 /// # Errors
@@ -102,4 +108,9 @@ pub(crate) fn write_member(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> 
 /// Creates the error for a query that cannot start or continue.
 pub(crate) fn refused(text: &str) -> SqlError {
     SqlError { class: "Codegen", at: None, text: text.to_owned() }
+}
+
+/// Creates the error for a state entry that cannot be decoded.
+pub(crate) fn unreadable_state() -> SqlError {
+    refused("a stored state of this query cannot be read: perhaps a later release has written it")
 }

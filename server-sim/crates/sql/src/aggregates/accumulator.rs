@@ -35,6 +35,12 @@ pub(super) trait Stored: Accumulator {
     /// Merges another group's state into this one.
     fn join(&self, state: &mut Self::State, other: &Self::State);
 
+    /// Takes out a row that was added. Only an accumulator for [`Retraction::Subtract`](super::Retraction) does this.
+    fn subtract(&self, _state: &mut Self::State, _row: &[Value<'_>]) {}
+
+    /// See [`Column::set_arrival`](super::Column::set_arrival).
+    fn set_arrival(&self, _arrival: u64) {}
+
     /// Frees state that is only needed to add more values.
     fn finish(&self, _state: &mut Self::State) {}
 

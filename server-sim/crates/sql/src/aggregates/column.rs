@@ -30,6 +30,12 @@ pub(crate) trait Column: Debug + Send {
     /// A value is left out.
     fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), String>;
 
+    /// Takes the input values of one row out of a group, if the column is for [`Retraction::Subtract`](super::Retraction).
+    fn remove_row(&mut self, _group: usize, _inputs: &[Value<'_>]) {}
+
+    /// Sets the position of the next row in the order of arrival, for rows that are added in another order.
+    fn set_arrival(&mut self, _arrival: u64) {}
+
     /// Merges the state of `other` into `group`.
     fn join(&mut self, group: usize, other: usize);
 
@@ -167,6 +173,16 @@ impl<A: Stored> Column for States<A> {
     fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), String> {
         let Some(values) = self.inputs.accepted(inputs) else { return Ok(()) };
         self.add_values(group, values).map_err(LeftOut::message)
+    }
+
+    fn remove_row(&mut self, group: usize, inputs: &[Value<'_>]) {
+        if let Some(values) = self.inputs.accepted(inputs) {
+            self.update(group, |accumulator, state| accumulator.subtract(state, values));
+        }
+    }
+
+    fn set_arrival(&mut self, arrival: u64) {
+        self.accumulator.set_arrival(arrival);
     }
 
     fn join(&mut self, group: usize, other: usize) {

@@ -66,6 +66,10 @@ impl Accumulator for Pick {
 }
 
 impl Stored for Pick {
+    fn set_arrival(&self, arrival: u64) {
+        self.arrivals.set(arrival);
+    }
+
     fn join(&self, picked: &mut Picked, other: &Picked) {
         if !other.row.is_empty() {
             // A merge has no row under which to report values that are left out.

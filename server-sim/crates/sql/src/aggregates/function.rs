@@ -11,11 +11,12 @@ use super::min_max::{MinMax, Top};
 use super::mode::Mode;
 use super::moments::{Bivariate, Variance};
 use super::numbers::{Average, Count, Sum};
+use super::occurrences::Occurrences;
 use super::paged::{Duplicates, Paged};
 use super::percentile::{Fractions, Percentile};
 use super::quantile_sketch::ApproximatePercentile;
 use crate::sort_key::Direction;
-use crate::value::quoted;
+use crate::value::{Value, quoted};
 use hstream_query::engine::Dialect;
 
 /// An aggregate function with its constant arguments and modifiers.
@@ -54,6 +55,17 @@ pub(super) enum Kind {
     /// `STRING_AGG`, with its separator.
     StringAgg(String),
     ApproximateCount,
+}
+
+/// How an aggregate follows rows that are replaced or withdrawn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Retraction {
+    /// Its column removes the row.
+    Subtract,
+    /// Its state is bounded, so the states of the unchanged rows can be merged again.
+    Merge,
+    /// It adds all remaining rows again, in order of arrival.
+    Rebuild,
 }
 
 impl Kind {
@@ -128,6 +140,27 @@ impl Function {
         identity
     }
 
+    /// Whether merging the states of consecutive rows gives their result, in a time that does not depend on their number.
+    pub(crate) fn merges_cheaply(&self) -> bool {
+        use Kind::{ApproximateCount, Average, Bits, Bivariate, Count, Max, Min, Sum, Variance};
+        let is_plain = matches!(
+            self.kind,
+            Count | Sum | Average | Min | Max | Variance(_) | Bivariate(_) | Bits(_) | ApproximateCount
+        );
+        is_plain && !self.is_distinct || matches!(self.kind, Kind::Top(_))
+    }
+
+    /// For `FIRST` and `LAST` without sort keys: whether the result is the value of the last accepted row.
+    pub(crate) fn picks_last_row(&self) -> Option<bool> {
+        (matches!(self.kind, Kind::First | Kind::Last) && self.order.is_empty())
+            .then(|| self.kind == Kind::Last)
+    }
+
+    /// Whether a row with these inputs passes `FILTER` and has the required values.
+    pub(crate) fn accepts(&self, inputs: &[Value<'_>]) -> bool {
+        self.inputs.accepted(inputs).is_some()
+    }
+
     /// Creates an empty state column. The dialect decides the stored format of the aggregates that every dialect has.
     pub(crate) fn column(&self, dialect: Dialect) -> Box<dyn Column> {
         let (inputs, is_distinct, order) = (self.inputs, self.is_distinct, self.order.clone());
@@ -155,6 +188,28 @@ impl Function {
             Kind::ObjectAgg => self.paged(CollectFields),
             Kind::StringAgg(separator) => self.paged(Collect { separator: Some(separator), order }),
             Kind::ApproximateCount => States::of(HyperLogLog, inputs),
+        }
+    }
+
+    pub(crate) fn retraction(&self) -> Retraction {
+        match self.kind {
+            Kind::Count if self.is_distinct => Retraction::Subtract,
+            Kind::Top(_) => Retraction::Merge,
+            Kind::Percentile(_)
+            | Kind::Mode { .. }
+            | Kind::ArrayAgg
+            | Kind::ObjectAgg
+            | Kind::StringAgg(_) => Retraction::Rebuild,
+            _ if self.is_distinct => Retraction::Rebuild,
+            _ => Retraction::Merge,
+        }
+    }
+
+    /// Creates an empty state column for [`Function::retraction`].
+    pub(crate) fn retractable_column(&self) -> Box<dyn Column> {
+        match self.retraction() {
+            Retraction::Subtract => States::of(Occurrences, self.inputs),
+            Retraction::Merge | Retraction::Rebuild => self.column(Dialect::STANDARD),
         }
     }
 

@@ -20,6 +20,7 @@ mod min_max;
 mod mode;
 mod moments;
 mod numbers;
+mod occurrences;
 mod page_log;
 mod paged;
 mod percentile;
@@ -31,7 +32,7 @@ mod wide_sum;
 
 pub(crate) use binding::{Call, bind};
 pub(crate) use column::Column;
-pub(crate) use function::Function;
+pub(crate) use function::{Function, Retraction};
 pub(crate) use reference::{REFERENCE, names};
 
 #[cfg(test)]

@@ -6,11 +6,11 @@
 use super::eviction::Evicted;
 use super::options::{GRACE_MS, accepts_any_order};
 use super::table::Table;
-use crate::watermark::{Level, Watermark};
 use super::window::Windows;
 use crate::plan::Grouping;
 use crate::state_codec::{signed, sized, write_signed};
 use crate::struct_codec;
+use crate::watermark::{Level, Watermark};
 
 /// The version of the part of the entry that release bcdba41e ignores.
 const EXTENSION: u8 = 1;

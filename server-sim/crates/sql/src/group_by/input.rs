@@ -1,22 +1,23 @@
 //! Reads the rows of a step and adds them to their groups.
 
-use crate::event_time::time_of;
 use super::rows::Rows;
-use super::state_schema::StateSchema;
 use super::table::Table;
-use crate::watermark::Watermark;
 use super::window::{Late, Windows};
+use crate::event_time::time_of;
 use crate::plan::{Grouping, Select};
 use crate::record::Records;
 use crate::results::{NO_ROW, Results};
 use crate::scan::Scan;
+use crate::watermark::Watermark;
 use hashbrown::{DefaultHashBuilder, HashSet};
 use hstream_query::engine::{self, SqlError};
+
+/// The reason under which values are counted that an aggregate rejects.
+pub(super) const LEFT_OUT: &str = "left out of an aggregate";
 
 /// The input stage of a grouped query.
 #[derive(Debug)]
 pub(super) struct Input {
-    /// Evaluates the `GROUP BY` expressions, then the aggregate inputs, then the event time.
     scan: Scan,
     /// Number of `GROUP BY` expressions.
     by: usize,
@@ -25,6 +26,8 @@ pub(super) struct Input {
     /// Evaluates only the event time. Set if `WHERE` can drop rows.
     unfiltered: Option<Scan>,
     rows: Rows,
+    /// The text of each aggregate.
+    aggregates: Vec<String>,
 }
 
 /// The state that rows change.
@@ -32,25 +35,29 @@ pub(super) struct Target<'a> {
     pub(super) table: &'a mut Table,
     pub(super) windows: &'a mut Windows,
     pub(super) watermark: Option<&'a mut Watermark>,
-    pub(super) schema: &'a StateSchema,
+}
+
+/// Creates a scan that evaluates the `GROUP BY` expressions, then the aggregate inputs, then the event time.
+pub(super) fn scan(select: &Select, grouping: &Grouping) -> Scan {
+    let inputs = grouping.aggregates.iter().flat_map(|aggregate| &aggregate.inputs);
+    let time = grouping.time.iter().map(|time| &time.expression);
+    let expressions = grouping.by.iter().map(|key| &key.expression).chain(inputs).chain(time);
+    let filter = select.filter.as_ref().map(|(condition, _)| condition.clone());
+    Scan::new(&select.columns, filter, expressions.cloned().collect())
 }
 
 impl Input {
     pub(super) fn new(select: &Select, grouping: &Grouping) -> Input {
-        let inputs = grouping.aggregates.iter().flat_map(|aggregate| &aggregate.inputs);
-        let mut expressions: Vec<_> =
-            grouping.by.iter().map(|key| &key.expression).chain(inputs).cloned().collect();
-        let time = grouping.time.as_ref().map(|time| (expressions.len(), time.text.clone()));
-        let time_expression = grouping.time.as_ref().map(|time| time.expression.clone());
-        expressions.extend(time_expression.clone());
-        let filter = select.filter.as_ref().map(|(condition, _)| condition.clone());
-        let unfiltered = time_expression.filter(|_| filter.is_some());
+        let inputs: usize = grouping.aggregates.iter().map(|aggregate| aggregate.inputs.len()).sum();
+        let unfiltered = grouping.time.as_ref().filter(|_| select.filter.is_some());
         Input {
-            scan: Scan::new(&select.columns, filter, expressions),
+            scan: scan(select, grouping),
             by: grouping.by.len(),
-            time,
-            unfiltered: unfiltered.map(|time| Scan::new(&select.columns, None, vec![time])),
+            time: grouping.time.as_ref().map(|time| (grouping.by.len() + inputs, time.text.clone())),
+            unfiltered: unfiltered
+                .map(|time| Scan::new(&select.columns, None, vec![time.expression.clone()])),
             rows: Rows::new(select.dialect),
+            aggregates: grouping.aggregates.iter().map(|aggregate| aggregate.text.clone()).collect(),
         }
     }
 
@@ -65,11 +72,11 @@ impl Input {
     pub(super) fn add(
         &mut self,
         batches: &[engine::Rows<'_>],
-        Target { table, windows, mut watermark, schema }: Target<'_>,
+        Target { table, windows, mut watermark }: Target<'_>,
         results: &mut Results,
         check: impl Fn(&Table) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let Input { scan, by, time, unfiltered, rows } = self;
+        let Input { scan, by, time, unfiltered, rows, aggregates } = self;
         scan.refresh_now();
         let records =
             Records::read(batches, Some(scan.named()), |row, why| results.leave_out(NO_ROW, row, why));
@@ -100,9 +107,8 @@ impl Input {
                 });
                 table.add(evaluated, *by, &groups, |index, aggregate, why| {
                     // Report the error once: the row's other windows reject the same value.
-                    if let (0, Some(aggregate)) = (back, schema.aggregates.get(aggregate)) {
-                        let why = format!("{}: {why}", aggregate.text);
-                        results.leave_out("left out of an aggregate", position(index), why);
+                    if let (0, Some(aggregate)) = (back, aggregates.get(aggregate)) {
+                        results.leave_out(LEFT_OUT, position(index), format!("{aggregate}: {why}"));
                     }
                 });
                 check(table)?;

@@ -2,7 +2,10 @@
 
 mod clock;
 mod closed_windows;
+mod continuous;
 mod eviction;
+mod finite;
+mod flow_sink;
 mod identity;
 mod input;
 mod options;
@@ -10,28 +13,31 @@ mod output;
 mod rows;
 mod state_schema;
 mod table;
+mod updating;
 mod view;
 mod window;
 
+pub(crate) use continuous::ContinuousGroups;
+pub(crate) use finite::FiniteGroups;
 pub(crate) use identity::keeps_groups;
-pub(crate) use options::describe_time;
+pub(crate) use options::describe;
+pub(crate) use updating::UpdatingGroups;
 
-use crate::finite;
+use crate::changes::Changes;
 use crate::plan::Select;
-use crate::results::{Results, refused};
+use crate::results::{Results, refused, unreadable_state};
 use crate::struct_codec::varint;
 use crate::window::Span;
 use bytes::Bytes;
-use crate::changes::Changes;
 use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;
 use hstream_query::engine::{self, Context, Dialect, Operator, Query, RowSet, ShardProgress, SqlError, Step};
-use hstream_query::part_of;
+use hstream_query::{part_of, split_state_prefix};
 use identity::IdentityOf;
 use input::{Input, Target};
 use options::{GRACE_MS, KEEP_MS, accepts_any_order};
-use output::Output;
+use output::{Output, Sink};
 use state_schema::{GROUP, SCHEMA, StateSchema, TIME, closed_at};
 use std::time::Duration;
 use table::Table;
@@ -60,6 +66,23 @@ enum Emit {
     Closed,
     /// The query maintains a view.
     Never,
+}
+
+/// The state of a step after its rows have been added.
+#[derive(Debug)]
+struct Progress {
+    /// All rows appended before this time have been read.
+    now: i64,
+    wall: i64,
+    /// The time by which `TTL` and `KEEP` are measured.
+    age: i64,
+    has_rows: bool,
+    /// Whether this is the first step over event time.
+    is_first: bool,
+    /// Whether the time entry is stored even if no group has changed.
+    stores_time: bool,
+    changed: Vec<u32>,
+    created: Vec<u32>,
 }
 
 /// Assigns rows to groups and windows, updates their aggregates, and emits the changed groups.
@@ -138,6 +161,10 @@ impl GroupBy {
 
     /// Returns whether an entry is still needed, or `None` if it cannot be decoded.
     fn restore_entry(&mut self, stored: &[u8], state: &[u8]) -> Option<bool> {
+        // A replaced statement with several operators has stored this entry.
+        if split_state_prefix(stored).is_some() {
+            return Some(false);
+        }
         if stored == [SCHEMA] {
             self.schema.restore(state)?;
             self.table.set_prefix(self.schema.key(GROUP));
@@ -185,14 +212,16 @@ impl GroupBy {
             MAX_HELD_BYTES => "2 GiB".to_owned(),
             bytes => format!("{bytes} bytes"),
         };
+        refused(&format!("the groups of this query take more than {limit}: {}", self.memory_advice()))
+    }
+
+    fn memory_advice(&self) -> String {
         let advice = match (self.windows.is_windowed(), &self.view) {
             (false, _) => "expire old groups using WITH (TTL = …)",
             (true, Some(_)) => "evict old windows sooner using WITH (KEEP = …)",
             (true, None) => "close windows sooner using WITH (GRACE = …, IDLE_TIMEOUT = …)",
         };
-        refused(&format!(
-            "the groups of this query take more than {limit}: {advice}, or group by fewer distinct values"
-        ))
+        format!("{advice}, or group by fewer distinct values")
     }
 
     /// Adds rows to their groups. They may exceed the memory limit by a quarter, until expired groups are removed.
@@ -206,18 +235,73 @@ impl GroupBy {
             true => Ok(()),
             false => Err(error.clone()),
         };
-        let GroupBy { input, table, windows, clock, schema, .. } = self;
-        input.add(batches, Target { table, windows, watermark: clock.watermark(), schema }, results, check)
+        let GroupBy { input, table, windows, clock, .. } = self;
+        input.add(batches, Target { table, windows, watermark: clock.watermark() }, results, check)
     }
 
-    /// Emits the final results of closed groups, and postpones those that do not fit into this step.
-    fn emit_final(&mut self, closed: &mut Vec<u32>, results: &mut Results) -> Result<(), SqlError> {
+    /// Begins a step by adding its rows.
+    fn add_rows(
+        &mut self,
+        batches: &[engine::Rows<'_>],
+        now: i64,
+        results: &mut Results,
+    ) -> Result<Progress, SqlError> {
+        let wall = now.max((self.wall_clock)());
+        let is_first = self.clock.start(wall);
+        // A retry after a failure has the same rows, so it gives restored groups the same age.
+        self.table.date(batches.iter().map(|batch| millis(batch.time_ms)).fold(now, i64::min));
+        self.output.refresh_now();
+        self.add(batches, results)?;
+        let (changed, created) = self.table.take_changed();
+        // At the memory limit, TTL and KEEP do not wait for the backlog.
+        let age = if self.used_bytes() > self.max_held_bytes { wall } else { now };
+        let has_rows = !batches.is_empty();
+        let stores_time = has_rows && self.clock.watermark().is_some();
+        Ok(Progress { now, wall, age, has_rows, is_first, stores_time, changed, created })
+    }
+
+    /// The time up to which groups have expired.
+    fn expiry(&self, progress: &Progress) -> i64 {
+        if self.windows.is_windowed() { self.windows.closed } else { progress.age }
+    }
+
+    /// Evicts open windows and advances the clock. Returns the groups that have expired.
+    fn expire(&mut self, progress: &Progress, results: &mut Results) -> Vec<u32> {
+        let Progress { now, wall, age, .. } = *progress;
+        let mut budget = MAX_EXPIRED.max(progress.changed.len());
+        self.windows.evicted.continue_removal(&mut self.table, &mut budget);
+        if let Some(retention) = &mut self.retention {
+            retention.note(&mut self.table, &progress.changed, wall);
+            let ages = (age, self.clock.oldest());
+            retention.evict((&mut self.table, &mut self.windows.evicted), ages, &mut budget);
+        }
+        self.clock.advance(&mut self.windows, &self.table, now);
+        let expired = self.windows.expired(&self.table, self.expiry(progress), budget);
+        if !self.windows.is_windowed() && age > now {
+            let early =
+                expired.iter().filter(|group| self.windows.end(self.table.span(**group)) > now).count();
+            if early > 0 {
+                let why =
+                    format!("{early} groups expired by the wall clock before the query had read its backlog");
+                results.leave_out_group("expired at the memory limit", why);
+            }
+        }
+        expired
+    }
+
+    /// Emits the final results of closed groups up to about `max_bytes`, and postpones the others.
+    fn emit_final(
+        &mut self,
+        closed: &mut Vec<u32>,
+        sink: &mut impl Sink,
+        max_bytes: usize,
+    ) -> Result<(), SqlError> {
         let mut count = 0;
         for groups in closed.chunks(FINAL_RESULTS_PER_CHECK) {
-            if results.bytes() > self.max_held_bytes / STEPS_PER_LIMIT {
+            if sink.result_bytes() > max_bytes {
                 break;
             }
-            self.output.write(&self.table, groups, results)?;
+            self.output.write(&self.table, groups, sink)?;
             count += groups.len();
         }
         closed.drain(count..).for_each(|group| self.windows.expect(self.table.span(group)));
@@ -246,6 +330,32 @@ impl GroupBy {
         changes
     }
 
+    /// Like [`GroupBy::retire`], and evicts the closed windows that are due.
+    fn retire_and_evict(&mut self, expired: &[u32], progress: &Progress) -> Changes {
+        let (mut changes, ages) = (self.retire(expired, progress.wall), (progress.age, self.clock.oldest()));
+        self.closed_windows.iter_mut().for_each(|closed| closed.remove(ages, &mut changes));
+        changes
+    }
+
+    /// Ends a step by storing the changed groups. Returns whether more groups are due for removal.
+    fn store(&mut self, progress: &Progress, changes: &mut Changes) -> Result<bool, SqlError> {
+        let next_eviction = self.next_eviction();
+        let will_shrink = self.windows.next().is_some_and(|next| next <= self.expiry(progress))
+            || next_eviction.is_some_and(|next| next <= progress.age);
+        if progress.has_rows && !will_shrink && self.used_bytes() > self.max_held_bytes {
+            return Err(self.memory_error());
+        }
+        self.due = self.clock.due(&self.windows, progress.now).into_iter().chain(next_eviction).min();
+
+        progress.changed.iter().for_each(|group| self.table.write(*group, &self.schema, None, changes));
+        let has_dated_groups = progress.is_first && self.due.is_some();
+        if !changes.is_empty() || has_dated_groups || progress.stores_time || self.schema.is_outdated() {
+            self.write_time(changes);
+            self.schema.store(changes);
+        }
+        Ok(will_shrink)
+    }
+
     /// Returns the wall-clock time of the next eviction from a view.
     fn next_eviction(&self) -> Option<i64> {
         let closed = self.closed_windows.as_ref().and_then(|closed| closed.next(self.clock.oldest()));
@@ -260,11 +370,13 @@ impl GroupBy {
     }
 }
 
+fn millis(time: u64) -> i64 {
+    i64::try_from(time).unwrap_or(i64::MAX)
+}
+
 impl Operator for GroupBy {
     fn restore(&mut self, stored: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        self.restore_entry(stored, state).ok_or_else(|| {
-            refused("a stored state of this query cannot be read: perhaps a later release has written it")
-        })
+        self.restore_entry(stored, state).ok_or_else(unreadable_state)
     }
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
@@ -277,65 +389,19 @@ impl Operator for GroupBy {
     }
 
     fn step(&mut self, batches: &[engine::Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
-        let millis = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
-        let now = millis(watermark_ms);
-        let wall = now.max((self.wall_clock)());
-        let is_first = self.clock.start(wall);
-        // A retry after a failure has the same rows, so it gives restored groups the same age.
-        self.table.date(batches.iter().map(|batch| millis(batch.time_ms)).fold(now, i64::min));
-        self.output.refresh_now();
-
         let mut results = Results::default();
-        self.add(batches, &mut results)?;
-        let (changed, created) = self.table.take_changed();
+        let progress = self.add_rows(batches, millis(watermark_ms), &mut results)?;
         match self.emit {
-            Emit::Changed => self.output.write(&self.table, &changed, &mut results)?,
-            Emit::Created => self.output.write(&self.table, &created, &mut results)?,
+            Emit::Changed => self.output.write(&self.table, &progress.changed, &mut results)?,
+            Emit::Created => self.output.write(&self.table, &progress.created, &mut results)?,
             Emit::Closed | Emit::Never => {}
         }
-
-        // At the memory limit, TTL and KEEP do not wait for the backlog.
-        let is_full = self.used_bytes() > self.max_held_bytes;
-        let ages = (if is_full { wall } else { now }, self.clock.oldest());
-        let mut budget = MAX_EXPIRED.max(changed.len());
-        self.windows.evicted.continue_removal(&mut self.table, &mut budget);
-        if let Some(retention) = &mut self.retention {
-            retention.note(&mut self.table, &changed, wall);
-            retention.evict((&mut self.table, &mut self.windows.evicted), ages, &mut budget);
-        }
-        self.clock.advance(&mut self.windows, &self.table, now);
-        let expiry = if self.windows.is_windowed() { self.windows.closed } else { ages.0 };
-        let mut expired = self.windows.expired(&self.table, expiry, budget);
-        if !self.windows.is_windowed() && is_full {
-            let early =
-                expired.iter().filter(|group| self.windows.end(self.table.span(**group)) > now).count();
-            if early > 0 {
-                let why =
-                    format!("{early} groups expired by the wall clock before the query had read its backlog");
-                results.leave_out_group("expired at the memory limit", why);
-            }
-        }
+        let mut expired = self.expire(&progress, &mut results);
         if self.emit == Emit::Closed {
-            self.emit_final(&mut expired, &mut results)?;
+            self.emit_final(&mut expired, &mut results, self.max_held_bytes / STEPS_PER_LIMIT)?;
         }
-        let mut changes = self.retire(&expired, wall);
-        self.closed_windows.iter_mut().for_each(|closed| closed.remove(ages, &mut changes));
-
-        let next_eviction = self.next_eviction();
-        let will_shrink = self.windows.next().is_some_and(|next| next <= expiry)
-            || next_eviction.is_some_and(|next| next <= ages.0);
-        if !batches.is_empty() && !will_shrink && self.used_bytes() > self.max_held_bytes {
-            return Err(self.memory_error());
-        }
-        self.due = self.clock.due(&self.windows, now).into_iter().chain(next_eviction).min();
-
-        changed.into_iter().for_each(|group| self.table.write(group, &self.schema, None, &mut changes));
-        let has_dated_groups = is_first && self.due.is_some();
-        let has_moved = !batches.is_empty() && self.clock.watermark().is_some();
-        if !changes.is_empty() || has_dated_groups || has_moved || self.schema.is_outdated() {
-            self.write_time(&mut changes);
-            self.schema.store(&mut changes);
-        }
+        let mut changes = self.retire_and_evict(&expired, &progress);
+        self.store(&progress, &mut changes)?;
         Ok(results.into_step(changes.finish()))
     }
 
@@ -373,7 +439,7 @@ impl Operator for GroupBy {
     ) -> Result<Box<dyn RowSet>, SqlError> {
         let (rows, bind) = (self.view_rows().zip(self.bind))
             .ok_or_else(|| refused("only a view can be read without EMIT CHANGES"))?;
-        finite::run(bind(select, context)?, Some(&rows), max_bytes)
+        crate::finite::run(bind(select, context)?, Some(&rows), max_bytes)
     }
 
     fn due_ms(&self) -> Option<u64> {

@@ -1,7 +1,7 @@
-//! The defaults of a grouping's time options, and their description for `EXPLAIN`.
+//! The defaults of a grouping's time options, and the description of a grouping for `EXPLAIN`.
 
-use crate::watermark::IDLE_TIMEOUT_MS;
 use crate::plan::Grouping;
+use crate::watermark::IDLE_TIMEOUT_MS;
 use crate::window::duration;
 
 /// Default grace period for late rows, in milliseconds.
@@ -14,8 +14,36 @@ pub(super) fn accepts_any_order(grouping: &Grouping, is_view: bool) -> bool {
     is_view && grouping.time.is_some() && grouping.grace.is_none() && !grouping.is_final
 }
 
+/// Describes a grouping of a query over one stream, in whole sentences.
+pub(crate) fn describe(grouping: &Grouping, is_view: bool) -> Vec<String> {
+    let sentences = describe_groups(grouping).into_iter().chain(describe_time(grouping, is_view));
+    sentences.chain(describe_having(grouping)).collect()
+}
+
+/// Describes the window, the `GROUP BY` values and the aggregates.
+pub(super) fn describe_groups(grouping: &Grouping) -> Vec<String> {
+    let window = grouping.window.as_ref().map(|window| {
+        let time = grouping.time.as_ref().map_or("append time", |time| &time.text);
+        format!("Divides the rows by {time} into {}.", window.describe())
+    });
+    let by = match grouping.by.iter().map(|key| key.text.as_str()).collect::<Vec<_>>().join(", ") {
+        by if by.is_empty() => "Puts all rows in one group".to_owned(),
+        by => format!("Groups the rows by {by}"),
+    };
+    let aggregates: Vec<&str> = grouping.aggregates.iter().map(|aggregate| aggregate.text.as_str()).collect();
+    let groups = match aggregates.as_slice() {
+        [] => format!("{by}."),
+        aggregates => format!("{by}, and computes {}.", aggregates.join(", ")),
+    };
+    window.into_iter().chain([groups]).collect()
+}
+
+pub(super) fn describe_having(grouping: &Grouping) -> Option<String> {
+    grouping.having.as_ref().map(|(_, condition)| format!("Keeps the groups where {condition} is TRUE."))
+}
+
 /// Describes when windows close and groups expire, in whole sentences.
-pub(crate) fn describe_time(grouping: &Grouping, is_view: bool) -> Vec<String> {
+pub(super) fn describe_time(grouping: &Grouping, is_view: bool) -> Vec<String> {
     if grouping.window.is_none() {
         let ttl = grouping.ttl.map(|ttl| format!("Removes a group {} after its last record.", duration(ttl)));
         return ttl.into_iter().collect();

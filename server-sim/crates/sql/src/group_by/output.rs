@@ -4,7 +4,7 @@ use super::table::Table;
 use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::plan::{Grouping, Item};
 use crate::record;
-use crate::results::{NO_VALUE, Refusal, Results, refused, write_member};
+use crate::results::{NO_VALUE, Refusal, Results, check_step_bytes, refused, write_member};
 use crate::select_list::{SelectList, Source};
 use crate::value::Value;
 use crate::window::Span;
@@ -49,6 +49,50 @@ impl GroupColumns {
     }
 }
 
+/// Receives the results of groups.
+pub(super) trait Sink {
+    /// Adds the result of a group. `write` adds its fields.
+    fn add_result(
+        &mut self,
+        group: (&Table, u32),
+        key: String,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal>;
+
+    /// Notes that a group has no result.
+    fn omit(&mut self, _table: &Table, _group: u32) {}
+
+    /// Records an error for a group.
+    fn report(&mut self, reason: &'static str, why: String);
+
+    fn result_bytes(&self) -> usize;
+
+    /// # Errors
+    /// There are too many results for one step.
+    fn check_size(&self) -> Result<(), SqlError> {
+        check_step_bytes(self.result_bytes())
+    }
+}
+
+impl Sink for Results {
+    fn add_result(
+        &mut self,
+        _: (&Table, u32),
+        key: String,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        self.add(key, write)
+    }
+
+    fn report(&mut self, reason: &'static str, why: String) {
+        self.leave_out_group(reason, why);
+    }
+
+    fn result_bytes(&self) -> usize {
+        self.bytes()
+    }
+}
+
 /// The compiled `HAVING` condition and select list.
 #[derive(Debug)]
 pub(super) struct Output {
@@ -73,6 +117,11 @@ impl Output {
         self.evaluator.refresh_now();
     }
 
+    /// Whether the query has neither `GROUP BY` nor a window.
+    pub(super) fn is_one_group(&self) -> bool {
+        self.columns.first_aggregate == 0
+    }
+
     /// Estimates the size of a result with short values.
     pub(super) fn result_bytes(&self) -> usize {
         64 + self.fields.iter().map(|(name, _)| name.len() + 48).sum::<usize>()
@@ -86,7 +135,7 @@ impl Output {
         &self,
         table: &Table,
         mut groups: &[u32],
-        results: &mut Results,
+        sink: &mut impl Sink,
     ) -> Result<(), SqlError> {
         while !groups.is_empty() {
             let chunk_rows = self.evaluator.chunk_rows(self.needed.len()).min(groups.len());
@@ -104,16 +153,21 @@ impl Output {
             let (now, later) = groups.split_at(count);
             let evaluated = self.evaluator.evaluate(&rows, |failure| {
                 let reason = if failure.is_filter { "HAVING failed" } else { NO_VALUE };
-                results.leave_out_group(reason, named(table, now[failure.row], &failure.why));
+                sink.report(reason, named(table, now[failure.row], &failure.why));
             });
             let evaluated = evaluated.map_err(|error| refused(&error))?;
-            for (index, row) in evaluated.rows.iter().enumerate() {
-                self.columns.read(table, now[*row], &self.fields.copied, &mut values);
-                if let Err((reason, why)) = self.add(table, now[*row], &values, (&evaluated, index), results)
-                {
-                    results.leave_out_group(reason, named(table, now[*row], &why));
+            let mut accepted = evaluated.rows.iter().enumerate().peekable();
+            for (row, group) in now.iter().copied().enumerate() {
+                let Some((index, _)) = accepted.next_if(|(_, accepted)| **accepted == row) else {
+                    sink.omit(table, group);
+                    continue;
+                };
+                self.columns.read(table, group, &self.fields.copied, &mut values);
+                if let Err((reason, why)) = self.add(table, group, &values, (&evaluated, index), sink) {
+                    sink.report(reason, named(table, group, &why));
+                    sink.omit(table, group);
                 }
-                results.check()?;
+                sink.check_size()?;
             }
             groups = later;
         }
@@ -126,14 +180,14 @@ impl Output {
         group: u32,
         copied: &[Value<'_>],
         (evaluated, index): (&Evaluated<'_>, usize),
-        results: &mut Results,
+        sink: &mut impl Sink,
     ) -> Result<(), Refusal> {
         let value = |source: Source| match source {
             Source::Column(column) => copied[column].borrowed(),
             Source::Expression(expression) => evaluated.result(expression, index),
         };
         let key = self.fields.key(value).unwrap_or_else(|| key_of(table, group));
-        results.add(key, |out| {
+        sink.add_result((table, group), key, |out| {
             self.fields.iter().try_for_each(|(name, source)| write_member(out, name, &value(source)))
         })
     }

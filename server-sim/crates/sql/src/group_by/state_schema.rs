@@ -13,8 +13,8 @@
 //! Format 1 identifies the grouping and the aggregates by their text, and format 2 by their identity. [`Dialect::FIRST`] writes
 //! format 1. Release bcdba41e ignores unknown state numbers and the end of the time entry, but fails on unknown keys.
 
-use crate::changes::Changes;
 use super::identity::{GroupingIdentity, IdentityOf};
+use crate::changes::Changes;
 use crate::plan::Grouping;
 use crate::state_codec::{signed, sized, text, write_sized};
 use crate::struct_codec::{self, varint, write_varint};
@@ -24,6 +24,9 @@ use hstream_query::engine::Dialect;
 pub(super) const SCHEMA: u8 = 0;
 pub(super) const TIME: u8 = 1;
 pub(super) const GROUP: u8 = 2;
+/// The keys of groups over an updating input, which `updating` describes.
+pub(super) const INPUT_ROW: u8 = 3;
+pub(super) const GROUP_TIME: u8 = 4;
 
 /// The number of the state with the end of a span that rows can extend.
 pub(super) const SPAN: u64 = 0;
@@ -120,6 +123,11 @@ impl StateSchema {
         }
     }
 
+    /// Whether no step of this statement has stored the schema.
+    pub(super) fn is_unstored(&self) -> bool {
+        !self.is_stored
+    }
+
     /// Whether an earlier statement has stored a different schema.
     pub(super) fn is_outdated(&self) -> bool {
         self.is_known && !self.is_stored
@@ -180,6 +188,12 @@ impl StateSchema {
         }
         Some(())
     }
+}
+
+/// Returns the id of a group from its stored key.
+pub(super) fn group_id(key: &[u8]) -> Option<&[u8]> {
+    let mut id = key.strip_prefix(&[GROUP])?;
+    varint(&mut id).map(|_| id)
 }
 
 /// Returns the time at which the window of a stored group closed, if the state has it.

@@ -2,8 +2,8 @@
 
 use super::closed_windows::ClosedWindows;
 use super::eviction::Evicted;
-use super::output::GroupColumns;
-use super::state_schema::StateSchema;
+use super::output::{GroupColumns, Output, Sink};
+use super::state_schema::{StateSchema, group_id};
 use super::table::Table;
 use crate::evaluator::MAX_CHUNK_ROWS;
 use crate::expression::Expression;
@@ -15,6 +15,7 @@ use crate::value::Value;
 use crate::window::Span;
 use chrono::Utc;
 use hstream_query::engine::SqlError;
+use hstream_query::part_of;
 use std::ops::ControlFlow;
 
 /// The condition and select list of a view's query.
@@ -42,6 +43,14 @@ impl View {
         }
     }
 
+    pub(super) fn is_final(&self) -> bool {
+        self.is_final
+    }
+
+    pub(super) fn names(&self) -> Vec<&str> {
+        self.columns.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
     /// Returns the encoded group key if `equal` fixes every `GROUP BY` value, which allows a lookup instead of a scan.
     fn key(&self, equal: &[Option<&Value<'static>>]) -> Option<Vec<u8>> {
         let mut key = Vec::new();
@@ -64,9 +73,46 @@ pub(super) struct ViewRows<'a> {
     pub(super) schema: &'a StateSchema,
 }
 
+impl<'a> ViewRows<'a> {
+    fn is_visible(&self, group: u32) -> bool {
+        !self.view.is_final && self.table.has(group) && !self.evicted.is_partial(self.table.span(group).first)
+    }
+
+    /// Decodes the closed groups whose stored key is `wanted`, and passes them to `each` in small tables until it breaks.
+    fn closed_groups(
+        &self,
+        wanted: impl Fn(&'a [u8]) -> bool,
+        mut each: impl FnMut(&Table) -> Result<ControlFlow<()>, SqlError>,
+    ) -> Result<(), SqlError> {
+        let Some(closed_windows) = self.closed_windows else { return Ok(()) };
+        let damaged = || refused("a closed window of this view cannot be decoded");
+        let mut chunk = self.table.another();
+        for (stored, state) in closed_windows.iter().filter(|(stored, _)| wanted(stored)) {
+            chunk.restore(group_id(stored).ok_or_else(damaged)?, state, self.schema).ok_or_else(damaged)?;
+            if chunk.len() == MAX_CHUNK_ROWS {
+                if each(&chunk)?.is_break() {
+                    return Ok(());
+                }
+                chunk = self.table.another();
+            }
+        }
+        each(&chunk).map(drop)
+    }
+
+    /// Writes the rows of the groups in one state part.
+    pub(super) fn emit_part(&self, part: u32, output: &Output, sink: &mut impl Sink) -> Result<(), SqlError> {
+        let open: Vec<u32> = self.table.part(part).filter(|group| self.is_visible(*group)).collect();
+        output.write(self.table, &open, sink)?;
+        self.closed_groups(
+            |stored| part_of(stored) == part,
+            |chunk| output.write(chunk, &chunk.groups().collect::<Vec<_>>(), sink).map(ControlFlow::Continue),
+        )
+    }
+}
+
 impl Source for ViewRows<'_> {
     fn columns(&self) -> Vec<&str> {
-        self.view.columns.iter().map(|(name, _)| name.as_str()).collect()
+        self.view.names()
     }
 
     fn scan(
@@ -84,29 +130,20 @@ impl Source for ViewRows<'_> {
             let _ = reader.read(&empty, [group].into_iter(), each);
             return Ok(());
         }
-        let is_visible = |group: &u32| !self.evicted.is_partial(table.span(*group).first);
+        let is_visible = |group: &u32| self.is_visible(*group);
         let flow = match &key {
             _ if view.is_final => ControlFlow::Continue(()),
             Some(key) => reader.read(table, table.with_key(key).into_iter().filter(is_visible), each),
             None => reader.read(table, table.groups().filter(is_visible), each),
         };
-        let Some(closed_windows) = self.closed_windows.filter(|_| flow.is_continue()) else { return Ok(()) };
-        let damaged = || refused("a closed window of this view cannot be decoded");
-        let mut chunk = table.another();
-        for (stored, state) in closed_windows.iter() {
-            let (_, _, stored) = self.schema.split(stored).ok_or_else(damaged)?;
-            if key.is_none() || key.as_deref() == table.split_key(stored).map(|(_, values)| values) {
-                chunk.restore(stored, state, self.schema).ok_or_else(damaged)?;
-            }
-            if chunk.len() == MAX_CHUNK_ROWS {
-                if reader.read(&chunk, chunk.groups(), each).is_break() {
-                    return Ok(());
-                }
-                chunk = table.another();
-            }
+        if flow.is_break() {
+            return Ok(());
         }
-        let _ = reader.read(&chunk, chunk.groups(), each);
-        Ok(())
+        let values = |stored| Some(table.split_key(group_id(stored)?)?.1);
+        self.closed_groups(
+            |stored| key.is_none() || key.as_deref() == values(stored),
+            |chunk| Ok(reader.read(chunk, chunk.groups(), each)),
+        )
     }
 }
 

@@ -4,6 +4,7 @@ use super::eviction::Evicted;
 use super::rows::{Row, Rows};
 use super::table::{NO_GROUP, Table};
 use crate::window::{Calendar, Shape, Span};
+use hashbrown::HashSet;
 
 /// Groups without a window may expire late by this fraction of their TTL, which limits how often all groups are scanned.
 const SCANS_PER_TTL: i64 = 64;
@@ -145,6 +146,35 @@ impl Windows {
     /// The earliest time at which a group may expire.
     pub(super) fn next(&self) -> Option<i64> {
         (self.next < i64::MAX).then_some(self.next)
+    }
+
+    /// The earliest end of a window that is not removed yet, after the removal of groups that expired at `time`.
+    pub(super) fn first_open_end(&self, time: i64) -> i64 {
+        time.saturating_add(1).min(self.next).saturating_sub(self.linger.unwrap_or(0))
+    }
+
+    fn scan_interval(&self) -> i64 {
+        self.linger.map_or(1, |ttl| (ttl / SCANS_PER_TTL).max(1))
+    }
+
+    /// Rounds a time down to a multiple of the interval between TTL scans. Scans at these times do not depend on restarts.
+    pub(super) fn last_scan(&self, time: i64) -> i64 {
+        time.saturating_sub(time.rem_euclid(self.scan_interval()))
+    }
+
+    /// Like [`Windows::last_scan`], but rounds up.
+    pub(super) fn next_scan(&self, time: i64) -> i64 {
+        self.last_scan(time.saturating_add(self.scan_interval() - 1))
+    }
+
+    /// Leaves the `changed` groups to the next step, because a step cannot both emit and withdraw a row.
+    pub(super) fn postpone(&mut self, table: &Table, expired: &mut Vec<u32>, changed: &[u32]) {
+        if !expired.is_empty() {
+            let changed: HashSet<u32> = changed.iter().copied().collect();
+            expired
+                .extract_if(.., |group| changed.contains(group))
+                .for_each(|group| self.expect(table.span(group)));
+        }
     }
 
     /// Closes the windows that expire by `time`.

@@ -1,16 +1,23 @@
 //! Keeps the current rows of an updating flow.
 
+mod changelog;
+mod row_table;
+mod rows;
+mod view;
+
+pub(crate) use row_table::RowTable;
+
 use crate::node::Node;
 use crate::node_plans::Role;
 
 /// Creates the last operator of a view whose rows are not groups. `columns` are the names that the select list gives. With
-/// `has_all`, the view also has a column for every other field of its rows.
-pub(crate) fn view(_columns: Vec<String>, _has_all: bool, _role: Role) -> Box<dyn Node> {
-    unimplemented!()
+/// `has_all`, the view also has a column for every other field of its rows. The rows of an append-only input are kept for good.
+pub(crate) fn view(columns: Vec<String>, has_all: bool, role: Role) -> Box<dyn Node> {
+    Box::new(view::View::new(columns, has_all, role == Role::ViewCopy))
 }
 
 /// Creates the operator for `CHANGE_COLUMN`. It emits an append-only row for each change, with `insert`, `update` or `delete` in
 /// that column. A deletion has the last values and the key of the row.
-pub(crate) fn changelog(_column: String, _has_updating_input: bool) -> Box<dyn Node> {
-    unimplemented!()
+pub(crate) fn changelog(column: String, has_updating_input: bool) -> Box<dyn Node> {
+    Box::new(changelog::Changelog::new(column, has_updating_input))
 }

@@ -3,9 +3,9 @@
 mod codec;
 mod sessions;
 
-use crate::changes::Changes;
 use super::rows::Row;
 use crate::aggregates::{Column, Function};
+use crate::changes::Changes;
 use crate::evaluator::Evaluated;
 use crate::plan::Grouping;
 use crate::state_codec::{self, write_signed};
@@ -82,7 +82,7 @@ pub(super) struct Table {
     /// Groups changed since the last [`Table::take_changed`]. May include removed groups.
     changed: Vec<u32>,
     statuses: Vec<Status>,
-    /// Prefix of the stored keys.
+    /// Prefix of the stored keys. Empty if the groups are not stored.
     prefix: Vec<u8>,
     /// The state part of each group.
     parts: Vec<u8>,
@@ -390,6 +390,16 @@ impl Table {
         self.windows.get(&start).into_iter().flat_map(|window| window.groups.iter().copied())
     }
 
+    /// Whether a group number is in use.
+    pub(super) fn has(&self, group: u32) -> bool {
+        self.key(group).is_some()
+    }
+
+    /// The states of each aggregate.
+    pub(super) fn columns_mut(&mut self) -> &mut [Box<dyn Column>] {
+        &mut self.columns
+    }
+
     fn key(&self, group: u32) -> Option<&[u8]> {
         self.keys.get(group as usize)?.as_deref()
     }
@@ -436,6 +446,11 @@ impl Table {
 
     fn write_key(&self, group: u32, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.prefix);
+        self.write_id(group, out);
+    }
+
+    /// Writes the window start and the `GROUP BY` values, which identify a group.
+    pub(super) fn write_id(&self, group: u32, out: &mut Vec<u8>) {
         if self.layout.shape.is_some() {
             write_signed(out, self.span(group).first);
         }
@@ -443,6 +458,9 @@ impl Table {
     }
 
     fn find_part(&mut self, group: u32) {
+        if self.prefix.is_empty() {
+            return;
+        }
         let mut key = Vec::with_capacity(64);
         self.write_key(group, &mut key);
         set(&mut self.parts, group, part_of(&key) as u8);
@@ -450,6 +468,9 @@ impl Table {
 
     /// Records the deletion of a group's stored state.
     fn delete(&mut self, group: u32) {
+        if self.prefix.is_empty() {
+            return;
+        }
         let mut deletions = std::mem::take(&mut self.deletions);
         deletions.remove(|out| self.write_key(group, out));
         self.deletions = deletions;

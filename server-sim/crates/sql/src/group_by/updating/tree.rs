@@ -1,0 +1,149 @@
+//! The rows of one group, as a hash trie whose nodes hold partial aggregates.
+//!
+//! The shape depends only on the ids of the current rows. A sum of FLOATs is therefore the same after any history of changes.
+
+use std::mem::take;
+
+/// A node with more rows is a branch, unless the hash has no bits left.
+const MAX_LEAF_ROWS: usize = 16;
+/// The number of hash bits that select a child.
+const BITS: u32 = 2;
+/// Approximate memory of the tree per row.
+pub(super) const ROW_BYTES: usize = 40;
+
+/// The stable hash of a row's id, and the row's number.
+pub(super) type Entry = (u64, u32);
+
+/// Numbered partial aggregates.
+pub(super) trait Partials {
+    /// Empties a partial aggregate, or creates one.
+    fn reset(&mut self, partial: Option<u32>) -> u32;
+    fn add(&mut self, partial: u32, row: u32);
+    fn merge(&mut self, partial: u32, other: u32);
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tree {
+    len: usize,
+    /// The aggregate of all rows below this node.
+    partial: Option<u32>,
+    /// Whether `partial` is up to date.
+    is_current: bool,
+    content: Content,
+}
+
+#[derive(Debug)]
+enum Content {
+    /// In order of hash.
+    Leaf(Vec<Entry>),
+    Branch(Box<[Tree; 1 << BITS]>),
+}
+
+impl Default for Content {
+    fn default() -> Self {
+        Content::Leaf(Vec::new())
+    }
+}
+
+/// The child for a hash, below `used` leading bits.
+fn child_of(children: &mut [Tree; 1 << BITS], hash: u64, used: u32) -> &mut Tree {
+    &mut children[(hash << used >> (u64::BITS - BITS)) as usize]
+}
+
+impl Tree {
+    pub(super) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(super) fn insert(&mut self, entry: Entry) {
+        self.insert_below(entry, 0);
+    }
+
+    fn insert_below(&mut self, entry: Entry, used: u32) {
+        (self.len, self.is_current) = (self.len + 1, false);
+        match &mut self.content {
+            Content::Branch(children) => child_of(children, entry.0, used).insert_below(entry, used + BITS),
+            Content::Leaf(entries) if entries.len() < MAX_LEAF_ROWS || used == u64::BITS => {
+                entries.insert(entries.partition_point(|other| *other < entry), entry);
+            }
+            Content::Leaf(entries) => {
+                let mut children = Box::default();
+                for entry in take(entries).into_iter().chain([entry]) {
+                    child_of(&mut children, entry.0, used).insert_below(entry, used + BITS);
+                }
+                self.content = Content::Branch(children);
+            }
+        }
+    }
+
+    /// Notes that the row with this hash has new values.
+    pub(super) fn touch(&mut self, hash: u64) {
+        let (mut node, mut used) = (self, 0);
+        loop {
+            node.is_current = false;
+            let Content::Branch(children) = &mut node.content else { return };
+            (node, used) = (child_of(children, hash, used), used + BITS);
+        }
+    }
+
+    /// Removes a row that the tree has. Adds the partial aggregates that are no longer needed to `unused`.
+    pub(super) fn remove(&mut self, entry: Entry, unused: &mut Vec<u32>) {
+        self.remove_below(entry, 0, unused);
+    }
+
+    fn remove_below(&mut self, entry: Entry, used: u32, unused: &mut Vec<u32>) {
+        (self.len, self.is_current) = (self.len.saturating_sub(1), false);
+        match &mut self.content {
+            Content::Leaf(entries) => entries.retain(|other| *other != entry),
+            Content::Branch(children) => {
+                child_of(children, entry.0, used).remove_below(entry, used + BITS, unused);
+                if self.len <= MAX_LEAF_ROWS {
+                    let mut entries = Vec::with_capacity(self.len);
+                    children.iter_mut().for_each(|child| take(child).drain(&mut entries, unused));
+                    self.content = Content::Leaf(entries);
+                }
+            }
+        }
+    }
+
+    /// Moves all rows to `entries`, and all partial aggregates to `unused`.
+    pub(super) fn drain(self, entries: &mut Vec<Entry>, unused: &mut Vec<u32>) {
+        unused.extend(self.partial);
+        match self.content {
+            Content::Leaf(own) => entries.extend(own),
+            Content::Branch(children) => children.into_iter().for_each(|child| child.drain(entries, unused)),
+        }
+    }
+
+    /// Visits the number of every row.
+    pub(super) fn each(&self, visit: &mut impl FnMut(u32)) {
+        match &self.content {
+            Content::Leaf(entries) => entries.iter().for_each(|(_, row)| visit(*row)),
+            Content::Branch(children) => children.iter().for_each(|child| child.each(visit)),
+        }
+    }
+
+    /// Recomputes the nodes whose rows have changed, and returns the aggregate of all rows.
+    pub(super) fn aggregate(&mut self, partials: &mut impl Partials) -> u32 {
+        if let Some(partial) = self.partial.filter(|_| self.is_current) {
+            return partial;
+        }
+        let partial = partials.reset(self.partial);
+        match &mut self.content {
+            Content::Leaf(entries) => entries.iter().for_each(|(_, row)| partials.add(partial, *row)),
+            Content::Branch(children) => {
+                for child in children.iter_mut().filter(|child| !child.is_empty()) {
+                    let other = child.aggregate(partials);
+                    partials.merge(partial, other);
+                }
+            }
+        }
+        (self.partial, self.is_current) = (Some(partial), true);
+        partial
+    }
+
+    /// Gives up the partial aggregate of the root, which no other node reads.
+    pub(super) fn release_root(&mut self, unused: &mut Vec<u32>) {
+        unused.extend(self.partial.take());
+    }
+}

@@ -1,0 +1,131 @@
+//! The last operator of a view whose rows are not groups.
+
+use super::rows::{StoredRows, rows_of};
+use crate::finite::{RowVisitor, Source};
+use crate::flow::{END, Input, Origin};
+use crate::node::{Node, Outcome};
+use crate::record::{HIDDEN, read_member};
+use crate::results::refused;
+use crate::struct_codec;
+use crate::value::Value;
+use hashbrown::{HashMap, HashSet};
+use hstream_query::engine::SqlError;
+
+pub(super) struct View {
+    columns: Vec<String>,
+    has_all: bool,
+    /// Whether it emits its changes. The id of a row is then its state key.
+    is_copy: bool,
+    rows: StoredRows,
+}
+
+impl View {
+    pub(super) fn new(columns: Vec<String>, has_all: bool, is_copy: bool) -> View {
+        View { columns, has_all, is_copy, rows: StoredRows::default() }
+    }
+
+    /// The fields that only `*` selects, in the order in which the rows have them.
+    fn other_fields(&self) -> Vec<&str> {
+        let mut known: HashSet<&str> = self.columns.iter().map(String::as_str).collect();
+        let rows = self.rows.rows().flat_map(|row| struct_codec::members(row.fields));
+        let names = rows.flatten().map(|(name, _)| name);
+        names.filter(|name| !name.starts_with(HIDDEN) && known.insert(name)).collect()
+    }
+}
+
+impl Node for View {
+    fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
+        let Some(input) = inputs.first() else { return Ok(END) };
+        for id in input.deleted {
+            let Some(known) = self.rows.seek(Some(id)) else { continue };
+            self.rows.remove(known, &mut outcome.changes);
+            if self.is_copy {
+                outcome.rows.delete(self.rows.current_key());
+            }
+        }
+        for (index, (row, origin)) in rows_of(input).enumerate() {
+            let known = self.rows.seek(input.ids.get(index).map(AsRef::as_ref));
+            if known.is_some_and(|known| self.rows.row(known) == row) {
+                continue;
+            }
+            self.rows.set(known, row, &mut outcome.changes);
+            if self.is_copy {
+                let id = Some(self.rows.current_key());
+                outcome.rows.push(id, origin, row.key, |out| out.extend_from_slice(row.fields));
+            }
+        }
+        Ok(input.watermark)
+    }
+
+    fn describe(&self) -> Vec<String> {
+        let what = if self.is_copy { "Keeps a copy of each current row" } else { "Stores each current row" };
+        vec![format!("{what} of the view.")]
+    }
+
+    fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        self.rows.restore(key, state)
+    }
+
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        self.rows.part(part, each);
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.rows.held_bytes()
+    }
+
+    fn memory_advice(&self) -> String {
+        "select fewer rows or columns for the view, or expire old rows using WITH (TTL = …)".to_owned()
+    }
+
+    fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
+        let mut columns = if self.has_all { self.other_fields() } else { Vec::new() };
+        columns.extend(self.columns.iter().map(String::as_str));
+        Some(Box::new(CurrentRows { columns, rows: &self.rows }))
+    }
+
+    fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
+        for (id, row) in self.rows.rows_in(part) {
+            outcome
+                .rows
+                .push(Some(id), Origin::at(time_ms), row.key, |out| out.extend_from_slice(row.fields));
+        }
+        Ok(())
+    }
+}
+
+struct CurrentRows<'a> {
+    columns: Vec<&'a str>,
+    rows: &'a StoredRows,
+}
+
+impl Source for CurrentRows<'_> {
+    fn columns(&self) -> Vec<&str> {
+        self.columns.clone()
+    }
+
+    fn scan(
+        &self,
+        needed: &[bool],
+        _: &[Option<&Value<'static>>],
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        let columns = self.columns.iter().copied().zip(0..).zip(needed);
+        let wanted: HashMap<&str, usize> =
+            columns.filter_map(|(column, needed)| needed.then_some(column)).collect();
+        let mut values = Vec::new();
+        for row in self.rows.rows() {
+            values.clear();
+            values.resize(needed.len(), Value::Null);
+            for (name, value) in struct_codec::members(row.fields).flatten() {
+                if let Some(index) = wanted.get(name) {
+                    values[*index] = read_member(name, value).map_err(|why| refused(&why))?;
+                }
+            }
+            if each(&values).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
