@@ -14,6 +14,8 @@ mod key_placement;
 mod merge;
 mod read_ahead;
 mod span;
+#[cfg(test)]
+mod tests;
 
 pub use key_placement::KeyPlacement;
 pub use read_ahead::{ReadAhead, ScanInput};
