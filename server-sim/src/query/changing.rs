@@ -127,7 +127,7 @@ impl Queries {
     /// Deletes a view by deleting its query. With `runs`, the query may still be running.
     ///
     /// # Errors
-    /// As [`Queries::delete`].
+    /// As [`Queries::delete`]; `FAILED_PRECONDITION` while a stored query reads the view.
     pub async fn delete_view(&self, id: &str, runs: bool) -> Result<()> {
         self.delete_if(id, runs).await
     }
@@ -145,6 +145,9 @@ impl Queries {
                 && !runs
             {
                 return Err(ServerError::new(Class::QueryNotTerminated, id));
+            }
+            if definition.is_view {
+                self.check_unread(&definition).await?;
             }
             // Once this is written, the query is deleted even if this node fails.
             let change = query.change(&claim, |definition| {

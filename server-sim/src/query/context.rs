@@ -1,7 +1,7 @@
 //! The services that all queries of a node share.
 
 use super::catalog::{Catalog, report_key};
-use super::definition::Definition;
+use super::definition::{Definition, start_positions};
 use super::report::Report;
 use crate::auth::Tokens;
 use crate::cluster::ownership::{Claim, Ownership};
@@ -14,7 +14,7 @@ use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
 use hstream_query::engine::{Dialect, Operator, SqlError};
-use hstream_query::{Engine, Failure, QuiesceGate};
+use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
 use std::sync::Arc;
 use tonic::Code;
 
@@ -67,13 +67,34 @@ impl QueryContext {
     pub(super) fn plan(&self, definition: &Definition) -> Result<Box<dyn Operator>, SqlError> {
         let no_engine = |error: ServerError| SqlError { class: "Codegen", at: None, text: error.to_string() };
         let engine = self.engine().map_err(no_engine)?;
-        engine.plan(&definition.parse(&**engine)?.0, &definition.context())
+        engine.plan(&definition.parse(&**engine)?.0, &definition.plan_context(&**engine)?)
     }
 
     /// Returns the shard of a query's journal.
     pub(super) fn journal_of(&self, definition: &Definition) -> Result<ShardId, Failure> {
         let journal = self.streams.by_id(definition.journal).filter(|stream| !stream.archived);
         journal.and_then(|stream| Some(stream.shards.first()?.id)).ok_or(Failure::NoJournal)
+    }
+
+    /// Allocates the number of a new run, and returns parameters with which that run can use only its journal.
+    pub(super) async fn journal_access(
+        &self,
+        claim: &Claim,
+        definition: &Definition,
+        stats: QueryStats,
+    ) -> Result<RunStart, Failure> {
+        Ok(RunStart {
+            log: self.journals.clone(),
+            query: definition.producer(),
+            journal: self.journal_of(definition)?,
+            number: self.saved(claim, definition).next_run().await?,
+            sources: start_positions(&definition.sources),
+            results: Vec::new(),
+            dead_letters: None,
+            max_batch_bytes: self.max_record_size,
+            figures: stats,
+            standstill: self.quiesce.clone(),
+        })
     }
 
     /// Writes a definition as the query's owner. On return it is durable and visible in the catalog.

@@ -1,14 +1,18 @@
 //! Creates queries.
 //!
 //! The start positions of a query are part of its definition, which is written before the caller gets a
-//! response. The query therefore sees every later append, whenever and wherever its first run starts. The
-//! module of [`Streams`] explains the race with deleting a source on another node.
+//! response. The query therefore sees every later append, whenever and wherever its first run starts. The state
+//! of its views is in its journal before the definition is written. The module of [`Streams`]
+//! explains the race with deleting a source on another node.
 
 use super::context::QueryContext;
 use super::definition::{Definition, PUSH_RESULTS, Target};
 use super::handle::QueryHandle;
 use super::manager::{Queries, QueryDetails};
+use super::resolving::Resolved;
+use super::seeding::{seed_of, write_seed};
 use super::statement::{NewQuery, NewStatement, QueryTarget, refused};
+use super::view_copies::check_view_cycle;
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
@@ -74,11 +78,7 @@ impl Queries {
         claim: Claim,
     ) -> Result<()> {
         let streams = &self.context.streams;
-        self.check_nodes(read.context.dialect)?;
-        let sources = self.sources(caller, &read.query, &read.options, &[]).await?;
-        let mut definition = Definition::new(new.id.clone(), read.sql.clone(), &read.context, now_ms());
-        definition.sources = sources;
-        definition.dead_letters = self.dead_letters(caller, &read).await?;
+        let (mut definition, mut resolved) = self.draft(caller, new, &read).await?;
         definition.result.name = read.result.clone();
         definition.result.made = (read.into == QueryTarget::NewStream).then(|| made_as(&read.options));
         definition.is_view = read.into == QueryTarget::View;
@@ -106,12 +106,18 @@ impl Queries {
             }
         }
         self.check_cycle(&definition)?;
+        let views = self.load_views(&mut resolved).await?;
+        self.start_streams(&mut resolved, read.options.from_earliest, &[]).await?;
+        resolved.store_in(&mut definition);
         let made = match read.into {
             QueryTarget::NewStream => Some(make_stream(&self.context, &mut definition.result).await?),
             QueryTarget::Stream | QueryTarget::View => None,
         };
         let written = async {
             self.create_journal(&mut definition).await?;
+            if !views.is_empty() {
+                write_seed(&self.context, &claim, &definition, seed_of(&resolved, views)).await?;
+            }
             self.context.write(&claim, &definition).await?;
             self.confirm(&definition).await
         };
@@ -122,6 +128,22 @@ impl Queries {
         self.manager.start(query, claim, Status::default(), definition.intent.revision);
         tracing::info!(query = new.id, result = definition.result.name, "a query was created");
         Ok(())
+    }
+
+    /// Returns a definition with the sources and the dead-letter stream of a statement, once it is known that the statement can run.
+    async fn draft(
+        &self,
+        caller: &Principal,
+        new: &NewQuery,
+        read: &NewStatement,
+    ) -> Result<(Definition, Resolved)> {
+        self.check_nodes(read.context.dialect)?;
+        let resolved = self.resolve(caller, &read.query, read.context.dialect).await?;
+        let mut definition = Definition::new(new.id.clone(), read.sql.clone(), &read.context, now_ms());
+        resolved.store_in(&mut definition);
+        self.check_plan(&definition, &new.sql)?;
+        definition.dead_letters = self.dead_letters(caller, read).await?;
+        Ok((definition, resolved))
     }
 
     /// Creates an empty journal and enters it in a definition.
@@ -155,9 +177,7 @@ impl Queries {
         {
             return Ok(false);
         }
-        self.check_nodes(read.context.dialect)?;
-        self.sources(caller, &read.query, &read.options, &[]).await?;
-        self.dead_letters(caller, &read).await?;
+        self.draft(caller, new, &read).await?;
         Ok(true)
     }
 
@@ -177,6 +197,7 @@ impl Queries {
 
     /// Rejects a query that would read its own results.
     pub(super) fn check_cycle(&self, query: &Definition) -> Result<()> {
+        check_view_cycle(query)?;
         let read: Vec<StreamId> = query.sources.iter().map(|source| source.stream).collect();
         let written: Vec<StreamId> = query.written().collect();
         let through = match written.iter().any(|stream| read.contains(stream)) {
@@ -208,6 +229,7 @@ impl Queries {
             }
         }
         self.context.catalog.catch_up().await?;
+        self.context.confirm_copies(&Vec::from_iter(definition.copies().cloned())).await?;
         if definition.is_view {
             self.check_view(definition)?;
         }

@@ -1,13 +1,15 @@
 //! The stored definition of a query: its statement, sources, outputs and desired state.
 
-use crate::store::{Lsn, ShardId, StoreError};
+use super::inputs::{Input, StreamInput, ViewCopy, context_sources, parse_stored};
+use crate::store::{FIRST_LSN, Lsn, ShardId, StoreError};
 use crate::stream::StreamId;
 use crate::task::{DesiredState, Intent, TaskDefinition, decode_definition, new_task, producer};
 use bytes::Bytes;
 use hstream_query::Engine;
-use hstream_query::engine::{Command, Context, Dialect, Options, Query, SqlError, Statement};
+use hstream_query::engine::{Context, Dialect, Options, Query, SqlError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 /// Key prefix of all definitions.
 pub(super) const DEFINITIONS: &str = "query/def/";
@@ -52,8 +54,14 @@ pub struct Definition {
     /// An effect of the last `CREATE OR REPLACE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
-    /// The source streams, in statement order.
+    /// The distinct source streams in statement order, including those behind views.
     pub sources: Vec<Source>,
+    /// The meaning of each name in the statement. It is empty if they are all streams.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inputs: Vec<Input>,
+    /// See [`Context::generation`].
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) generation: u16,
     /// The result stream or, for a view, the view's name.
     pub result: Target,
     /// Whether the query maintains a view.
@@ -137,6 +145,8 @@ impl Definition {
             parameters: String::new(),
             notice: None,
             sources: Vec::new(),
+            inputs: Vec::new(),
+            generation: 0,
             result: Target { name: String::new(), stream: StreamId(0), made: None },
             is_view: false,
             dead_letters: None,
@@ -166,27 +176,54 @@ impl Definition {
         self.dialect.map_or(Dialect::FIRST, Dialect)
     }
 
-    /// Returns the settings with which the statement must be parsed and planned.
+    /// Returns the settings with which the statement must be parsed.
     pub fn context(&self) -> Context {
         Context::new(self.dialect()).with_parameters(&self.parameters)
     }
 
     /// Parses the statement in its own context, and returns its `SELECT` and options. Names lack the query's namespace.
     pub(super) fn parse(&self, engine: &dyn Engine) -> Result<(Query, Options), SqlError> {
-        let refused = |text: &str| Err(SqlError { class: "Codegen", at: None, text: text.to_owned() });
-        if self.dialect() > engine.dialect() {
-            return refused("the query needs a later release than this node has");
+        parse_stored(engine, &self.sql, &self.context())
+    }
+
+    /// Returns the settings with which the statement must be planned.
+    pub(super) fn plan_context(&self, engine: &dyn Engine) -> Result<Context, SqlError> {
+        let mut context = self.context();
+        (context.generation, context.sources) = (self.generation, context_sources(engine, &self.inputs)?);
+        Ok(context)
+    }
+
+    /// Sets the distinct streams, and the meaning of each name in the statement.
+    pub(super) fn set_inputs(&mut self, sources: Vec<Source>, inputs: &[Input]) {
+        let has_views = inputs.iter().any(|input| input.as_view().is_some());
+        (self.sources, self.inputs) = (sources, if has_views { inputs.to_vec() } else { Vec::new() });
+    }
+
+    /// Returns the meaning of each name in the statement.
+    pub(super) fn inputs(&self) -> Vec<Input> {
+        let stream = |source: &Source| {
+            let start = source.start.iter().map(|(shard, batch)| (*shard, *batch, 0)).collect();
+            Input::Stream(StreamInput { name: source.name.clone(), start })
+        };
+        if self.inputs.is_empty() { self.sources.iter().map(stream).collect() } else { self.inputs.clone() }
+    }
+
+    /// Returns the views that the statement names.
+    pub(super) fn copies(&self) -> impl Iterator<Item = &ViewCopy> {
+        self.inputs.iter().filter_map(Input::as_view)
+    }
+
+    /// Returns the definition of this view for a query that reads it.
+    pub(super) fn to_copy(&self) -> ViewCopy {
+        ViewCopy {
+            name: self.result.name.clone(),
+            task: self.task.clone(),
+            sql: self.sql.clone(),
+            dialect: self.dialect().0,
+            parameters: self.parameters.clone(),
+            generation: self.generation,
+            inputs: self.inputs(),
         }
-        if let Command::Statement(statement) | Command::IfNotExists(statement) =
-            engine.parse(&self.sql, &self.context())?
-            && let Statement::CreateStreamAs { query, options, .. }
-            | Statement::InsertSelect { query, options, .. }
-            | Statement::CreateView { query, options, .. }
-            | Statement::Select { query, options, emits: true } = statement
-        {
-            return Ok((query, options));
-        }
-        refused("the stored statement is not a query")
     }
 
     /// Returns the format, which a node must know in order to see the query.
@@ -260,6 +297,20 @@ impl Definition {
         let result = (!self.is_view).then_some(&self.result);
         result.into_iter().chain(&self.dead_letters).map(|target| target.stream)
     }
+}
+
+/// Returns the start LSN of each shard, and the index of its stream in the query.
+pub(super) fn start_positions(sources: &[Source]) -> BTreeMap<ShardId, (Lsn, usize)> {
+    let mut positions = BTreeMap::new();
+    for (index, source) in sources.iter().enumerate() {
+        let start = |(shard, next): &(ShardId, Lsn)| (*shard, ((*next).max(FIRST_LSN), index));
+        positions.extend(source.start.iter().map(start));
+    }
+    positions
+}
+
+fn is_zero(number: &u16) -> bool {
+    *number == 0
 }
 
 /// Whether a name is that of a push query.

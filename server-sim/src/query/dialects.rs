@@ -119,7 +119,9 @@ impl Queries {
     /// # Errors
     /// [`Class::InvalidQuerySql`]; `UNIMPLEMENTED` if the node has no engine.
     pub fn stored(&self, definition: &Definition) -> Result<(Query, Context)> {
-        let (query, _) = definition.parse(&**self.context.engine()?).map_err(|error| invalid_sql(&error))?;
-        Ok((query, definition.context()))
+        let engine = &**self.context.engine()?;
+        let stored =
+            definition.parse(engine).and_then(|(query, _)| Ok((query, definition.plan_context(engine)?)));
+        stored.map_err(|error| invalid_sql(&error))
     }
 }

@@ -4,6 +4,7 @@ use super::catalog::{Catalog, PREFIXES, SqlCapability, closed_key, report_key, u
 use super::context::QueryContext;
 use super::definition::{Definition, NEWEST_FORMAT, Source, is_push};
 use super::handle::{QueryHandle, not_found};
+use super::inputs::{Input, flatten};
 use super::report::Report;
 use super::run_loop::flush_results;
 use super::stopped_views::StoppedViews;
@@ -102,7 +103,9 @@ impl Queries {
             let catalog = start.catalog.read();
             let places = catalog.definitions().flat_map(|definition| {
                 let positions = catalog.report(&definition.id).map(|report| report.positions.clone());
-                let starts = definition.sources.iter().flat_map(|source| source.start.clone());
+                let inputs = definition.inputs();
+                let streams = flatten(&inputs).into_iter().filter_map(Input::as_stream);
+                let starts = streams.flat_map(|stream| &stream.start).map(|(shard, next, _)| (*shard, *next));
                 positions.into_iter().flatten().chain(starts).collect::<Vec<_>>()
             });
             places.map(|(shard, next)| (shard, next.saturating_sub(1))).collect()

@@ -293,6 +293,10 @@ impl PushResults {
                 format!("the push query has stopped: {why}"),
             )));
         }
+        let copies = Vec::from_iter(self.definition.copies().cloned());
+        if let Some(error) = self.queries.context.changed_view(&copies).await {
+            return Ok(Some(error));
+        }
         self.queries.renew_use(&self.definition).await?;
         let received = *self.received.borrow();
         if received > *trimmed {

@@ -1,29 +1,40 @@
 //! Replaces the statement of a query.
 //!
-//! The query usually continues from its journal. It gets a copy of that journal when it moves to a later dialect, and an empty
-//! one when a view is rebuilt. The definition names the new journal only when that is complete.
+//! The query usually continues from its journal. It gets a copy of that journal when it moves to a later dialect, a copy without
+//! state when a pipeline changes, and an empty journal when a view is rebuilt.
 
 use super::definition::{Definition, Source};
 use super::handle::QueryHandle;
+use super::inputs::{Input, StreamInput};
 use super::manager::{FLUSH_TIMEOUT, Queries, STOP_GRACE};
-use super::run_loop::{copy_journal, flush_results};
+use super::resolving::Resolved;
+use super::run_loop::flush_results;
+use super::seeding::{copy_journal, copy_journal_without_state, seed_of, write_seed};
 use super::statement::{NewStatement, refused};
 use crate::auth::Principal;
 use crate::cluster::ownership::Claim;
-use crate::error::{Class, Result, ServerError};
+use crate::error::Result;
 use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
+use hstream_query::ViewState;
 use hstream_query::engine::{Dialect, SqlError};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::timeout;
 
-/// Maximum time for copying a journal. It is below the age at which a journal without a query is removed.
-const COPY_TIMEOUT: Duration = Duration::from_secs(300);
+const GROUPS_DISCARDED: &str = "the new statement groups rows differently, so the query has discarded its groups and counts only new records";
+const GROUPS_KEPT: &str = "the source no longer has all records that the view has counted, so the view keeps its groups \
+                           instead of reading the source again";
+const STATE_DISCARDED: &str = "the statement or one of its views has changed, so the query has discarded its state; it starts \
+                               from the current rows of its views and from the unread records of its streams";
 
 /// The effect of a replacement on the state of its query.
+#[derive(Debug, Clone, Copy)]
 enum Continuation {
     /// The query keeps its position. The notice says what it does not keep, or not do.
     Resume { notice: Option<&'static str> },
+    /// The query is or was a pipeline. It keeps its position in the streams that it names, discards its state, and copies its
+    /// views again.
+    Reset { notice: Option<&'static str> },
     /// The view starts again with empty state, at the oldest records of its sources.
     Rebuild,
 }
@@ -48,24 +59,45 @@ impl Queries {
         before.check_create(caller)?;
         let mut after = (*before).clone();
         after.set_statement(statement.sql.clone(), &statement.context);
-        after.sources = self.sources(caller, &statement.query, &statement.options, &before.sources).await?;
+        let mut resolved = self.resolve(caller, &statement.query, statement.context.dialect).await?;
+        resolved.store_in(&mut after);
+        self.check_plan(&after, &statement.sql)?;
         after.dead_letters = self.dead_letters(caller, &statement).await?;
         after.check_create(caller)?;
         after.belongs_to(caller);
         after.terminated = false;
-        match self.continuation(&before, &after.sources, &statement).await? {
-            Continuation::Resume { notice } => after.notice = notice.map(str::to_owned),
-            Continuation::Rebuild => {
-                after.sources = self.sources(caller, &statement.query, &statement.options, &[]).await?;
-                (after.task, after.notice) = (new_task(), None);
-            }
-        }
+        let continuation = self.continuation(&before, &after, &statement).await?;
         self.renew_targets(&mut after).await?;
         self.check_cycle(&after)?;
+        let (mut kept, mut views) = (before.inputs(), BTreeMap::new());
+        let notice = match continuation {
+            Continuation::Resume { notice } => {
+                let copies = resolved.inputs.iter_mut().zip(&kept).filter(|(_, old)| old.as_view().is_some());
+                copies.for_each(|(new, old)| new.clone_from(old));
+                notice
+            }
+            Continuation::Reset { notice } => {
+                (after.generation, views) =
+                    (before.generation.wrapping_add(1), self.load_views(&mut resolved).await?);
+                notice
+            }
+            Continuation::Rebuild => {
+                (after.task, kept, views) = (new_task(), Vec::new(), self.load_views(&mut resolved).await?);
+                None
+            }
+        };
+        self.start_streams(&mut resolved, statement.options.from_earliest, &kept).await?;
+        resolved.store_in(&mut after);
+        self.context.catalog.catch_up().await?;
+        let notices = notice.map(str::to_owned).into_iter().chain(self.outdated_readers(&after));
+        after.notice = notices.reduce(|first, second| format!("{first}; {second}"));
         // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts the query.
         query.end(STOP_GRACE).await;
         self.stopped_views.evict(&before.id);
-        self.prepare_journal(&before, &mut after, &claim).await?;
+        if let Err(error) = self.prepare_journal(&before, &mut after, &claim, resolved, views).await {
+            self.remove_replaced(&after, &before).await;
+            return Err(error);
+        }
         let store = |wanted, definition: Definition| {
             query.change(&claim, move |stored| {
                 let intent = stored.intent;
@@ -88,32 +120,49 @@ impl Queries {
         Ok(())
     }
 
-    /// Decides what becomes of the state. `sources` are those of the new statement.
+    /// Decides what becomes of the state. `after` has the new statement and its sources.
     async fn continuation(
         &self,
         before: &Definition,
-        sources: &[Source],
+        after: &Definition,
         new: &NewStatement,
     ) -> Result<Continuation> {
         let engine = &**self.context.engine()?;
-        let old = before.parse(engine).ok().filter(|_| !new.repeats(engine, before));
-        let Some((old, old_options)) = old else { return Ok(Continuation::Resume { notice: None }) };
-        let keeps_groups =
-            !old.is_grouped || engine.keeps_groups((&old, &before.context()), (&new.query, &new.context));
-        let is_known = |source: &&Source| before.sources.iter().any(|one| one.stream == source.stream);
-        let known: Vec<&Source> = sources.iter().filter(is_known).collect();
+        let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
+        let has_same_views = have_same_views(&old_inputs, &new_inputs);
+        let old = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
+        let Some(((old, old_options), old_context)) =
+            old.filter(|_| !(has_same_views && new.repeats(engine, before)))
+        else {
+            return Ok(match has_same_views {
+                true => Continuation::Resume { notice: None },
+                false => Continuation::Reset { notice: Some(STATE_DISCARDED) },
+            });
+        };
+        let (select, context) = self.stored(after)?;
+        let was_pipeline = engine.is_pipeline(&old, &old_context);
+        let has_pipeline = was_pipeline || engine.is_pipeline(&select, &context);
+        let keeps_groups = has_same_views
+            && (!(old.is_grouped || has_pipeline)
+                || engine.keeps_groups((&old, &old_context), (&select, &context)));
+        let is_named = |old: &&Input| new_inputs.iter().any(|new| new.is_same(old));
+        let known: Vec<&StreamInput> =
+            old_inputs.iter().filter(is_named).filter_map(Input::as_stream).collect();
         if !new.options.from_earliest || known.is_empty() {
-            let discarded = "the new statement groups rows differently, so the query has discarded its groups and counts only \
-                             new records";
-            return Ok(Continuation::Resume { notice: (!keeps_groups).then_some(discarded) });
+            return Ok(match keeps_groups {
+                true => Continuation::Resume { notice: None },
+                false if has_pipeline || !has_same_views => Continuation::Reset {
+                    notice: (was_pipeline || old.is_grouped).then_some(STATE_DISCARDED),
+                },
+                false => Continuation::Resume { notice: Some(GROUPS_DISCARDED) },
+            });
         }
         if before.is_view && (!keeps_groups || self.is_untrimmed(&known).await?) {
             return Ok(Continuation::Rebuild);
         }
-        if keeps_groups && (old_options.from_earliest || known.len() < sources.len()) {
-            let kept = "the source no longer has all records that the view has counted, so the view keeps its groups instead \
-                        of reading the source again";
-            return Ok(Continuation::Resume { notice: before.is_view.then_some(kept) });
+        let streams = new_inputs.iter().filter_map(Input::as_stream).count();
+        if keeps_groups && (old_options.from_earliest || known.len() < streams) {
+            return Ok(Continuation::Resume { notice: before.is_view.then_some(GROUPS_KEPT) });
         }
         let (id, name) = (&before.id, &before.result.name);
         Err(refused(match before.is_view {
@@ -129,37 +178,55 @@ impl Queries {
     }
 
     /// Whether the sources still have every record from the query's start positions on.
-    async fn is_untrimmed(&self, sources: &[&Source]) -> Result<bool> {
+    async fn is_untrimmed(&self, streams: &[&StreamInput]) -> Result<bool> {
         let log = &self.context.records;
-        log.catch_up(&Vec::from_iter(sources.iter().flat_map(|source| source.shards()))).await?;
-        let mut starts = sources.iter().flat_map(|source| &source.start);
-        Ok(starts.all(|(shard, start)| log.trim_point(*shard).is_ok_and(|first| first <= *start)))
+        let starts = || streams.iter().flat_map(|stream| &stream.start);
+        log.catch_up(&Vec::from_iter(starts().map(|(shard, ..)| *shard))).await?;
+        Ok(starts().all(|(shard, start, _)| log.trim_point(*shard).is_ok_and(|first| first <= *start)))
     }
 
-    /// Gives `after` a journal of its own, if it cannot use that of `before`.
+    /// Gives `after` a journal of its own, if it cannot use that of `before`. `views` has the state of its new copies.
     async fn prepare_journal(
         &self,
         before: &Definition,
         after: &mut Definition,
         claim: &Claim,
+        mut resolved: Resolved,
+        views: BTreeMap<u8, ViewState>,
     ) -> Result<()> {
+        let context = &*self.context;
         if after.task != before.task {
             if before.dead_letters.is_some() {
-                let _ = timeout(FLUSH_TIMEOUT, flush_results(&self.context, claim, before)).await;
+                let _ = timeout(FLUSH_TIMEOUT, flush_results(context, claim, before)).await;
             }
-            return self.create_journal(after).await;
+            self.create_journal(after).await?;
+            if !views.is_empty() {
+                write_seed(context, claim, after, seed_of(&resolved, views)).await?;
+            }
+        } else if after.generation != before.generation {
+            self.create_journal(after).await?;
+            let mut positions = copy_journal_without_state(context, claim, before, after).await?;
+            let old_inputs = before.inputs();
+            for input in &mut resolved.inputs {
+                let is_known = old_inputs.iter().any(|old| old.is_same(input));
+                match input {
+                    Input::Stream(stream) if is_known => stream.advance(&positions),
+                    // The previous statement read this stream at most for a view, and perhaps from a later start.
+                    Input::Stream(stream) => {
+                        stream.start.iter().for_each(|(shard, ..)| _ = positions.remove(shard))
+                    }
+                    Input::View(_) => {}
+                }
+            }
+            resolved.store_in(after);
+            let mut seed = seed_of(&resolved, views);
+            seed.reported = positions;
+            write_seed(context, claim, after, seed).await?;
+        } else if after.needs_protected_journal() {
+            self.create_journal(after).await?;
+            copy_journal(context, claim, before, after).await?;
         }
-        if !after.needs_protected_journal() {
-            return Ok(());
-        }
-        self.create_journal(after).await?;
-        let copied = timeout(COPY_TIMEOUT, copy_journal(&self.context, claim, before, after)).await;
-        let Err(why) = copied.unwrap_or_else(|_| Err("the store is too slow".to_owned())) else {
-            return Ok(());
-        };
-        self.remove_replaced(after, before).await;
-        let text = format!("cannot copy the journal of query {}: {why}; the query is unchanged", before.id);
-        Err(ServerError::new(Class::ServerNotAvailable, text))
+        Ok(())
     }
 
     /// Removes the data that `replaced` needs and `current` does not. A failure does not affect the query.
@@ -178,4 +245,13 @@ impl Queries {
             tracing::warn!(query = current.id, %error, "data of a replaced statement may remain until the next start");
         }
     }
+}
+
+/// Whether two statements name the same definitions of views, at the same indices.
+fn have_same_views(old: &[Input], new: &[Input]) -> bool {
+    let are_in = |inputs: &[Input], others: &[Input]| {
+        let mut views = inputs.iter().enumerate().filter(|(_, input)| input.as_view().is_some());
+        views.all(|(index, view)| others.get(index).is_some_and(|other| other.is_same(view)))
+    };
+    are_in(old, new) && are_in(new, old)
 }

@@ -3,7 +3,6 @@
 use super::context::QueryContext;
 use super::definition::{Definition, Source, Target};
 use super::report::Report;
-use super::sources::start_positions;
 use crate::auth::Tokens;
 use crate::cluster::ownership::Claim;
 use crate::store::{StoreError, now_ms};
@@ -253,48 +252,10 @@ async fn prepare(
             Some(DeadLetters { query: definition.id.as_str().into(), shards })
         }
     };
-    let mut start = journal_access(context, claim, definition, stats).await?;
+    let mut start = context.journal_access(claim, definition, stats).await?;
     let hidden_results = results.iter().map(|(_, shard)| *shard).filter(|_| definition.is_push());
     start.log = context.log(hidden_results.chain([start.journal]).collect());
     Ok((RunStart { results, dead_letters, ..start }, operator))
-}
-
-/// Allocates the number of a new run, and returns parameters with which that run can use only its journal.
-async fn journal_access(
-    context: &QueryContext,
-    claim: &Claim,
-    definition: &Definition,
-    stats: QueryStats,
-) -> Result<RunStart, RunError> {
-    Ok(RunStart {
-        log: context.journals.clone(),
-        query: definition.producer(),
-        journal: context.journal_of(definition)?,
-        number: context.saved(claim, definition).next_run().await?,
-        sources: start_positions(&definition.sources),
-        results: Vec::new(),
-        dead_letters: None,
-        max_batch_bytes: context.max_record_size,
-        figures: stats,
-        standstill: context.quiesce.clone(),
-    })
-}
-
-/// Copies the journal of the stopped query `from` into the empty journal of `to`.
-///
-/// # Errors
-/// The reason for the failure, as a clause.
-pub(super) async fn copy_journal(
-    context: &QueryContext,
-    claim: &Claim,
-    from: &Definition,
-    to: &Definition,
-) -> Result<(), String> {
-    let copied = async {
-        let start = journal_access(context, claim, from, QueryStats::default()).await?;
-        Ok::<(), RunError>(hstream_query::copy_journal(start, context.journal_of(to)?).await?)
-    };
-    copied.await.map_err(|error| error.why)
 }
 
 /// Writes the results that remain in the journal of a stopped query.

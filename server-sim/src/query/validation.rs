@@ -1,31 +1,31 @@
 //! Parses and plans the statement of a new query, so that a query that cannot run fails at creation.
 
-use super::definition::is_push;
+use super::definition::{Definition, is_push};
 use super::manager::Queries;
-use super::statement::{NewQuery, NewStatement, refused};
+use super::statement::{NewQuery, NewStatement};
 use crate::error::{Class, Result, ServerError};
 use hstream_query::engine::{Command, Context, Dialect, SqlError, Statement};
 
-/// Maximum source streams of a query.
-const MAX_SOURCES: usize = 16;
 /// Makes a continuous query of any `SELECT`, with or without `EMIT`. The name of the stream is not used.
 const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
 
 impl Queries {
-    /// Parses and plans the statement of a new query.
+    /// Parses the statement of a new query.
     ///
     /// # Errors
-    /// Fails if the statement is invalid, creates no query or has too many sources.
+    /// Fails if the statement is invalid or creates no query.
     pub(super) fn validate(&self, new: &NewQuery) -> Result<NewStatement> {
-        let statement = if is_push(&new.id) { self.parse_push(new)? } else { self.parse_new(new)? };
-        let planned = self.context.engine()?.plan(&statement.query, &statement.context);
+        if is_push(&new.id) { self.parse_push(new) } else { self.parse_new(new) }
+    }
+
+    /// Plans a new definition, whose sources are resolved. `written` is the statement as the user wrote it.
+    pub(super) fn check_plan(&self, definition: &Definition, written: &str) -> Result<()> {
         // A push query may have got a prefix.
-        let prefix = statement.sql.len() - new.sql.len();
-        planned.map_err(|error| self.sql_error(&without_prefix(error, prefix)))?;
-        if statement.query.sources.len() > MAX_SOURCES {
-            return Err(refused(format!("a query reads at most {MAX_SOURCES} streams")));
-        }
-        Ok(statement)
+        let prefix = definition.sql.len().saturating_sub(written.len());
+        self.context
+            .plan(definition)
+            .map(drop)
+            .map_err(|error| self.sql_error(&without_prefix(error, prefix)))
     }
 
     fn parse_new(&self, new: &NewQuery) -> Result<NewStatement> {

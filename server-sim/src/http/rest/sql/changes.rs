@@ -9,6 +9,7 @@ use crate::http::rest::grpc_status::status_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::node::access::Access;
+use crate::query::Transient;
 use crate::query::warnings::dropped_rows;
 use axum::body::Body;
 use hstream_query::engine::{Context, Options, Output, Query};
@@ -45,10 +46,16 @@ pub(super) struct Changes {
 pub(super) async fn follow(node: &Access, changes: Changes, memory: ResponseMemory) -> Result<Body, Problem> {
     let Changes { query, context, options, with_warnings } = changes;
     let watch = node.as_server().queries.open_transient(node.caller(), &query, &context, &options).await;
-    let watch = watch.map_err(|error| status_to_problem(status(error)))?;
-    let ended = node.ends_read(move |node| {
-        query.sources.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop))
-    });
+    let Transient { query: watch, streams, view_change } =
+        watch.map_err(|error| status_to_problem(status(error)))?;
+    let denied = node
+        .ends_read(move |node| streams.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop)));
+    let ended = async move {
+        tokio::select! {
+            error = denied => error,
+            error = view_change => error,
+        }
+    };
     let warnings = with_warnings.then(|| Warnings { stats: watch.stats(), written: Vec::new() });
     Ok(streaming_body::written(|mut writer| async move {
         match write(watch, warnings, ended, &memory, &mut writer).await {

@@ -1,0 +1,174 @@
+//! The stored meaning of the names after `FROM` and `JOIN`: streams, and views of which the query keeps its own copy.
+
+use crate::store::{Lsn, ShardId};
+use hstream_query::engine::{Command, Context, Dialect, Options, Query, Source, SqlError, Statement};
+use hstream_query::{Engine, Positions};
+use serde::{Deserialize, Serialize};
+
+/// A stream or a view that a statement names.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Input {
+    Stream(StreamInput),
+    View(ViewCopy),
+}
+
+/// One use of a stream. A query reads a stream once, even if it and its views use the stream from different positions.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct StreamInput {
+    pub name: String,
+    /// For each shard, the LSN and the batch index of the first record to process.
+    pub start: Vec<(ShardId, Lsn, u32)>,
+}
+
+/// The definition of a view at the time when a query copied it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct ViewCopy {
+    pub name: String,
+    /// The id of the view's state. A view that is rebuilt or created again has another one.
+    pub task: String,
+    pub sql: String,
+    pub dialect: u32,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub parameters: String,
+    pub generation: u16,
+    /// The streams start at the positions that belong to the copied state.
+    pub inputs: Vec<Input>,
+}
+
+impl StreamInput {
+    /// Moves the start of each shard forward to its position, if it has one.
+    pub fn advance(&mut self, positions: &Positions) {
+        for (shard, batch, offset) in &mut self.start {
+            (*batch, *offset) = positions.get(shard).copied().unwrap_or_default().max((*batch, *offset));
+        }
+    }
+}
+
+impl Input {
+    pub fn as_stream(&self) -> Option<&StreamInput> {
+        match self {
+            Input::Stream(stream) => Some(stream),
+            Input::View(_) => None,
+        }
+    }
+
+    pub fn as_view(&self) -> Option<&ViewCopy> {
+        match self {
+            Input::Stream(_) => None,
+            Input::View(view) => Some(view),
+        }
+    }
+
+    /// Applies [`StreamInput::advance`] to this stream, or to the streams behind this view.
+    pub fn advance(&mut self, positions: &Positions) {
+        match self {
+            Input::Stream(stream) => stream.advance(positions),
+            Input::View(view) => view.inputs.iter_mut().for_each(|input| input.advance(positions)),
+        }
+    }
+
+    /// Whether both are the same stream, or the same definition of a view. Start positions do not count.
+    pub fn is_same(&self, other: &Input) -> bool {
+        match (self, other) {
+            (Input::Stream(one), Input::Stream(other)) => {
+                one.start.iter().map(|start| start.0).eq(other.start.iter().map(|start| start.0))
+            }
+            (Input::View(one), Input::View(other)) => one.is_same(other),
+            _ => false,
+        }
+    }
+}
+
+impl ViewCopy {
+    /// See [`Input::is_same`].
+    pub fn is_same(&self, other: &ViewCopy) -> bool {
+        (&self.task, &self.sql, self.dialect, &self.parameters, self.generation)
+            == (&other.task, &other.sql, other.dialect, &other.parameters, other.generation)
+            && self.inputs.len() == other.inputs.len()
+            && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other))
+    }
+
+    fn to_source(&self, engine: &dyn Engine, streams: &[&str]) -> Result<Source, SqlError> {
+        let mut context = Context::new(Dialect(self.dialect)).with_parameters(&self.parameters);
+        let (query, _) = parse_stored(engine, &self.sql, &context)?;
+        (context.generation, context.sources) = (self.generation, to_sources(engine, &self.inputs, streams)?);
+        Ok(Source::View { query, context })
+    }
+}
+
+/// Lists the inputs and, after each view, the inputs behind it.
+pub(super) fn flatten(inputs: &[Input]) -> Vec<&Input> {
+    let mut all = Vec::new();
+    for input in inputs {
+        all.push(input);
+        all.extend(input.as_view().into_iter().flat_map(|view| flatten(&view.inputs)));
+    }
+    all
+}
+
+/// Lists the names of the distinct streams, including those behind views. This order gives each stream its index.
+pub(super) fn stream_names(inputs: &[Input]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for stream in flatten(inputs).into_iter().filter_map(Input::as_stream) {
+        if !names.contains(&stream.name.as_str()) {
+            names.push(stream.name.as_str());
+        }
+    }
+    names
+}
+
+/// Returns the earliest record that any use needs from each shard.
+pub(super) fn earliest_starts(inputs: &[Input]) -> Positions {
+    let mut earliest = Positions::new();
+    for stream in flatten(inputs).into_iter().filter_map(Input::as_stream) {
+        for &(shard, batch, offset) in &stream.start {
+            let start = earliest.entry(shard).or_insert((batch, offset));
+            *start = (*start).min((batch, offset));
+        }
+    }
+    earliest
+}
+
+/// Returns the value of [`Context::sources`] for the inputs of a query.
+///
+/// # Errors
+/// The statement of a view cannot be parsed.
+pub(super) fn context_sources(engine: &dyn Engine, inputs: &[Input]) -> Result<Vec<Source>, SqlError> {
+    match inputs.iter().any(|input| input.as_view().is_some()) {
+        true => to_sources(engine, inputs, &stream_names(inputs)),
+        false => Ok(Vec::new()),
+    }
+}
+
+fn to_sources(engine: &dyn Engine, inputs: &[Input], streams: &[&str]) -> Result<Vec<Source>, SqlError> {
+    let source = |input: &Input| match input {
+        Input::Stream(StreamInput { name, start }) => {
+            let index = streams.iter().position(|stream| stream == name).unwrap_or_default();
+            Ok(Source::Stream { index, start: start.clone() })
+        }
+        Input::View(view) => view.to_source(engine, streams),
+    };
+    inputs.iter().map(source).collect()
+}
+
+/// Parses the stored statement of a query, and returns its `SELECT` and options. Names lack the query's namespace.
+pub(super) fn parse_stored(
+    engine: &dyn Engine,
+    sql: &str,
+    context: &Context,
+) -> Result<(Query, Options), SqlError> {
+    let refused = |text: &str| Err(SqlError { class: "Codegen", at: None, text: text.to_owned() });
+    if context.dialect > engine.dialect() {
+        return refused("the query needs a later release than this node has");
+    }
+    if let Command::Statement(statement) | Command::IfNotExists(statement) = engine.parse(sql, context)?
+        && let Statement::CreateStreamAs { query, options, .. }
+        | Statement::InsertSelect { query, options, .. }
+        | Statement::CreateView { query, options, .. }
+        | Statement::Select { query, options, emits: true } = statement
+    {
+        return Ok((query, options));
+    }
+    refused("the stored statement is not a query")
+}

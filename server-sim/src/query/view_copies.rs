@@ -1,0 +1,164 @@
+//! Copies views into the queries that read them, and relates those queries to later changes of the views.
+//!
+//! A query maintains its copy from the streams behind the view, so it does not depend on the view's own query. The copy keeps
+//! its definition when the view is replaced. Users learn of that: a stored query causes a warning and prevents `DROP VIEW`, and a
+//! push query ends with an error.
+
+use super::context::QueryContext;
+use super::definition::Definition;
+use super::inputs::{Input, ViewCopy, flatten};
+use super::manager::Queries;
+use super::resolving::Resolved;
+use super::statement::refused;
+use crate::error::{Class, Result, ServerError};
+use crate::store::{Lsn, ShardId};
+use crate::task::DesiredState;
+use hstream_query::{Failure, ViewState};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Code;
+
+/// Maximum wait for running views to process earlier appends. After that, the new query processes the rest itself.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum attempts to read a journal that its view trims at the same time.
+const MAX_LOAD_ATTEMPTS: u32 = 5;
+/// Maximum queries that a message names.
+const MAX_LISTED_QUERIES: usize = 5;
+
+impl Queries {
+    /// Reads the state of each view, and moves the starts of its streams to the matching positions.
+    ///
+    /// The caller must then use [`QueryContext::confirm_copies`], because a view may be replaced meanwhile.
+    pub(super) async fn load_views(&self, resolved: &mut Resolved) -> Result<BTreeMap<u8, ViewState>> {
+        let (mut states, deadline) = (BTreeMap::new(), Instant::now() + CATCH_UP_TIMEOUT);
+        for (slot, view) in &resolved.views {
+            let state = self.load_view(view, deadline).await.map_err(|failure| not_copied(view, failure))?;
+            if let Some(input) = resolved.inputs.get_mut(usize::from(*slot)) {
+                input.advance(state.positions());
+            }
+            states.insert(*slot, state);
+        }
+        Ok(states)
+    }
+
+    async fn load_view(&self, view: &Definition, deadline: Instant) -> Result<ViewState, Failure> {
+        let (log, journal) = (&self.context.journals, self.context.journal_of(view)?);
+        let mut awaited: Vec<(ShardId, Lsn)> = Vec::new();
+        if view.intent.wanted == DesiredState::Running && !self.has_failed(view) {
+            let starts: BTreeMap<ShardId, Lsn> =
+                view.sources.iter().flat_map(|one| one.start.clone()).collect();
+            log.catch_up(&Vec::from_iter(starts.keys().copied())).await?;
+            for (shard, start) in starts {
+                let tail = log.tail(shard)?;
+                awaited.extend((tail >= start).then_some((shard, tail)));
+            }
+        }
+        let mut attempts = 1;
+        loop {
+            match ViewState::load(log.clone(), journal, &awaited, deadline).await {
+                Err(Failure::Lost) if attempts < MAX_LOAD_ATTEMPTS => attempts += 1,
+                state => return state,
+            }
+        }
+    }
+
+    /// Refuses to drop a view that a stored query reads. A terminated query has released its views.
+    pub(super) async fn check_unread(&self, view: &Definition) -> Result<()> {
+        self.context.catalog.catch_up().await?;
+        let name = &view.result.name;
+        let Some(readers) = self.readers_of(name, |reader, _| !reader.terminated) else { return Ok(()) };
+        let text = format!(
+            "view {name} is read by {readers}; run TERMINATE QUERY or DROP VIEW for each reader first"
+        );
+        Err(ServerError::plain(Code::FailedPrecondition, text))
+    }
+
+    /// Returns the warning for a replaced view whose readers keep an earlier definition.
+    pub(super) fn outdated_readers(&self, view: &Definition) -> Option<String> {
+        let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
+        let readers = self.readers_of(name, |_, copy| !copy.is_same(&current))?;
+        Some(format!(
+            "the previous definition of view {name} is still used by {readers}; replace each reader, or create it again"
+        ))
+    }
+
+    /// Lists the stored queries that name a view and pass `is_listed`, as a phrase.
+    fn readers_of(&self, view: &str, is_listed: impl Fn(&Definition, &ViewCopy) -> bool) -> Option<String> {
+        let catalog = self.context.catalog.read();
+        let readers = catalog.definitions().filter(|one| {
+            !one.is_push()
+                && !one.is_deleted()
+                && one.copies().any(|copy| copy.name == view && is_listed(one, copy))
+        });
+        let names: Vec<&str> = readers.map(|one| one.id.as_str()).collect();
+        match names.split_at_checked(MAX_LISTED_QUERIES) {
+            Some((listed, rest @ [_, ..])) => {
+                Some(format!("queries {} and {} more", listed.join(", "), rest.len()))
+            }
+            _ if names.len() > 1 => Some(format!("queries {}", names.join(", "))),
+            _ => names.first().map(|name| format!("query {name}")),
+        }
+    }
+}
+
+impl QueryContext {
+    /// Checks that no view was dropped or replaced while it was being copied.
+    ///
+    /// # Errors
+    /// [`Class::ServerNotAvailable`]; store errors.
+    pub(super) async fn confirm_copies(&self, copies: &[ViewCopy]) -> Result<()> {
+        if !copies.is_empty() {
+            self.catalog.catch_up().await?;
+        }
+        let changed = copies.iter().find(|copy| self.change_of(copy).is_some());
+        changed.map_or(Ok(()), |copy| Err(changed_during_copy(&copy.name)))
+    }
+
+    /// Returns the error that ends a push query after one of its views was dropped or replaced.
+    pub(super) async fn changed_view(&self, copies: &[ViewCopy]) -> Option<ServerError> {
+        let copy = copies.iter().find(|copy| self.change_of(copy).is_some())?;
+        // This node's catalog may be behind that of the node that made the copy.
+        self.catalog.catch_up().await.ok()?;
+        let text = format!("view {} was {}, so the query has ended", copy.name, self.change_of(copy)?);
+        Some(ServerError::new(Class::ViewNotFound, text))
+    }
+
+    fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
+        match self.catalog.read().view(&copy.name) {
+            Some(view) => (!view.to_copy().is_same(copy)).then_some("replaced"),
+            None => Some("dropped"),
+        }
+    }
+}
+
+/// Refuses a view that would read itself.
+pub(super) fn check_view_cycle(view: &Definition) -> Result<()> {
+    let name = &view.result.name;
+    for copy in view.copies().filter(|_| view.is_view) {
+        if copy.name == *name {
+            return Err(refused(format!("view {name} would read itself")));
+        }
+        if flatten(&copy.inputs).into_iter().filter_map(Input::as_view).any(|inner| inner.name == *name) {
+            return Err(refused(format!("view {name} would read itself, through view {}", copy.name)));
+        }
+    }
+    Ok(())
+}
+
+fn not_copied(view: &Definition, failure: Failure) -> ServerError {
+    let name = &view.result.name;
+    match failure {
+        Failure::Store(error) => error.into(),
+        Failure::Lost | Failure::NoJournal => changed_during_copy(name),
+        _ => {
+            let text = format!("the rows of view {name} cannot be copied: {failure}; create the view again");
+            ServerError::plain(Code::FailedPrecondition, text)
+        }
+    }
+}
+
+fn changed_during_copy(view: &str) -> ServerError {
+    let text = format!("view {view} changed while its rows were being copied; try again");
+    ServerError::new(Class::ServerNotAvailable, text)
+}
