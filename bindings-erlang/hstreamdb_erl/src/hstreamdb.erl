@@ -116,7 +116,7 @@
     parameters/0,
     native_value/0,
     query_warning/0,
-    query_info/0,
+    rows_info/0,
     event/0,
     event_function/0,
     error/0,
@@ -188,7 +188,7 @@
     | {bytes, binary()}.
 %% A reason why a result may be incomplete or out of date. `rows' is 0 if the warning is not about rows.
 -type query_warning() :: #{reason := binary(), rows := non_neg_integer(), message := binary()}.
--type query_info() :: #{
+-type rows_info() :: #{
     columns := [binary()],
     warnings := [query_warning()],
     progress => #{records := non_neg_integer(), bytes := non_neg_integer(), total_records := non_neg_integer()}
@@ -649,7 +649,7 @@ read_rows(Rows, Timeout) -> hstreamdb_query:read(Rows, Timeout).
 %% @doc Returns the names of the columns in order, and the current warnings. There are no names if they are not known,
 %% as for a push query with `*'. A `SELECT' over stored records also has its `progress', and with `*' its list of
 %% columns grows as rows with further fields arrive.
--spec query_info(rows()) -> query_info().
+-spec query_info(rows()) -> rows_info().
 query_info(Rows) -> hstreamdb_query:info(Rows).
 
 %% @doc Ends a query and deletes its resources on the server. Can be called again after an error.

@@ -286,13 +286,14 @@ close_reader(_Reader) -> erlang:nif_error(not_loaded).
 -spec close_polled(reference()) -> started().
 close_polled(_Reader) -> erlang:nif_error(not_loaded).
 
--spec query(reference(), binary(), hstreamdb:parameters(), boolean()) -> started().
+-spec query(reference(), binary(), hstreamdb:parameters(), boolean(), boolean()) -> started().
 query(_Client, _Sql, _Parameters, _Native, _Stored) -> erlang:nif_error(not_loaded).
 
 -spec own_query(reference(), pid()) -> ok.
 own_query(_Rows, _Owner) -> erlang:nif_error(not_loaded).
 
--spec query_info(reference()) -> {[binary()], [hstreamdb:query_warning()]}.
+-spec query_info(reference()) ->
+    {[binary()], [hstreamdb:query_warning()], nil | {non_neg_integer(), non_neg_integer(), non_neg_integer()}}.
 query_info(_Rows) -> erlang:nif_error(not_loaded).
 
 -spec take_warnings(reference()) -> [hstreamdb:query_warning()].

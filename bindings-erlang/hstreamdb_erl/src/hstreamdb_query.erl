@@ -62,7 +62,7 @@ collect(Rows, Batches) ->
         {error, _} = Error -> Error
     end.
 
--spec info(t()) -> hstreamdb:query_info().
+-spec info(t()) -> hstreamdb:rows_info().
 info(#rows{handle = Handle}) ->
     {Columns, Warnings, Progress} = hstreamdb_nif:query_info(Handle),
     Info = #{columns => Columns, warnings => Warnings},
