@@ -78,7 +78,7 @@ impl Harness {
     }
 
     /// Runs a query as if its sources had been deleted, so that it ends after their last record.
-    async fn drain(&self, start: RunStart, operator: Box<dyn Operator>) -> Result<(), Failure> {
+    pub(super) async fn drain(&self, start: RunStart, operator: Box<dyn Operator>) -> Result<(), Failure> {
         let (_reads, mut reads) = mpsc::channel(1);
         serve_snapshots(start, operator, &mut reads, pending().boxed(), async { SOURCES.to_vec() }.boxed())
             .await
@@ -101,7 +101,7 @@ impl Harness {
     }
 }
 
-const DRAINED: Result<(), Failure> = Err(Failure::NoSource(SOURCES[0]));
+pub(super) const DRAINED: Result<(), Failure> = Err(Failure::NoSource(SOURCES[0]));
 
 #[tokio::test]
 async fn a_run_continues_in_the_middle_of_a_batch_where_the_first_release_would_count_twice() {
