@@ -1,7 +1,7 @@
 //! Produces the plain-text query plan for `EXPLAIN`.
 
-use crate::group_by;
 use crate::binder::{self, Purpose};
+use crate::group_by;
 use crate::plan::{Grouping, Item, Select};
 use crate::planner;
 use hstream_query::engine::{Context, Query, SqlError};

@@ -55,7 +55,13 @@ pub(crate) struct Output {
 
 impl Output {
     /// Adds a row. `write` adds its fields. `id` is `None` in an append-only flow.
-    pub(crate) fn push(&mut self, id: Option<&[u8]>, origin: Origin, key: &str, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn push(
+        &mut self,
+        id: Option<&[u8]>,
+        origin: Origin,
+        key: &str,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
         let _ = self.try_push(id, origin, key, |out| {
             write(out);
             Ok::<(), ()>(())
@@ -109,8 +115,15 @@ impl Output {
     pub(crate) fn finish(self) -> Flow {
         let bytes = Bytes::from(self.bytes);
         let slices = |ranges: Vec<Range<usize>>| ranges.into_iter().map(|range| bytes.slice(range)).collect();
-        let (records, origins) = self.rows.into_iter().map(|(range, origin)| (bytes.slice(range), origin)).unzip();
-        Flow { records, origins, ids: slices(self.ids), deleted: slices(self.deleted), settled: slices(self.settled) }
+        let (records, origins) =
+            self.rows.into_iter().map(|(range, origin)| (bytes.slice(range), origin)).unzip();
+        Flow {
+            records,
+            origins,
+            ids: slices(self.ids),
+            deleted: slices(self.deleted),
+            settled: slices(self.settled),
+        }
     }
 }
 

@@ -3,14 +3,16 @@
 //! | Stage | Modules |
 //! | --- | --- |
 //! | Parse | `syntax` turns text into syntax trees. |
-//! | Bind | `binder` resolves names, checks types with `typing`, and builds a `plan`. |
-//! | Run continuously | `projection`, `group_by` and `limit` are the operators. |
-//! | Run once | `finite` reads a view, or evaluates a `SELECT` without a source. |
+//! | Bind | `binder` resolves names, checks types with `typing`, and builds `blocks`, each with a `plan`. |
+//! | Run one `SELECT` over one stream | `projection`, `group_by` and `limit` are the operators. |
+//! | Run any other query | `planner` builds a `pipeline` of nodes: `join`, `grouped`, `over`, `unnest`, `sort` and `materialize`. |
+//! | Run once | `stored` runs a pipeline over stored records. `finite` reads a view, or evaluates a `SELECT` without a source. |
 //!
 //! `docs/sql-differences.md` lists the differences from PostgreSQL and from the upstream server.
 
 mod aggregates;
 mod binder;
+mod blocks;
 mod changes;
 mod evaluator;
 mod event_time;
@@ -31,7 +33,9 @@ mod limit;
 mod node;
 mod node_plans;
 mod number;
+mod pipeline;
 mod plan;
+mod planner;
 mod projection;
 mod record;
 mod results;
@@ -39,6 +43,7 @@ mod scan;
 mod select_list;
 mod sort_key;
 mod state_codec;
+mod stored;
 mod struct_codec;
 mod suggest;
 mod syntax;
@@ -53,15 +58,16 @@ mod window;
 use binder::Purpose;
 use group_by::GroupBy;
 use hstream_query::engine::{
-    Command, Context, Dialect, Engine, FunctionInfo, Operator, Query, RowSet, SqlError, Statement,
+    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError, Statement,
 };
 use limit::Limit;
+use pipeline::Continuous;
 use plan::Select;
 use projection::Projection;
 use results::refused;
 
-/// Maximum size of the one row of a `SELECT` without a source.
-const MAX_CONSTANT_ROW_BYTES: usize = 16 << 20;
+/// Maximum size of the rows of a `SELECT` without a source.
+const MAX_CONSTANT_BYTES: usize = 16 << 20;
 
 /// The SQL implementation of [`Engine`].
 #[derive(Debug, Clone, Copy, Default)]
@@ -96,11 +102,17 @@ impl Engine for Sql {
     }
 
     fn plan(&self, query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError> {
-        let select = binder::select(query, context, Purpose::Stream)?;
-        let limit = select.limit;
-        let operator: Box<dyn Operator> = match select.grouping {
-            Some(_) => Box::new(GroupBy::new(select, binder::identity_of).with_reader(bind_read)),
-            None => Box::new(Projection::new(select)),
+        let blocks = binder::blocks(query, context, Purpose::Stream)?;
+        let limit = blocks.root.select.limit;
+        let operator: Box<dyn Operator> = if planner::is_pipeline(&blocks, context) {
+            let (pipeline, schedule) = planner::continuous(blocks, context)?;
+            Box::new(Continuous::new(pipeline, schedule, bind_read))
+        } else if blocks.root.select.grouping.is_some() {
+            Box::new(GroupBy::new(blocks.root.select, binder::identity_of).with_reader(bind_read))
+        } else if query.is_view {
+            return Err(refused(blocks::VIEW_NEEDS_GROUPS));
+        } else {
+            Box::new(Projection::new(blocks.root.select))
         };
         Ok(match limit {
             Some(limit) => Box::new(Limit::new(operator, limit)),
@@ -108,10 +120,18 @@ impl Engine for Sql {
         })
     }
 
+    fn is_pipeline(&self, query: &Query, context: &Context) -> bool {
+        binder::blocks(query, context, Purpose::Stream).is_ok_and(|blocks| planner::is_pipeline(&blocks, context))
+    }
+
+    fn is_view_read(&self, select: &Query, context: &Context) -> bool {
+        let has_window = |select: &Select| select.grouping.as_ref().is_some_and(|grouping| grouping.window.is_some());
+        let blocks = binder::blocks(select, context, Purpose::Read);
+        select.sources.len() == 1 && blocks.is_ok_and(|blocks| blocks.is_simple() && !has_window(&blocks.root.select))
+    }
+
     fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
-        let select =
-            binder::select(query, context, Purpose::Stream).or_else(|_| bind_read(query, context))?;
-        Ok(explain::explain(&select))
+        explain::describe(query, context)
     }
 
     fn columns(&self, query: &Query, context: &Context) -> Result<Vec<(String, String)>, SqlError> {
@@ -119,12 +139,30 @@ impl Engine for Sql {
     }
 
     fn keeps_groups(&self, old: (&Query, &Context), new: (&Query, &Context)) -> bool {
+        if self.is_pipeline(old.0, old.1) || self.is_pipeline(new.0, new.1) {
+            let form = |(query, context): (&Query, &Context)| {
+                Some((binder::canonical_text(query, context).ok()?, context.dialect, context.parameters.clone()))
+            };
+            return form(old).is_some() && form(old) == form(new);
+        }
         let [old, new] = [old, new].map(|(query, context)| binder::select(query, context, Purpose::Stream));
         old.ok().zip(new.ok()).is_some_and(|(old, new)| group_by::keeps_groups(&old, &new))
     }
 
     fn evaluate(&self, select: &Query, context: &Context) -> Result<Box<dyn RowSet>, SqlError> {
-        finite::run(bind_read(select, context)?, None, MAX_CONSTANT_ROW_BYTES)
+        if binder::blocks(select, context, Purpose::Read)?.is_simple() {
+            return finite::run(bind_read(select, context)?, None, MAX_CONSTANT_BYTES);
+        }
+        stored::evaluate(stored::query(select, context, MAX_CONSTANT_BYTES)?, MAX_CONSTANT_BYTES)
+    }
+
+    fn plan_finite(
+        &self,
+        select: &Query,
+        context: &Context,
+        max_bytes: usize,
+    ) -> Result<Box<dyn FiniteQuery>, SqlError> {
+        stored::query(select, context, max_bytes)
     }
 
     fn functions(&self) -> Vec<FunctionInfo> {

@@ -6,7 +6,7 @@ use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError, Step};
 use hstream_query::part_of;
 use std::time::Duration;
 
-/// The key of the number of emitted results. The keys of groups start with a lower byte.
+/// The key of the number of emitted results. No key of a group or of a pipeline starts with this byte.
 const KEY: &[u8] = &[0x10];
 
 /// `LIMIT` over another operator.
@@ -61,6 +61,18 @@ impl Operator for Limit {
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
         self.input.observe_shards(shards);
+    }
+
+    fn is_busy(&self) -> bool {
+        !self.is_finished() && self.input.is_busy()
+    }
+
+    fn needs_time_order(&self) -> bool {
+        self.input.needs_time_order()
+    }
+
+    fn leading_sources(&self) -> Vec<usize> {
+        self.input.leading_sources()
     }
 
     fn max_step_rows(&self) -> usize {

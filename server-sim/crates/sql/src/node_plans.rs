@@ -2,8 +2,10 @@
 
 use crate::aggregates;
 use crate::expression::Expression;
+use crate::plan::Item;
 use crate::record::Column;
 use crate::sort_key::SortKey;
+use std::collections::HashSet;
 
 /// The options that bound state, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -14,6 +16,43 @@ pub(crate) struct TimeOptions {
     pub(crate) idle_timeout: Option<i64>,
     /// How long a key is kept after its last row.
     pub(crate) ttl: Option<i64>,
+}
+
+/// Filters rows, and builds new ones.
+#[derive(Debug, Default)]
+pub(crate) struct ProjectionPlan {
+    pub(crate) columns: Vec<Column>,
+    /// The condition, and its text.
+    pub(crate) filter: Option<(Expression, String)>,
+    pub(crate) items: Vec<Item>,
+    /// The meaning of [`Item::All`].
+    pub(crate) star: Star,
+    pub(crate) encoding: Encoding,
+}
+
+/// Which fields `*` copies, and how it names them. It never copies hidden fields.
+#[derive(Debug, Default)]
+pub(crate) struct Star {
+    /// After a join: the prefixes of the fields to copy. A field loses its prefix, unless its name would then be taken.
+    pub(crate) prefixes: Vec<String>,
+    /// The names that only the first table with that field contributes.
+    pub(crate) shared: Vec<String>,
+    /// The names of items that do not replace the field of that name.
+    pub(crate) reserved: HashSet<String>,
+    /// Before a join: the prefix to add.
+    pub(crate) qualifier: String,
+}
+
+/// How a projection writes the fields that it copies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    /// As they are, leaving out missing ones. The next operator belongs to the same `SELECT`.
+    #[default]
+    Sparse,
+    /// As they are, with NULL for missing ones. The rows are those of a subquery.
+    Complete,
+    /// With type labels. The rows are the results of the query.
+    Labelled,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,9 +151,17 @@ pub(crate) enum OverFunction {
     Rank,
     DenseRank,
     /// `LAG` if `rows` is negative, and `LEAD` if it is positive.
-    Offset { value: Expression, rows: i64, default: Expression },
+    Offset {
+        value: Expression,
+        rows: i64,
+        default: Expression,
+    },
     /// An aggregate. `FIRST_VALUE` and `LAST_VALUE` are among them.
-    Aggregate { function: aggregates::Function, inputs: Vec<Expression>, frame: Frame },
+    Aggregate {
+        function: aggregates::Function,
+        inputs: Vec<Expression>,
+        frame: Frame,
+    },
 }
 
 /// The rows of a partition that an aggregate covers.

@@ -41,6 +41,15 @@ pub(crate) enum Item {
     Member(String, Expression),
 }
 
+impl Item {
+    pub(crate) fn expression(&mut self) -> Option<&mut Expression> {
+        match self {
+            Item::All => None,
+            Item::Key(expression) | Item::Member(_, expression) => Some(expression),
+        }
+    }
+}
+
 /// An aggregate that a query names.
 #[derive(Debug)]
 pub(crate) struct Aggregate {

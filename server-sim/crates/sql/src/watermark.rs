@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 /// Default idle timeout.
 pub(crate) const IDLE_TIMEOUT_MS: i64 = 60_000;
+/// Default grace period for late rows, in milliseconds.
+pub(crate) const GRACE_MS: i64 = 60_000;
 /// A row is live if its event time is at most this far behind its append time, or at most the grace period.
 const MAX_LIVE_LAG_MS: i64 = 5 * 60_000;
 /// A row that is further ahead of its append time has no effect on its shard.

@@ -1,7 +1,7 @@
 //! Binds calls of scalar functions and aggregates.
 
-use super::identity;
 use super::scope::{Aliases, Binder, Bound};
+use super::{identity, over};
 use crate::expression::{Expression, Operation};
 use crate::plan::{Aggregate, SortKey, WINDOW};
 use crate::record::Column;
@@ -32,8 +32,6 @@ const WITH_UNIT: [&str; 7] =
     ["TIMESTAMPADD", "TIMESTAMPDIFF", "DATEADD", "DATEDIFF", "DATE_DIFF", "DATE_PART", "DATE_TRUNC"];
 /// The parameters of `MAKE_INTERVAL`.
 const INTERVAL_PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
-const ANALYTIC: [&str; 9] =
-    ["ROW_NUMBER", "RANK", "DENSE_RANK", "PERCENT_RANK", "CUME_DIST", "NTILE", "LAG", "LEAD", "NTH_VALUE"];
 const SET_RETURNING: [&str; 5] =
     ["UNNEST", "EXPLODE", "GENERATE_SERIES", "JSONB_ARRAY_ELEMENTS", "JSONB_EACH"];
 
@@ -70,9 +68,10 @@ struct Modifiers<'f> {
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
         let (at, name) = (self.at, name_of(function));
-        if function.over.is_some() || ANALYTIC.contains(&name.as_str()) {
-            let advice = "use GROUP BY with a time window, and LAST or MAX_BY for the newest row";
-            return Err(self.error(at, &format!("{name} with OVER is not supported: {advice}")));
+        if function.over.is_some()
+            || over::FUNCTIONS.iter().chain(&over::UNSUPPORTED).any(|known| *known == name)
+        {
+            return self.window_call(&name, function);
         }
         let names = [FIRST_UNARY, FIRST_BINARY].get(argument_list(function).len().wrapping_sub(1)).copied();
         if !names.unwrap_or_default().split_whitespace().any(|known| known == name) {
@@ -176,8 +175,8 @@ impl Binder<'_> {
         match functions::build(name, arguments.iter().map(|argument| argument.expression.clone()).collect()) {
             Some(built) => self.checked(at, built.map_err(|why| self.error(at, &why))?, &arguments, 0),
             None if SET_RETURNING.contains(&name) => {
-                Err(self
-                    .error(at, &format!("{name} is not supported: a function cannot return several rows")))
+                let advice = "only UNNEST(array) can, in FROM or as a whole select item";
+                Err(self.error(at, &format!("{name} cannot return several rows here: {advice}")))
             }
             None => {
                 let near = nearest(name, functions::names().chain(aggregates::names()));
@@ -224,12 +223,29 @@ impl Binder<'_> {
         }
         self.no_aggregates = Some("aggregates cannot be nested");
         let aliases = std::mem::replace(&mut self.aliases, Aliases::Hidden);
-        let call = self.aggregate_call(name.clone(), function, modifiers);
+        let call = self.aggregate_call(name.clone(), function);
         (self.no_aggregates, self.aliases) = (None, aliases);
         let (bound, inputs, types) = aggregates::bind(call?).map_err(|why| self.error(at, &why))?;
         let clauses = usize::from(!function.within_group.is_empty()) + usize::from(function.filter.is_some());
         let end = (0..=clauses).fold(at, |from, _| self.source.after_parentheses(from));
         let text = format!("{name}{}", self.source.compact(at + 1..end));
+        self.add_aggregate(at, text, (bound, inputs, types))
+    }
+
+    /// The value of the last row of a group.
+    pub(super) fn last_of_group(&mut self, at: usize, value: Bound) -> Result<Bound, SqlError> {
+        let arguments = vec![(value.expression, value.types)];
+        let call = aggregates::Call { name: "LAST".to_owned(), arguments, ..aggregates::Call::default() };
+        let bound = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
+        self.add_aggregate(at, self.source.compact(at..self.source.after_parentheses(at)), bound)
+    }
+
+    fn add_aggregate(
+        &mut self,
+        at: usize,
+        text: String,
+        (bound, inputs, types): (aggregates::Function, Vec<Expression>, Types),
+    ) -> Result<Bound, SqlError> {
         let identity = identity::of_aggregate(&bound, &inputs, &self.columns);
         // The first dialect stores a state for each spelling.
         let is_same = |known: &Aggregate| {
@@ -246,12 +262,12 @@ impl Binder<'_> {
         Ok(Bound { expression, types })
     }
 
-    fn aggregate_call(
+    pub(super) fn aggregate_call(
         &mut self,
         name: String,
         function: &ast::Function,
-        modifiers: &Modifiers<'_>,
     ) -> Result<aggregates::Call, SqlError> {
+        let modifiers = self.modifiers(function)?;
         let counts_rows = name == "COUNT" && !modifiers.is_distinct;
         let every_row = || vec![Bound::constant(Value::Boolean(true))];
         let arguments = match (plain_arguments(function), argument_list(function)) {

@@ -4,7 +4,7 @@ use super::lists::{all_patterns, listed};
 use super::scope::{Binder, Bound};
 use crate::expression::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
 use crate::functions::{self, Function};
-use crate::syntax::{SUBQUERIES, ast::Located, position};
+use crate::syntax::{SUBQUERIES, ast::Located, position, subquery};
 use crate::value::{Type, Value};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{
@@ -154,10 +154,18 @@ impl Binder<'_> {
     }
 
     fn node(&mut self, expr: &Expr) -> Outcome {
+        if let Some(at) = subquery::scalar(expr) {
+            return self.scalar_subquery(at);
+        }
         match expr {
+            Expr::Value(_) | Expr::BinaryOp { .. } if subquery::test(expr).is_some() => {
+                self.unsupported(SUBQUERIES)
+            }
             Expr::Identifier(name) => self.name(name),
             Expr::CompoundIdentifier(names) => match &names[..] {
-                [first, second] if self.is_qualifier(&first.value, self.at, true)? => self.column(second),
+                [first, second] if self.is_qualifier(&first.value, self.at, true)? => {
+                    self.qualified(&first.value, second)
+                }
                 [first, second] => {
                     let operands = vec![self.name(first)?, Bound::text(&second.value)];
                     self.call(self.at, Operation::Function(&functions::FIELD), operands)
@@ -226,6 +234,9 @@ impl Binder<'_> {
             },
             Expr::In { expr, target: InTarget::Unnest(array), negated, .. } => {
                 (self.operator(&functions::EQUALS_ANY, [&**expr, array]), *negated)
+            }
+            Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } if subquery::scalar(right).is_some() => {
+                return Err(self.error(self.at, SUBQUERIES));
             }
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => {
                 (self.operator(&functions::EQUALS_ANY, [&**left, right]), false)

@@ -1,8 +1,10 @@
 //! Binds `GROUP BY`, and rewrites expressions over rows as expressions over groups.
 
 use super::identity;
+use super::over::has_call;
 use super::scope::{Binder, Bound};
 use super::window::Windowed;
+use crate::blocks::FIRST_CALL;
 use crate::expression::{Expression, Operation};
 use crate::plan::{GroupKey, Grouping, Item, WINDOW};
 use crate::record::Column;
@@ -78,7 +80,7 @@ impl Binder<'_> {
                 }
             } else if let Some(number) = ordinal(&key.expr).filter(|_| self.is_standard()) {
                 let item = self.item_at(at, "GROUP BY", number, items)?;
-                if item.expression().is_some_and(has_aggregate) {
+                if item.expression().is_some_and(|item| has_aggregate(item) || has_call(item)) {
                     return Err(self.error(at, &format!("GROUP BY {number} refers to an aggregate")));
                 }
                 by.extend(self.key_of_item(item));
@@ -120,7 +122,9 @@ impl Binder<'_> {
     /// One key for each item that is neither a constant nor contains an aggregate.
     pub(super) fn keys_of_items(&self, at: usize, items: &[Selected]) -> Result<Vec<GroupKey>, SqlError> {
         let varies = |key: &GroupKey| {
-            !has_aggregate(&key.expression) && !matches!(key.expression, Expression::Constant(_))
+            !has_aggregate(&key.expression)
+                && !has_call(&key.expression)
+                && !matches!(key.expression, Expression::Constant(_))
         };
         let keys: Vec<_> = items.iter().filter_map(|item| self.key_of_item(item)).filter(varies).collect();
         match keys.len() {
@@ -145,13 +149,29 @@ impl Binder<'_> {
         }
     }
 
+    /// The text of a key. For a column of a join, it is the name without the table.
+    pub(super) fn plain_name<'k>(&'k self, key: &'k GroupKey) -> &'k str {
+        self.field_name(&key.expression).unwrap_or(&key.text)
+    }
+
+    /// The name that a column has in its table.
+    pub(super) fn field_name(&self, expression: &Expression) -> Option<&str> {
+        match expression {
+            Expression::Column(index) if self.scope.owners.contains_key(index) => {
+                Some(self.scope.owners[index].1.name())
+            }
+            _ => self.column_name(expression),
+        }
+    }
+
     /// Lets `GROUP BY minutes` refer to the alias in `delay / 60 AS minutes`.
     pub(super) fn resolve_aliases(&self, grouping: &mut Grouping, items: &[Selected]) {
         for Selected { item, tokens, .. } in items {
             if let Item::Member(name, expression) = item
                 && !has_aggregate(expression)
+                && !has_call(expression)
                 && self.of_groups(expression, grouping).is_err()
-                && let Some(key) = grouping.by.iter_mut().find(|key| key.text == *name)
+                && let Some(key) = grouping.by.iter_mut().find(|key| self.plain_name(key) == name)
             {
                 let identity = identity::of(expression, &self.columns);
                 *key = GroupKey {
@@ -185,10 +205,11 @@ impl Binder<'_> {
             return Ok(Expression::Column(index));
         }
         Ok(match expression {
-            Expression::Constant(_) => expression.clone(),
+            Expression::Constant(_) | Expression::Column(FIRST_CALL..) => expression.clone(),
             Expression::Column(_) => {
                 let name = self.column_name(expression).unwrap_or_default();
-                let bound = self.window_bound(name).filter(|_| grouping.window.is_some()).ok_or(name)?;
+                let field = self.field_name(expression).unwrap_or_default();
+                let bound = self.window_bound(field).filter(|_| grouping.window.is_some()).ok_or(name)?;
                 Expression::Column(grouping.by.len() + bound)
             }
             Expression::Call { operation: Operation::Aggregate(index), .. } => {

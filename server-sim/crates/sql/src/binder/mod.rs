@@ -5,19 +5,27 @@
 
 mod call;
 mod expression;
+mod from;
 mod grouping;
 mod identity;
+mod items;
 mod lists;
 mod literal;
 mod options;
+mod order;
+mod over;
+mod query;
 mod scope;
 mod select;
 mod statement;
+mod tables;
 mod window;
 
+use crate::blocks::Blocks;
 use crate::plan::Select;
-use crate::syntax::with_cursor;
-use hstream_query::engine::{Command, Context, Dialect, Query, SqlError};
+use crate::syntax::{ast::Setting, with_cursor};
+use hstream_query::engine::{Command, Context, Dialect, Query, Source, SqlError};
+pub(crate) use query::MAX_SOURCES;
 use scope::Binder;
 pub(crate) use select::Purpose;
 
@@ -46,20 +54,67 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
 }
 
 /// Binds the text of a query that [`statement()`] returned earlier.
-pub(crate) fn select(query: &Query, context: &Context, purpose: Purpose) -> Result<Select, SqlError> {
+pub(crate) fn blocks(query: &Query, context: &Context, purpose: Purpose) -> Result<Blocks, SqlError> {
+    let source_columns = context.sources.iter().map(|source| match source {
+        Source::View { query, context } => {
+            blocks(query, context, Purpose::View).map(|view| view.root.columns())
+        }
+        Source::ViewRows { columns, .. } => {
+            Ok(Some(columns.clone()).filter(|all| !all.is_empty() && all.iter().all(|name| name != "*")))
+        }
+        _ => Ok(None),
+    });
+    let source_columns = source_columns.collect::<Result<_, _>>()?;
     with_cursor(&query.text, context.dialect, |cursor, source| {
         let select = cursor.select()?;
         cursor.end()?;
-        let purpose = if query.is_view { Purpose::View } else { purpose };
-        Binder::new(source, context)?.select(*select, purpose).map(|(select, _)| select)
+        let mut binder = Binder::new(source, context)?;
+        binder.source_columns = source_columns;
+        binder.query(&select, if query.is_view { Purpose::View } else { purpose }).map(|(blocks, _)| blocks)
     })
+}
+
+/// Like [`blocks()`], for a query that is a single `SELECT`.
+pub(crate) fn select(query: &Query, context: &Context, purpose: Purpose) -> Result<Select, SqlError> {
+    blocks(query, context, purpose).map(|blocks| blocks.root.select)
 }
 
 /// Returns the name and the text of each result column.
 pub(crate) fn columns(query: &Query, context: &Context) -> Result<Vec<(String, String)>, SqlError> {
-    let plan = select(query, context, Purpose::Read)?;
+    let Blocks { root, change_column, .. } = blocks(query, context, Purpose::Read)?;
+    let mut columns = with_cursor(&query.text, context.dialect, |cursor, source| {
+        Ok(items::described(&*cursor.select()?, source, &root.select))
+    })?;
+    columns.extend(change_column.map(|name| (name, "CHANGE_COLUMN".to_owned())));
+    Ok(columns)
+}
+
+/// Whether a query has an `EMIT` clause.
+pub(crate) fn emits(query: &Query, context: &Context) -> bool {
+    with_cursor(&query.text, context.dialect, |cursor, _| Ok(cursor.select()?.emit.is_some()))
+        .unwrap_or(false)
+}
+
+/// Returns the parts of a query's text that its state depends on: all tokens, but for the options that the runtime applies.
+pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String, SqlError> {
     with_cursor(&query.text, context.dialect, |cursor, source| {
-        Ok(select::described(&*cursor.select()?, source, &plan))
+        let select = cursor.select()?;
+        let is_trailing = |setting: &&Setting| {
+            matches!(source.token(setting.at - 1), "(" | ",") && source.token(setting.at + 1) == "="
+        };
+        let options: Vec<&Setting> = select.options.iter().filter(is_trailing).collect();
+        // The options start with `WITH (`.
+        let end = options.first().map_or(select.tokens.end, |first| first.at - 2);
+        let is_stored = |setting: &&&Setting| {
+            ["TIME_ZONE", "OFFSET", "CHANGE_COLUMN", "TTL"]
+                .iter()
+                .any(|name| name.eq_ignore_ascii_case(&setting.name))
+        };
+        let stored = options
+            .iter()
+            .filter(is_stored)
+            .map(|setting| source.compact(setting.at..setting.value.tokens.end));
+        Ok(stored.fold(source.compact(0..end), |text, option| text + " " + &option))
     })
 }
 

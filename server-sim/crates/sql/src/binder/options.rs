@@ -2,6 +2,7 @@
 
 use super::scope::Binder;
 use super::window::Windowed;
+use crate::node_plans::TimeOptions;
 use crate::plan::Grouping;
 use crate::suggest::{listed, nearest};
 use crate::syntax::ast::Setting;
@@ -11,7 +12,7 @@ use sqlparser::ast::Expr;
 use std::time::Duration;
 
 /// The first dialect has the first eight.
-const OPTIONS: [&str; 11] = [
+const OPTIONS: [&str; 12] = [
     "REPLICATE",
     "DURATION",
     "SHARDS",
@@ -23,6 +24,7 @@ const OPTIONS: [&str; 11] = [
     "IDLE_TIMEOUT",
     "TIME_ZONE",
     "OFFSET",
+    "CHANGE_COLUMN",
 ];
 
 /// The parts of a query that options can change.
@@ -31,6 +33,8 @@ pub(super) struct Configurable<'q> {
     pub(super) grouping: Option<&'q mut Grouping>,
     pub(super) window: Option<&'q mut Windowed>,
     pub(super) is_view: bool,
+    /// Set if the query has joins, subqueries or window functions, to which options about time apply too.
+    pub(super) shared: Option<&'q mut TimeOptions>,
 }
 
 impl Binder<'_> {
@@ -72,6 +76,11 @@ impl Binder<'_> {
                     let micros = micros.ok_or_else(|| self.error(at, "DURATION must be positive"))?;
                     options.duration = Some(Duration::from_micros(micros));
                 }
+                "CHANGE_COLUMN" if query.is_view => {
+                    return Err(self
+                        .error(setting.at, "CHANGE_COLUMN is for queries that emit results, not for views"));
+                }
+                "CHANGE_COLUMN" => self.change_column = Some(self.word(setting, "a column name")?),
                 "SHARDS" => options.shards = Some(self.count(&name, setting)?),
                 "REPLICATE" => options.replicate = Some(self.count(&name, setting)?),
                 _ => self.time_option(&name, setting, &mut query)?,
@@ -114,12 +123,26 @@ impl Binder<'_> {
         query: &mut Configurable<'_>,
     ) -> Result<(), SqlError> {
         let (at, expr) = (setting.value.tokens.start, &setting.value.expr);
+        match (name, query.shared.as_deref_mut()) {
+            ("GRACE", Some(shared)) => {
+                return self.milliseconds(name, at, expr, 0).map(|ms| shared.grace = Some(ms));
+            }
+            ("TTL", Some(shared)) => {
+                return self.milliseconds(name, at, expr, 1).map(|ms| shared.ttl = Some(ms));
+            }
+            ("IDLE_TIMEOUT", Some(shared)) => {
+                return self.milliseconds(name, at, expr, 1).map(|ms| shared.idle_timeout = Some(ms));
+            }
+            _ => {}
+        }
+        let has_subqueries = query.shared.is_some() && query.window.is_none();
         let misplaced = |why: &str| Err(self.error(setting.at, &format!("{name} {why}")));
         let Some(grouping) = query.grouping.as_deref_mut() else {
             return misplaced("needs a query with GROUP BY");
         };
         match (name, query.window.as_deref_mut()) {
             ("KEEP", _) if !query.is_view => return misplaced("is for views"),
+            ("KEEP", _) if has_subqueries => grouping.keep = Some(self.milliseconds(name, at, expr, 0)?),
             ("TTL", None) => grouping.ttl = Some(self.milliseconds(name, at, expr, 1)?),
             ("TTL", Some(_)) => {
                 return misplaced("is for groups without a time window; GRACE is for windows");
@@ -139,7 +162,13 @@ impl Binder<'_> {
         Ok(())
     }
 
-    fn milliseconds(&mut self, name: &str, at: usize, expr: &Expr, minimum: i64) -> Result<i64, SqlError> {
+    pub(super) fn milliseconds(
+        &mut self,
+        name: &str,
+        at: usize,
+        expr: &Expr,
+        minimum: i64,
+    ) -> Result<i64, SqlError> {
         let interval = self.duration(at, expr)?;
         if interval.months != 0 {
             return Err(

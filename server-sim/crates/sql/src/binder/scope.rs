@@ -1,5 +1,8 @@
 //! The binder's state: the columns, aliases, aggregates and parameters of a statement.
 
+use super::query::Named;
+use super::tables::Scope;
+use crate::blocks::Block;
 use crate::expression::{Expression, MAX_LEVELS, Operation};
 use crate::plan::Aggregate;
 use crate::record::Column;
@@ -72,6 +75,17 @@ pub(super) struct Binder<'a> {
     pub(super) levels: usize,
     /// The names of the source. `None` accepts any qualifier.
     pub(super) qualifiers: Option<Vec<String>>,
+    /// The qualifiers of the queries around a subquery in an expression.
+    pub(super) outer_qualifiers: Vec<String>,
+    pub(super) scope: Scope,
+    /// The streams and views that the statement names.
+    pub(super) sources: Vec<String>,
+    /// The columns of each source, if it is known to be a view.
+    pub(super) source_columns: Vec<Option<Vec<String>>>,
+    pub(super) subqueries: Vec<Block>,
+    /// The visible queries of `WITH`.
+    pub(super) named: Vec<Named>,
+    pub(super) change_column: Option<String>,
     /// The error message to use if columns are not allowed here.
     pub(super) no_columns: Option<&'static str>,
     /// The error message to use if aggregates are not allowed here.
@@ -101,6 +115,13 @@ impl<'a> Binder<'a> {
             at: 0,
             levels: 0,
             qualifiers: None,
+            outer_qualifiers: Vec::new(),
+            scope: Scope::default(),
+            sources: Vec::new(),
+            source_columns: Vec::new(),
+            subqueries: Vec::new(),
+            named: Vec::new(),
+            change_column: None,
             no_columns: None,
             no_aggregates: None,
             aliases: Aliases::Hidden,
@@ -216,14 +237,22 @@ impl<'a> Binder<'a> {
             None => self.column(name),
             Some((alias, false)) => self.copy(at, &alias),
             Some((alias, true)) => {
-                let choices = vec![self.column(name)?, self.copy(at, &alias)?];
-                self.call(at, Operation::Coalesce, choices)
+                let (field, alias) = (self.column(name)?, self.copy(at, &alias)?);
+                match self.check_known(&field.expression) {
+                    Ok(()) => self.either(at, field, alias),
+                    Err(_) => Ok(alias),
+                }
             }
         }
     }
 
     /// Binds a field of the record, or metadata such as `@key`.
     pub(super) fn column(&mut self, name: &Ident) -> Result<Bound, SqlError> {
+        let column = self.column_named(name)?;
+        self.unqualified(self.position_of(name), column)
+    }
+
+    pub(super) fn column_named(&self, name: &Ident) -> Result<Column, SqlError> {
         let at = self.position_of(name);
         if let Some(reason) = self.no_columns {
             return Err(self.error(at, reason));
@@ -232,11 +261,11 @@ impl<'a> Binder<'a> {
             return Err(self.error(at, &format!("a name must have 1 to {MAX_NAME_CHARS} characters")));
         }
         if name.quote_style.is_some() || !name.value.starts_with('@') {
-            return Ok(self.numbered(Column::Member(name.value.clone())));
+            return Ok(Column::Member(name.value.clone()));
         }
         let known = [Column::Key, Column::Id, Column::Time, Column::Attributes];
         match known.iter().find(|column| column.name().eq_ignore_ascii_case(&name.value)) {
-            Some(column) => Ok(self.numbered(column.clone())),
+            Some(column) => Ok(column.clone()),
             None => {
                 let near = nearest(&name.value, known.iter().map(Column::name));
                 Err(self.error(at, &format!("there is no column {}{near}", name.value)))
@@ -244,13 +273,23 @@ impl<'a> Binder<'a> {
         }
     }
 
-    pub(super) fn numbered(&mut self, column: Column) -> Bound {
-        let types = match column {
+    pub(super) fn types_of(column: &Column) -> Types {
+        match column {
             Column::Member(_) | Column::Hidden(_) => Types::ANY,
             Column::Key | Column::Id => Types::of(Type::Text),
             Column::Time => Types::of(Type::Timestamp),
             Column::Attributes => Types::of(Type::Json),
-        };
+        }
+    }
+
+    /// Takes the columns of the current `SELECT`.
+    pub(super) fn take_columns(&mut self) -> Vec<Column> {
+        self.column_indexes.clear();
+        std::mem::take(&mut self.columns)
+    }
+
+    pub(super) fn numbered(&mut self, column: Column) -> Bound {
+        let types = Self::types_of(&column);
         let index = *self.column_indexes.entry(column).or_insert_with_key(|column| {
             self.columns.push(column.clone());
             self.columns.len() - 1
@@ -264,6 +303,16 @@ impl<'a> Binder<'a> {
         else {
             return Ok(true);
         };
+        if self.outer_qualifiers.iter().any(|outer| outer == name) {
+            let message = format!(
+                "only a subquery of the form EXISTS (SELECT 1 FROM … WHERE …) can refer to {name}: use a join"
+            );
+            return Err(self.bind_error(at, &message));
+        }
+        let is_column = self.scope.tables.iter().any(|table| table.has(name));
+        if is_column && can_be_column {
+            return Ok(false);
+        }
         let is_misspelt = |known: &&String| {
             known.eq_ignore_ascii_case(name)
                 || (name.chars().count() >= MIN_MISSPELT_CHARS

@@ -1,19 +1,22 @@
 //! Binds a `SELECT` to its plan.
 
-use super::call::sort_key;
-use super::grouping::{Selected, add_window_bounds, contains, has_aggregate, ordinal};
+use super::from::conjuncts;
+use super::grouping::{Selected, add_window_bounds, contains, has_aggregate};
+use super::items::without_repeats;
 use super::options::Configurable;
+use super::over::has_call;
 use super::scope::{Aliases, Binder, Bound};
+use super::tables::Visible;
 use super::window::Windowed;
+use crate::blocks::{Block, Rows, WindowCall, names};
 use crate::expression::{Expression, Operation};
-use crate::plan::{GroupKey, Grouping, Item, Select, SortKey, WINDOW};
-use crate::syntax::Source;
+use crate::node_plans::TimeOptions;
+use crate::plan::{Grouping, Item, Select, WINDOW};
 use crate::syntax::ast::{self, Emit, Located};
-use crate::typing::Types;
+use crate::syntax::subquery;
 use crate::value::Value;
 use crate::window::Window;
 use hstream_query::engine::{Options, Query, SqlError};
-use sqlparser::ast::{AccessExpr, Expr, OrderByExpr};
 use std::collections::HashMap;
 
 /// What a `SELECT` is used for.
@@ -23,41 +26,45 @@ pub(crate) enum Purpose {
     Stream,
     /// It runs continuously, and maintains a view.
     View,
-    /// It runs once, over a view or without a source.
+    /// It runs once.
     Read,
 }
 
 /// A condition and its text.
 type Condition = Option<(Expression, String)>;
-/// Sort keys and their positions.
-type SortKeys = Vec<(usize, SortKey)>;
 
 impl Binder<'_> {
+    /// Binds the clauses of a `SELECT` whose scope [`Binder::from`] has started.
     pub(super) fn select(
         &mut self,
-        select: ast::Select,
+        select: &ast::Select,
         purpose: Purpose,
-    ) -> Result<(Select, Options), SqlError> {
-        self.check_clauses(&select, purpose)?;
+        is_root: bool,
+    ) -> Result<(Block, Options), SqlError> {
+        self.check_clauses(select, purpose, is_root)?;
         let from = select.from.as_ref();
-        self.qualifiers =
-            Some(from.iter().flat_map(|from| from.alias.iter().chain([&from.stream])).cloned().collect());
-        self.no_columns =
-            from.is_none().then_some("a column needs a FROM clause; put strings in single quotes");
-        let selected = self.items(&select)?;
+        let selected = self.items(select)?;
+        self.scope.preferred = from.map(|_| 0);
         let mut window =
             from.and_then(|from| from.window.as_ref()).map(|window| self.window(window)).transpose()?;
+        self.scope.preferred = None;
         let mut by = self.group_by(&select.group_by, &selected, &mut window)?;
         if let Some(partition) = from.and_then(|from| from.window.as_ref()?.partition.as_ref()) {
             self.check_partition(partition, &by)?;
         }
         let (filter, window_filter) = self.filter(select.filter.as_ref(), &selected, window.as_ref())?;
         // A GROUP BY value wins over an alias of the same name.
-        let is_key = |name: &str| by.iter().any(|key| key.text == name);
+        let is_key = |name: &str| by.iter().any(|key| self.plain_name(key) == name);
         self.aliases = self.aliases_of(&selected, Aliases::Visible, |name, _| !is_key(name));
         let having = select.having.as_ref().map(|(_, having)| self.clause(having)).transpose()?;
-        let order = self.sort_keys(&select.order_by, &select, &selected, &by)?;
-        let distinct_on = self.sort_keys(&select.distinct_on, &select, &selected, &by)?;
+        if let Some((at, _)) =
+            select.having.as_ref().filter(|_| having.iter().any(|(test, _)| has_call(test)))
+        {
+            return Err(self.error(*at, "HAVING runs before calls with OVER: use QUALIFY"));
+        }
+        let mut qualify = self.qualify(select.qualify.as_ref(), &selected)?;
+        let order = self.sort_keys(&select.order_by, select, &selected, &by)?;
+        let distinct_on = self.sort_keys(&select.distinct_on, select, &selected, &by)?;
         if let (Some((at, _)), true) = (select.distinct_on.first(), distinct_on.is_empty()) {
             return Err(self.error(*at, "DISTINCT ON needs a value that is not constant"));
         }
@@ -67,10 +74,10 @@ impl Binder<'_> {
         let is_grouped = !select.group_by.is_empty() || !self.aggregates.is_empty();
         let groups_distinct = select.distinct.filter(|_| purpose != Purpose::Read);
         match (groups_distinct, &select.having, &window) {
-            (Some(at), ..) if is_grouped => {
+            (Some(at), ..) if is_grouped || !self.scope.calls.is_empty() => {
                 return Err(self.error(
                     at,
-                    "DISTINCT together with GROUP BY or aggregates is supported only when reading a view",
+                    "in a continuous query, DISTINCT together with GROUP BY, aggregates or OVER needs a subquery",
                 ));
             }
             (_, Some((at, _)), _) if !is_grouped => {
@@ -90,9 +97,18 @@ impl Binder<'_> {
             ..Grouping::default()
         });
         let is_view = purpose == Purpose::View;
+        let is_source = |table: &Visible| matches!(table.table.rows, Rows::Source(_));
+        let is_compound =
+            self.scope.is_joined || !self.scope.calls.is_empty() || !self.scope.tables.iter().all(is_source);
+        let mut shared = TimeOptions::default();
         let options = self.options(
             &select.options,
-            Configurable { grouping: grouping.as_mut(), window: window.as_mut(), is_view },
+            Configurable {
+                grouping: grouping.as_mut(),
+                window: window.as_mut(),
+                is_view,
+                shared: is_compound.then_some(&mut shared),
+            },
         )?;
         if let (Some((at, Emit::Final)), None) = (select.emit, &window) {
             return Err(self.error(at, "only groups of time windows have final results"));
@@ -114,12 +130,17 @@ impl Binder<'_> {
                 for (at, key) in &mut order {
                     key.expression = self.grouped(*at, &key.expression, grouping)?;
                 }
+                let mut calls = std::mem::take(&mut self.scope.calls);
+                for expression in calls.iter_mut().flat_map(WindowCall::expressions).chain(&mut qualify) {
+                    *expression = self.grouped(select.tokens.start, expression, grouping)?;
+                }
+                self.scope.calls = calls;
                 items
             }
         };
         let query = Query {
             text: self.source.text(&select.tokens).to_owned(),
-            sources: from.iter().map(|from| from.stream.clone()).collect(),
+            sources: self.sources.clone(),
             is_grouped: grouping.is_some(),
             is_view,
         };
@@ -134,24 +155,91 @@ impl Binder<'_> {
             distinct_keys,
             offset: self.row_count("OFFSET", select.offset.as_ref())?.unwrap_or(0),
             limit: self.row_count("LIMIT", select.limit.as_ref())?,
-            columns: std::mem::take(&mut self.columns),
+            columns: Vec::new(),
         };
-        Ok((plan, options))
+        Ok((self.finish(select, plan, qualify, shared)?, options))
+    }
+
+    /// Ends the scope of a `SELECT`.
+    fn finish(
+        &mut self,
+        written: &ast::Select,
+        select: Select,
+        qualify: Option<Expression>,
+        options: TimeOptions,
+    ) -> Result<Block, SqlError> {
+        let mut block = Block {
+            select,
+            tables: Vec::new(),
+            owners: Vec::new(),
+            starred: std::mem::take(&mut self.scope.starred),
+            shared: std::mem::take(&mut self.scope.shared),
+            calls: std::mem::take(&mut self.scope.calls),
+            qualify,
+            options,
+            uses: 1,
+        };
+        let joins = self.scope.tables.iter().filter_map(|table| table.table.join.as_ref());
+        joins.flat_map(|join| &join.conditions).try_for_each(|condition| self.check_known(condition))?;
+        block.row_expressions().into_iter().try_for_each(|expression| self.check_known(expression))?;
+        if let Some(name) =
+            self.change_column.as_ref().filter(|name| names(&block.select.items).contains(name))
+        {
+            let message = format!("CHANGE_COLUMN adds the column {name}, which the select list has already");
+            return Err(self.error(written.tokens.start, &message));
+        }
+        let mut scope = std::mem::take(&mut self.scope);
+        block.select.columns = self.take_columns();
+        block.owners = (0..block.select.columns.len()).map(|column| scope.owners.remove(&column)).collect();
+        block.tables = scope.tables.into_iter().map(|table| table.table).collect();
+        (self.qualifiers, self.no_columns) = (None, None);
+        Ok(block)
+    }
+
+    fn qualify(
+        &mut self,
+        qualify: Option<&Located>,
+        items: &[Selected],
+    ) -> Result<Option<Expression>, SqlError> {
+        let Some(qualify) = qualify else { return Ok(None) };
+        let is_field =
+            |name: &str, expression: &Expression| !has_call(expression) && self.reads_field(items, name);
+        self.aliases =
+            self.aliases_of(items, Aliases::Visible, |name, expression| !is_field(name, expression));
+        let (condition, _) = self.clause(qualify)?;
+        match self.scope.calls.is_empty() {
+            true => {
+                Err(self
+                    .error(qualify.tokens.start, "QUALIFY needs a call with OVER; use WHERE to filter rows"))
+            }
+            false => Ok(Some(condition)),
+        }
+    }
+
+    /// Whether the select list reads a field of this name.
+    fn reads_field(&self, items: &[Selected], name: &str) -> bool {
+        items
+            .iter()
+            .filter_map(Selected::expression)
+            .any(|item| contains(item, &|part| self.field_name(part) == Some(name)))
     }
 
     /// Refuses the clauses that need a finite input.
-    fn check_clauses(&self, select: &ast::Select, purpose: Purpose) -> Result<(), SqlError> {
+    fn check_clauses(&self, select: &ast::Select, purpose: Purpose, is_root: bool) -> Result<(), SqlError> {
         let start = |value: &Located| value.tokens.start;
         let (at, message) = match (purpose, select.order_by.first(), &select.offset, &select.limit) {
             (Purpose::Read, ..) => return Ok(()),
-            _ if select.from.is_none() => (select.tokens.start, "a continuous query needs a FROM clause"),
+            _ if is_root && (select.from.is_none() || self.sources.is_empty()) => {
+                (select.tokens.start, "a continuous query needs a FROM clause with a stream or a view")
+            }
             _ if !select.distinct_on.is_empty() => (
                 select.tokens.start,
                 "DISTINCT ON is not supported in a continuous query: use GROUP BY with LAST or MAX_BY",
             ),
-            (_, Some((at, _)), ..) => {
-                (*at, "ORDER BY is not supported in a continuous query: use it when you read a view")
-            }
+            (_, Some((at, _)), ..) => (
+                *at,
+                "ORDER BY is not supported in a continuous query: use it when you read a view, or ROW_NUMBER for a Top-N",
+            ),
             (_, _, Some(offset), _) => {
                 (start(offset), "OFFSET is not supported in a continuous query: use it when you read a view")
             }
@@ -163,57 +251,8 @@ impl Binder<'_> {
         Err(self.error(at, message))
     }
 
-    fn items(&mut self, select: &ast::Select) -> Result<Vec<Selected>, SqlError> {
-        let mut items: Vec<Selected> = Vec::new();
-        for item in &select.items {
-            let selected = match item {
-                ast::Item::All { at, .. } if select.from.is_none() => {
-                    return Err(self.error(*at, "* needs a FROM clause"));
-                }
-                ast::Item::All { at, qualifier } => {
-                    qualifier.iter().try_for_each(|name| self.is_qualifier(name, *at, false).map(drop))?;
-                    Selected { item: Item::All, types: Types::ANY, tokens: *at..*at + 1 }
-                }
-                ast::Item::Key(value) => self.selected(value, Item::Key)?,
-                ast::Item::Named { value, alias } => {
-                    let name = column_name(value, alias.as_deref(), self.source);
-                    self.selected(value, |expression| Item::Member(name, expression))?
-                }
-            };
-            self.add_item(&mut items, selected)?;
-        }
-        if let Some(value) = &select.partition_by {
-            let key = self.selected(value, Item::Key)?;
-            self.add_item(&mut items, key)?;
-        }
-        Ok(items)
-    }
-
-    fn selected(
-        &mut self,
-        value: &Located,
-        item: impl FnOnce(Expression) -> Item,
-    ) -> Result<Selected, SqlError> {
-        let Bound { expression, types } = self.located(value)?;
-        Ok(Selected { item: item(expression), types, tokens: value.tokens.clone() })
-    }
-
-    /// Checks an item against the earlier ones. A repeated item stays in the list until the end, since positions count it.
-    fn add_item(&self, items: &mut Vec<Selected>, selected: Selected) -> Result<(), SqlError> {
-        let clash = items.iter().find_map(|earlier| match (&earlier.item, &selected.item) {
-            (earlier, item) if !has_same_target(earlier, item) || earlier == item => None,
-            (Item::Member(name, _), _) => Some(format!("two columns are called {name}: rename one with AS")),
-            _ => Some("a query can set @key only once".to_owned()),
-        });
-        match clash {
-            Some(message) => return Err(self.error(selected.tokens.start, &message)),
-            None => items.push(selected),
-        }
-        Ok(())
-    }
-
     /// The result columns that the standard dialect lets a clause refer to by name.
-    fn aliases_of(
+    pub(super) fn aliases_of(
         &self,
         items: &[Selected],
         meaning: fn(HashMap<String, Bound>) -> Aliases,
@@ -246,18 +285,34 @@ impl Binder<'_> {
             contains(expression, &|part| self.column_name(part).is_some_and(test))
         };
         // A name that the select list reads as a field is known to be one.
-        let is_field = |name: &str| {
-            items.iter().filter_map(Selected::expression).any(|item| uses(item, &|used| used == name))
-        };
         let is_alias = |name: &str, expression: &Expression| {
-            !has_aggregate(expression) && uses(expression, &|_| true) && !is_field(name)
+            !has_aggregate(expression)
+                && (uses(expression, &|_| true) || has_call(expression))
+                && !self.reads_field(items, name)
         };
         self.aliases = self.aliases_of(items, Aliases::Fallback, is_alias);
         self.no_aggregates = Some("aggregates are not allowed in WHERE; use HAVING");
-        let (condition, text) = self.clause(filter)?;
+        // The joins of `from` apply the tests with subqueries.
+        let (tests, others): (Vec<_>, Vec<_>) =
+            conjuncts(&filter.expr).into_iter().partition(|one| subquery::test(one).is_some());
+        let (condition, text) = match tests.is_empty() {
+            true => self.clause(filter)?,
+            false => {
+                let others =
+                    others.into_iter().map(|one| self.condition(at, one).map(|bound| bound.expression));
+                let all = Expression::all(others.collect::<Result<_, _>>()?);
+                (
+                    all.unwrap_or(Expression::Constant(Value::Boolean(true))),
+                    self.source.text(&filter.tokens).to_owned(),
+                )
+            }
+        };
         (self.aliases, self.no_aggregates) = (Aliases::Hidden, None);
+        if has_call(&condition) {
+            return Err(self.bind_error(at, "WHERE runs before calls with OVER: use QUALIFY, or a subquery"));
+        }
 
-        let is_bound = |part: &Expression| self.column_name(part).is_some_and(|name| WINDOW.contains(&name));
+        let is_bound = |part: &Expression| self.field_name(part).is_some_and(|name| WINDOW.contains(&name));
         // The rows of another windowed query have fields with these names.
         let has_fields = |window: &Windowed| {
             window.time.as_ref().is_some_and(|time| contains(&time.expression, &is_bound))
@@ -302,81 +357,6 @@ impl Binder<'_> {
         Ok(Some((both, format!("{left_text} AND {right_text}"))))
     }
 
-    /// Makes the values of `DISTINCT ON` the leading sort keys, and returns their number.
-    fn with_distinct_keys(
-        &self,
-        mut order: SortKeys,
-        mut distinct: SortKeys,
-    ) -> Result<(SortKeys, usize), SqlError> {
-        let has = |keys: &[(usize, SortKey)], key: &SortKey| {
-            keys.iter().any(|(_, other)| other.expression == key.expression)
-        };
-        let leading = order.iter().take_while(|(_, key)| has(&distinct, key)).count();
-        distinct.retain(|(_, key)| !has(&order[..leading], key));
-        if let (Some((at, _)), false) = (order.get(leading), distinct.is_empty()) {
-            return Err(self.error(*at, "ORDER BY must begin with the values of DISTINCT ON"));
-        }
-        let count = leading + distinct.len();
-        order.extend(distinct);
-        Ok((order, count))
-    }
-
-    /// Binds `ORDER BY` or `DISTINCT ON`. A bare name is a result column if there is one, as in PostgreSQL.
-    fn sort_keys(
-        &mut self,
-        written: &[(usize, OrderByExpr)],
-        select: &ast::Select,
-        items: &[Selected],
-        by: &[GroupKey],
-    ) -> Result<SortKeys, SqlError> {
-        let has_all = items.iter().any(|selected| selected.item == Item::All);
-        // Within an expression, a name that the select list or GROUP BY reads is a column of the source.
-        let read = items.iter().filter_map(Selected::expression).chain(by.iter().map(|key| &key.expression));
-        let is_column =
-            |name: &str| read.clone().any(|one| contains(one, &|part| self.column_name(part) == Some(name)));
-        if !written.is_empty() {
-            self.aliases = self.aliases_of(items, Aliases::Visible, |name, _| !is_column(name));
-        }
-        let mut keys = Vec::new();
-        for (at, key) in written {
-            let named = |name: &str| {
-                items.iter().find(|one| matches!(&one.item, Item::Member(known, _) if known == name))
-            };
-            let item = match (ordinal(&key.expr), &key.expr) {
-                // Only the executor knows the columns that `*` stands for.
-                (Some(number), _) if has_all => {
-                    keys.push((*at, sort_key(key, Expression::Constant(Value::Integer(number as i64)))));
-                    continue;
-                }
-                (Some(number), _) => Some(self.item_at(*at, "ORDER BY", number, items)?),
-                (None, Expr::Identifier(name)) => named(&name.value),
-                (None, _) => None,
-            };
-            self.at = *at;
-            let Bound { expression, .. } = match item.and_then(Selected::bound) {
-                Some(bound) => self.copy(*at, &bound)?,
-                None => self.bind(&key.expr)?,
-            };
-            let is_selected = has_all || items.iter().any(|item| item.expression() == Some(&expression));
-            match expression {
-                Expression::Constant(_) if item.is_some() => {}
-                Expression::Constant(_) => {
-                    return Err(self.error(
-                        *at,
-                        "ORDER BY a constant has no effect: name a column, without single quotes",
-                    ));
-                }
-                _ if select.distinct.is_some() && !is_selected => {
-                    return Err(
-                        self.error(*at, "with DISTINCT, each ORDER BY value must be in the select list")
-                    );
-                }
-                expression => keys.push((*at, sort_key(key, expression))),
-            }
-        }
-        Ok(keys)
-    }
-
     /// Completes a grouping, and returns the select list in terms of its groups.
     fn group(
         &mut self,
@@ -388,7 +368,7 @@ impl Binder<'_> {
             grouping.window = Some(Window::new(spec, self.dialect).map_err(|why| self.error(at, &why))?);
             grouping.time = time;
             // Windowed groups always have these columns.
-            grouping.by.retain(|key| !WINDOW.contains(&key.text.as_str()));
+            grouping.by.retain(|key| !WINDOW.contains(&self.plain_name(key)));
         }
         self.resolve_aliases(grouping, &selected);
         let items = selected.into_iter().map(|Selected { item, tokens, .. }| match item {
@@ -423,55 +403,4 @@ impl Binder<'_> {
             }
         }
     }
-}
-
-/// Whether two items set the same part of a result.
-fn has_same_target(one: &Item, other: &Item) -> bool {
-    match (one, other) {
-        (Item::Member(name, _), Item::Member(other, _)) => name == other,
-        _ => matches!((one, other), (Item::All, Item::All) | (Item::Key(_), Item::Key(_))),
-    }
-}
-
-/// Removes items that repeat an earlier one.
-fn without_repeats(items: Vec<Item>) -> Vec<Item> {
-    items.into_iter().fold(Vec::new(), |mut kept, item| {
-        if !kept.iter().any(|earlier| has_same_target(earlier, &item)) {
-            kept.push(item);
-        }
-        kept
-    })
-}
-
-/// The name of a result column: its alias, the name of the field that it copies, or its text.
-fn column_name(value: &Located, alias: Option<&str>, source: &Source<'_>) -> String {
-    let field = match &value.expr {
-        Expr::Identifier(name) => Some(name),
-        Expr::CompoundIdentifier(names) => names.last(),
-        Expr::CompoundFieldAccess { access_chain, .. } => match access_chain.last() {
-            Some(AccessExpr::Dot(Expr::Identifier(name))) => Some(name),
-            _ => None,
-        },
-        _ => None,
-    };
-    alias
-        .or(field.map(|name| name.value.as_str()))
-        .map_or_else(|| source.compact(value.tokens.clone()), str::to_owned)
-}
-
-/// The name and the text of each result column of a plan.
-pub(super) fn described(select: &ast::Select, source: &Source<'_>, plan: &Select) -> Vec<(String, String)> {
-    let texts = select.items.iter().filter_map(|item| match item {
-        ast::Item::Named { value, alias } => {
-            Some((column_name(value, alias.as_deref(), source), source.text(&value.tokens)))
-        }
-        ast::Item::All { .. } | ast::Item::Key(_) => None,
-    });
-    let texts: HashMap<String, &str> = texts.collect();
-    let names = plan.items.iter().filter_map(|item| match item {
-        Item::All => Some("*"),
-        Item::Member(name, _) => Some(name.as_str()),
-        Item::Key(_) => None,
-    });
-    names.map(|name| (name.to_owned(), texts.get(name).copied().unwrap_or(name).to_owned())).collect()
 }

@@ -3,6 +3,7 @@
 use super::options::Configurable;
 use super::scope::Binder;
 use super::select::Purpose;
+use crate::blocks::VIEW_NEEDS_GROUPS;
 use crate::record;
 use crate::syntax::ast::{self, Create, Located, Setting};
 use crate::value::Value;
@@ -20,13 +21,16 @@ impl Binder<'_> {
             ast::Statement::Select(select) => {
                 let (emits, end) = (select.emit.is_some(), select.tokens.end);
                 let (plan, options) =
-                    self.select(*select, if emits { Purpose::Stream } else { Purpose::Read })?;
+                    self.query(&select, if emits { Purpose::Stream } else { Purpose::Read })?;
+                if plan.change_column.is_some() && !emits {
+                    return Err(self.error(end, "CHANGE_COLUMN is for continuous queries: add EMIT CHANGES"));
+                }
                 if options.dead_letters.is_some() {
                     return Err(
                         self.error(end, "DEAD_LETTER_STREAM is for queries that fill a stream or a view")
                     );
                 }
-                Statement::Select { query: plan.query, emits, options }
+                Statement::Select { query: plan.root.select.query, emits, options }
             }
             ast::Statement::Explain(at, subject) => match (self.statement(*subject)?, self.is_standard()) {
                 (Command::Statement(Statement::InsertSelect { query, .. }), true) => {
@@ -79,7 +83,7 @@ impl Binder<'_> {
         let Create { kind, name, or_replace, options: settings, select, .. } = create;
         // The query's text starts at SELECT, so it cannot depend on anything before it.
         let is_for_query = |setting: &&Setting| {
-            ["GRACE", "KEEP", "TTL", "IDLE_TIMEOUT", "TIME_ZONE", "OFFSET"]
+            ["GRACE", "KEEP", "TTL", "IDLE_TIMEOUT", "TIME_ZONE", "OFFSET", "CHANGE_COLUMN"]
                 .iter()
                 .any(|name| name.eq_ignore_ascii_case(&setting.name))
                 || setting.value.tokens.clone().any(|token| self.source.token(token) == "?")
@@ -91,8 +95,11 @@ impl Binder<'_> {
         }
         let before = self.options(&settings, Configurable::default())?;
         let Some(mut select) = select else {
-            let misplaced =
-                [("START", before.from_earliest), ("DEAD_LETTER_STREAM", before.dead_letters.is_some())];
+            let misplaced = [
+                ("START", before.from_earliest),
+                ("DEAD_LETTER_STREAM", before.dead_letters.is_some()),
+                ("CHANGE_COLUMN", self.change_column.is_some()),
+            ];
             let at = settings.last().map_or(0, |last| last.value.tokens.end + 1);
             return match misplaced.iter().find(|(_, is_set)| *is_set) {
                 None => Ok(Statement::CreateStream { name, options: before }),
@@ -106,8 +113,9 @@ impl Binder<'_> {
         let (query, options) =
             self.stored_query(*select, if kind == Kind::View { Purpose::View } else { Purpose::Stream })?;
         match kind {
-            Kind::View if query.is_grouped => Ok(Statement::CreateView { name, query, options, or_replace }),
-            Kind::View => Err(self.error(at, "a view needs a GROUP BY; CREATE STREAM … AS keeps every row")),
+            // In the standard dialect, the planner decides this, because it knows which sources are views.
+            Kind::View if !query.is_grouped && !self.is_standard() => Err(self.error(at, VIEW_NEEDS_GROUPS)),
+            Kind::View => Ok(Statement::CreateView { name, query, options, or_replace }),
             _ => Ok(Statement::CreateStreamAs { name, query, options, or_replace }),
         }
     }
@@ -118,7 +126,7 @@ impl Binder<'_> {
             let message = "LIMIT is not supported in a query that writes to a stream: use it in a push query or a view read";
             return Err(self.error(limit.tokens.start, message));
         }
-        self.select(select, purpose).map(|(plan, options)| (plan.query, options))
+        self.query(&select, purpose).map(|(plan, options)| (plan.root.select.query, options))
     }
 
     /// The configuration of a connector as a JSON object.

@@ -47,6 +47,9 @@ impl Expression {
     /// Evaluates a condition. `None` stands for NULL.
     #[inline]
     fn truth(&self, row: &[Value<'_>]) -> Result<Option<bool>, String> {
+        if let Some(truth) = self.compare_stored(row) {
+            return truth;
+        }
         match self.evaluate(row)? {
             Value::Boolean(value) => Ok(Some(value)),
             Value::Null => Ok(None),
@@ -77,19 +80,26 @@ impl Expression {
         })
     }
 
-    /// Whether the expression is TRUE for a row. The commonest condition, a comparison of columns and constants, builds no value.
+    /// Whether the expression is TRUE for a row.
     #[inline]
     pub(crate) fn holds(&self, row: &[Value<'_>]) -> Result<bool, String> {
-        if let Expression::Call { operation: Operation::Compare(comparison), arguments, .. } = self
-            && let [left, right] = &arguments[..]
-            && let (Some(left), Some(right)) = (left.stored(row), right.stored(row))
-        {
-            return match (left, right) {
-                (Value::Null, _) | (_, Value::Null) => Ok(false),
-                _ => comparison.holds(left, right),
-            };
+        match self.compare_stored(row) {
+            Some(truth) => Ok(truth? == Some(true)),
+            None => Ok(matches!(self.evaluate(row)?, Value::Boolean(true))),
         }
-        Ok(matches!(self.evaluate(row)?, Value::Boolean(true)))
+    }
+
+    /// Evaluates the commonest condition, a comparison of columns and constants, without building a value.
+    #[inline(always)]
+    fn compare_stored(&self, row: &[Value<'_>]) -> Option<Result<Option<bool>, String>> {
+        let Expression::Call { operation: Operation::Compare(comparison), arguments, .. } = self else {
+            return None;
+        };
+        let [left, right] = &arguments[..] else { return None };
+        Some(match (left.stored(row)?, right.stored(row)?) {
+            (Value::Null, _) | (_, Value::Null) => Ok(None),
+            (left, right) => comparison.holds(left, right).map(Some),
+        })
     }
 
     /// The value of a column or a constant, which needs no evaluation.

@@ -80,6 +80,43 @@ impl Expression {
             if matches!(operation, Operation::Now) || arguments.iter().any(Expression::uses_now))
     }
 
+    /// Returns the columns that the expression references, with repeats.
+    pub(crate) fn columns(&self) -> Vec<usize> {
+        match self {
+            Expression::Constant(_) => Vec::new(),
+            Expression::Column(column) => vec![*column],
+            Expression::Call { arguments, .. } => arguments.iter().flat_map(Expression::columns).collect(),
+        }
+    }
+
+    /// Replaces each column with an expression.
+    pub(crate) fn substitute(&mut self, with: &mut impl FnMut(usize) -> Expression) {
+        match self {
+            Expression::Constant(_) => {}
+            Expression::Column(column) => *self = with(*column),
+            Expression::Call { arguments, .. } => {
+                arguments.iter_mut().for_each(|argument| argument.substitute(with))
+            }
+        }
+    }
+
+    /// Splits a condition at `AND`.
+    pub(crate) fn conjuncts(self) -> Vec<Expression> {
+        match self {
+            Expression::Call { operation: Operation::And, arguments, .. } => {
+                arguments.into_iter().flat_map(Expression::conjuncts).collect()
+            }
+            Expression::Constant(Value::Boolean(true)) => Vec::new(),
+            other => vec![other],
+        }
+    }
+
+    /// Combines conditions with `AND`.
+    pub(crate) fn all(conditions: Vec<Expression>) -> Option<Expression> {
+        let depth = 1 + conditions.iter().map(Expression::depth).max()?;
+        Some(Expression::Call { operation: Operation::And, arguments: conditions, depth })
+    }
+
     /// Marks the columns that the expression references.
     pub(crate) fn mark(&self, columns: &mut [bool]) {
         match self {

@@ -201,3 +201,18 @@ fn contains(whole: &str, part: &str, budget: &mut usize) -> Result<bool, String>
         _ => Ok(whole == part),
     }
 }
+
+/// A column of a join without its table. The arguments are its name, and the field of that name in each stream.
+pub(crate) static UNQUALIFIED: Function = Function::new("JOIN", &[ANY], ANY, |of| {
+    let mut values = of[1..].iter().filter(|value| !value.is_null());
+    let first = values.next().unwrap_or(&Value::Null);
+    match values.all(|other| first.is(other) == Ok(true)) {
+        true => Ok(first.clone()),
+        false => Err(format!(
+            "{0} is ambiguous, because several streams have it: write stream.{0}",
+            of[0].to_text()
+        )),
+    }
+})
+.variadic()
+.accepting_null();

@@ -1,5 +1,9 @@
 //! The operator for queries without grouping: a filter and a projection.
 
+mod node;
+
+pub(crate) use node::node;
+
 use crate::evaluator::Evaluated;
 use crate::plan::Select;
 use crate::record::{self, Columns, Records};

@@ -1,7 +1,8 @@
 //! Syntax trees of statements. Positions are token indexes into the [`Source`](super::Source).
 
+use crate::node_plans::JoinKind;
 use hstream_query::engine::{Command, Kind};
-use sqlparser::ast::{Expr, OrderByExpr};
+use sqlparser::ast::{Expr, OrderByExpr, WindowSpec};
 use std::ops::Range;
 
 /// An expression and its tokens.
@@ -66,6 +67,10 @@ pub(crate) struct Setting {
 #[derive(Debug, Default)]
 pub(crate) struct Select {
     pub(crate) tokens: Range<usize>,
+    /// The queries of a leading `WITH`, as tables whose alias is their name.
+    pub(crate) with: Vec<Table>,
+    /// The subqueries within its expressions, by the position of their opening parenthesis.
+    pub(crate) subqueries: Vec<(usize, Select)>,
     /// The position of `DISTINCT`.
     pub(crate) distinct: Option<usize>,
     /// The values of `DISTINCT ON (…)`, each with its position.
@@ -76,6 +81,9 @@ pub(crate) struct Select {
     pub(crate) group_by: Vec<Located>,
     /// The position of `HAVING`, and its condition.
     pub(crate) having: Option<(usize, Located)>,
+    /// The definitions of `WINDOW name AS (…)`.
+    pub(crate) named_windows: Vec<(String, WindowSpec)>,
+    pub(crate) qualify: Option<Located>,
     /// ksqlDB's `PARTITION BY`, which sets the key of the results.
     pub(crate) partition_by: Option<Located>,
     pub(crate) order_by: Vec<(usize, OrderByExpr)>,
@@ -108,9 +116,56 @@ pub(crate) enum Emit {
 
 #[derive(Debug)]
 pub(crate) struct From {
-    pub(crate) stream: String,
-    pub(crate) alias: Option<String>,
+    /// Every table but the first has a join.
+    pub(crate) tables: Vec<Table>,
     pub(crate) window: Option<Window>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) at: usize,
+    pub(crate) rows: Rows,
+    pub(crate) alias: Option<String>,
+    /// The names in `alias(a, b)`.
+    pub(crate) columns: Vec<String>,
+    pub(crate) join: Option<Join>,
+}
+
+impl Table {
+    pub(crate) fn new(at: usize, rows: Rows) -> Table {
+        Table { at, rows, alias: None, columns: Vec::new(), join: None }
+    }
+}
+
+/// Where the rows of a table come from.
+#[derive(Debug)]
+pub(crate) enum Rows {
+    /// A stream, a view, or a query of `WITH`.
+    Named(String),
+    /// A subquery, or the members of a `UNION ALL`.
+    Selects(Vec<Select>),
+    /// Each row of `VALUES`, with its position.
+    Values(Vec<(usize, Vec<Located>)>),
+    Unnest {
+        array: Box<Located>,
+        has_ordinal: bool,
+        /// Whether it is written in the select list, so that `*` leaves it out.
+        is_item: bool,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) struct Join {
+    pub(crate) kind: JoinKind,
+    pub(crate) on: Option<Located>,
+    pub(crate) using: Vec<String>,
+    pub(crate) within: Option<Located>,
+}
+
+impl Join {
+    pub(crate) fn new(kind: JoinKind) -> Join {
+        Join { kind, on: None, using: Vec::new(), within: None }
+    }
 }
 
 /// A window function in `FROM`, or ksqlDB's `WINDOW` clause.

@@ -11,11 +11,31 @@ use hstream_query::engine::SqlError;
 use sqlparser::ast::Expr;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::collections::BTreeSet;
 
 /// Longest name, in characters.
 const MAX_NAME_CHARS: usize = 255;
 /// Words that start a clause, and are therefore no alias without `AS`.
-const CLAUSE_WORDS: [&str; 7] = ["ORDER", "LIMIT", "OFFSET", "FETCH", "WITH", "PARTITION", "ON"];
+const CLAUSE_WORDS: [&str; 18] = [
+    "ORDER",
+    "LIMIT",
+    "OFFSET",
+    "FETCH",
+    "WITH",
+    "PARTITION",
+    "ON",
+    "USING",
+    "WITHIN",
+    "JOIN",
+    "INNER",
+    "LEFT",
+    "RIGHT",
+    "FULL",
+    "CROSS",
+    "UNION",
+    "QUALIFY",
+    "WINDOW",
+];
 
 /// A position in the tokens of a statement.
 pub(crate) struct Cursor<'a> {
@@ -24,13 +44,15 @@ pub(crate) struct Cursor<'a> {
     pub(super) source: &'a Source<'a>,
     /// The tokens that were tried at the current position, for error messages.
     expected: Vec<&'static str>,
+    /// The number of queries around the current position.
+    pub(super) depth: usize,
 }
 
 impl<'a> Cursor<'a> {
     pub(super) fn new(hooks: &'a Hooks, tokens: Vec<TokenWithSpan>, source: &'a Source<'a>) -> Cursor<'a> {
         let parser =
             Parser::new(hooks).with_recursion_limit(MAX_LEVELS + 1).with_tokens_with_locations(tokens);
-        Cursor { parser, hooks, source, expected: Vec::new() }
+        Cursor { parser, hooks, source, expected: Vec::new(), depth: 0 }
     }
 
     pub(super) fn is_standard(&self) -> bool {
@@ -49,6 +71,17 @@ impl<'a> Cursor<'a> {
     pub(super) fn skip(&mut self, tokens: usize) {
         (0..tokens).for_each(|_| self.parser.advance_token());
         self.expected.clear();
+    }
+
+    /// Moves to the token with this index.
+    pub(super) fn seek(&mut self, token: usize) {
+        (token..self.at()).for_each(|_| self.parser.prev_token());
+        self.skip(token - self.at());
+    }
+
+    /// Takes the positions of the subqueries that expressions have skipped, from `start` on.
+    pub(super) fn skipped_subqueries(&self, start: usize) -> BTreeSet<usize> {
+        self.hooks.subqueries.borrow_mut().split_off(&start)
     }
 
     pub(super) fn expecting(&mut self, what: &'static str) {

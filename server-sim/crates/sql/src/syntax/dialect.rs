@@ -1,6 +1,7 @@
 //! Our dialect for `sqlparser`: operator precedence, and the operands that differ from standard SQL.
 
 use super::keywords::{bare, begins_operand, interval_unit, is_any_word, is_reserved, is_word, units};
+use super::subquery;
 use crate::suggest::listed;
 use sqlparser::ast::{
     AccessExpr, Array, BinaryOperator, CastKind, DateTimeField, Expr, Ident, Interval, Map, MapEntry,
@@ -9,7 +10,8 @@ use sqlparser::ast::{
 use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 type Parsed<T = Expr> = Result<T, ParserError>;
 
@@ -46,6 +48,8 @@ pub(super) struct Hooks {
     /// Whether `OVERLAY` is written with keywords instead of commas.
     has_placing: bool,
     attempts_left: Cell<usize>,
+    /// The positions of the subqueries that expressions have skipped. The statement layer parses them.
+    pub(super) subqueries: RefCell<BTreeSet<usize>>,
 }
 
 impl Dialect for Hooks {
@@ -63,6 +67,21 @@ impl Dialect for Hooks {
         };
         self.attempts_left.set(left);
         Some(self.prefixed(parser))
+    }
+
+    fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Parsed> {
+        let words = 1 + usize::from(is_word(peek(parser, 0), "NOT"));
+        if !self.is_standard || !is_word(peek(parser, words - 1), "IN") || !is_subquery(parser, words) {
+            return None;
+        }
+        (0..words).for_each(|_| parser.advance_token());
+        let name = if words == 1 { subquery::IN } else { subquery::NOT_IN };
+        let test = |right| Expr::BinaryOp {
+            left: Box::new(left.clone()),
+            op: BinaryOperator::Custom(name.to_owned()),
+            right: Box::new(right),
+        };
+        Some(self.skip_subquery(parser, subquery::VALUE).map(test))
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Parsed<u8>> {
@@ -151,7 +170,7 @@ impl Hooks {
         let has = |word: &&str| tokens.iter().any(|token| is_word(&token.token, word));
         let attempts_left = Cell::new(tokens.len() * MAX_ATTEMPTS_PER_TOKEN);
         let (has_case, has_placing) = (["WHEN", "THEN", "END"].iter().all(has), has(&"PLACING"));
-        Hooks { is_standard, has_case, has_placing, attempts_left }
+        Hooks { is_standard, has_case, has_placing, attempts_left, subqueries: RefCell::default() }
     }
 
     /// Parses an operand with its prefix and postfix operators.
@@ -212,6 +231,13 @@ impl Hooks {
 
     fn operand(&self, parser: &mut Parser<'_>) -> Parsed {
         match peek(parser, 0) {
+            Token::LParen if self.is_standard && is_subquery(parser, 0) => {
+                self.skip_subquery(parser, subquery::VALUE)
+            }
+            token if self.is_standard && is_word(token, "EXISTS") && is_subquery(parser, 1) => {
+                parser.advance_token();
+                self.skip_subquery(parser, subquery::EXISTS)
+            }
             Token::LParen => {
                 parser.advance_token();
                 let values = list(parser, Token::RParen)?;
@@ -232,6 +258,22 @@ impl Hooks {
             token @ Token::Word(_) if !is_reserved(token) => self.word(parser),
             _ => parser.expected_ref("an expression", parser.peek_token_ref()),
         }
+    }
+
+    /// Skips a subquery in parentheses, and returns a [placeholder](subquery) for it.
+    fn skip_subquery(&self, parser: &mut Parser<'_>, kind: &str) -> Parsed {
+        self.subqueries.borrow_mut().insert(parser.index());
+        let (span, mut open) = (parser.next_token().span, 1);
+        while open > 0 {
+            match peek(parser, 0) {
+                Token::LParen => open += 1,
+                Token::RParen => open -= 1,
+                Token::EOF => return parser.expected_ref(")", parser.peek_token_ref()),
+                _ => {}
+            }
+            parser.advance_token();
+        }
+        Ok(Expr::Value(Value::Placeholder(kind.to_owned()).with_span(span)))
     }
 
     /// Parses an operand that begins with a word.
@@ -419,4 +461,15 @@ fn subscript(parser: &mut Parser<'_>) -> Parsed<Subscript> {
         }
     };
     parser.expect_token(&Token::RBracket).map(|_| subscript)
+}
+
+/// Whether a query in parentheses begins this many tokens ahead.
+fn is_subquery(parser: &Parser<'_>, ahead: usize) -> bool {
+    let word = peek(parser, ahead + 1);
+    let (name, next) = (peek(parser, ahead + 2), peek(parser, ahead + 3));
+    let is_named = matches!(name, Token::Word(_))
+        && !is_reserved(name)
+        && (is_word(next, "AS") || *next == Token::LParen);
+    let is_with = is_word(word, "WITH") && is_named;
+    *peek(parser, ahead) == Token::LParen && (is_word(word, "SELECT") || is_with)
 }

@@ -1,47 +1,131 @@
-//! Parses `FROM`: a stream, and a window over it in our spelling or in that of Flink or ksqlDB.
+//! Parses `FROM`: tables, joins, and a window in our spelling or in that of Flink or ksqlDB.
 
-use super::ast::{From, Setting, Window};
+use super::ast::{From, Join, Located, Rows, Setting, Table, Window};
 use super::cursor::Cursor;
 use super::keywords::{bare, is_any_word, is_word};
-use super::unsupported::{CLAUSES, JOINS, SUBQUERIES};
+use super::unsupported::CLAUSES;
+use crate::node_plans::JoinKind;
 use crate::suggest::nearest;
 use hstream_query::engine::SqlError;
 use sqlparser::tokenizer::Token;
 
 /// SLIDE is the upstream manual's name for SESSION.
 const WINDOWS: [&str; 4] = ["TUMBLE", "HOP", "SESSION", "SLIDE"];
+/// Maximum number of tables in one `FROM`.
+const MAX_TABLES: usize = 16;
 
 impl Cursor<'_> {
-    /// Parses the source of a query. The settings of a `WINDOW` clause are added to `options`.
+    /// Parses the tables of a query. The settings of a `WINDOW` clause are added to `options`.
     pub(super) fn from(&mut self, options: &mut Vec<Setting>) -> Result<From, SqlError> {
-        if *self.peek(0) == Token::LParen {
-            return Err(self.refused(SUBQUERIES));
-        }
-        let is_wrapped = *self.peek(1) == Token::LParen && self.take_words(&["TABLE"]) && self.take("(");
-        let (stream, mut window) = match is_wrapped || *self.peek(1) == Token::LParen {
-            true => self.window_function().map(|(stream, window)| (stream, Some(window)))?,
-            false => (self.resource("a stream")?, None),
-        };
-        if is_wrapped {
-            self.expect(")")?;
-        }
-        let alias = self.alias()?;
-        if *self.peek(0) == Token::Comma {
-            self.skip(1);
-            self.refuse(&CLAUSES)?;
-            return Err(self.refused(JOINS));
+        let (first, mut window) = self.table()?;
+        let mut tables = vec![first];
+        while let Some((kind, has_condition)) = self.join_kind()? {
+            if tables.len() == MAX_TABLES {
+                return Err(self.refused(&format!("FROM has at most {MAX_TABLES} tables")));
+            }
+            let (table, None) = self.table()? else {
+                let message =
+                    "only the first table can have a window: move each windowed GROUP BY into a subquery";
+                return Err(self.refused(message));
+            };
+            let is_unnest = matches!(table.rows, Rows::Unnest { .. });
+            tables.push(Table { join: Some(self.join(kind, has_condition, is_unnest)?), ..table });
         }
         let at = self.at();
         let is_window = window.is_none() && *self.peek(2) == Token::LParen;
         if is_window && self.take_words(&["WINDOW"]) {
             window = Some(self.window_clause(at, options)?);
         }
-        // The reason for `CROSS JOIN UNNEST` is UNNEST.
-        if is_word(self.peek(1), "JOIN") && is_any_word(self.peek(2), &["UNNEST", "LATERAL"]) {
-            self.skip(2);
-        }
         self.refuse(&CLAUSES)?;
-        Ok(From { stream, alias, window })
+        Ok(From { tables, window })
+    }
+
+    fn table(&mut self) -> Result<(Table, Option<Window>), SqlError> {
+        let at = self.at();
+        if is_word(self.peek(1), "UNNEST") {
+            self.take_words(&["LATERAL"]);
+        }
+        let is_call = *self.peek(1) == Token::LParen;
+        let (rows, window) = if self.is_standard() && *self.peek(0) == Token::LParen {
+            (self.rows_in_parentheses()?, None)
+        } else if is_call && self.take_words(&["UNNEST"]) {
+            self.expect("(")?;
+            let array = Box::new(self.expression()?);
+            self.expect(")")?;
+            (
+                Rows::Unnest { array, has_ordinal: self.take_words(&["WITH", "ORDINALITY"]), is_item: false },
+                None,
+            )
+        } else if is_call {
+            let is_wrapped = self.take_words(&["TABLE"]) && self.take("(");
+            let (stream, window) = self.window_function()?;
+            if is_wrapped {
+                self.expect(")")?;
+            }
+            (Rows::Named(stream), Some(window))
+        } else {
+            (Rows::Named(self.resource("a stream")?), None)
+        };
+        let has_columns = !matches!(rows, Rows::Named(_))
+            && bare(self.peek(0)).is_some()
+            && *self.peek(1) == Token::LParen
+            && !is_any_word(
+                self.peek(0),
+                &["JOIN", "ON", "USING", "WITHIN", "WHERE", "WITH", "UNION", "HAVING", "QUALIFY"],
+            );
+        let alias = if has_columns { Some(self.name("a name")?) } else { self.alias()? };
+        let columns = if alias.is_some() && self.is_standard() { self.column_names()? } else { Vec::new() };
+        Ok((Table { alias, columns, ..Table::new(at, rows) }, window))
+    }
+
+    /// Parses the words that start a join. Also returns whether it needs a condition.
+    fn join_kind(&mut self) -> Result<Option<(JoinKind, bool)>, SqlError> {
+        if self.take_standard(",") || self.take_words(&["CROSS", "JOIN"]) {
+            return Ok(Some((JoinKind::Inner, false)));
+        }
+        if self.take_standard("JOIN") {
+            return Ok(Some((JoinKind::Inner, true)));
+        }
+        let kinds = [
+            ("INNER", JoinKind::Inner),
+            ("LEFT", JoinKind::Left),
+            ("RIGHT", JoinKind::Right),
+            ("FULL", JoinKind::Full),
+        ];
+        let Some((_, kind)) = kinds.into_iter().find(|(word, _)| self.take_words(&[word])) else {
+            return Ok(None);
+        };
+        if kind != JoinKind::Inner {
+            self.take("OUTER");
+        }
+        self.expect("JOIN").map(|()| Some((kind, true)))
+    }
+
+    /// Parses what follows the table of a join. ksqlDB writes `WITHIN` before `ON`.
+    fn join(&mut self, kind: JoinKind, has_condition: bool, is_unnest: bool) -> Result<Join, SqlError> {
+        let mut join = Join { within: self.within()?, ..Join::new(kind) };
+        self.refuse(&CLAUSES)?;
+        if has_condition && self.take("ON") {
+            join.on = Some(self.expression()?);
+        } else if has_condition && self.take("USING") {
+            join.using = self.parenthesised(|cursor| cursor.name("a column"))?;
+        } else if has_condition && !is_unnest {
+            return Err(self.unexpected());
+        }
+        if join.within.is_none() {
+            join.within = self.within()?;
+        }
+        Ok(join)
+    }
+
+    fn within(&mut self) -> Result<Option<Located>, SqlError> {
+        if !self.take("WITHIN") {
+            return Ok(None);
+        }
+        match self.peek(0) {
+            Token::Number(..) => self.duration().map(Some),
+            _ => self.expression().map(Some),
+        }
     }
 
     /// `TUMBLE([TABLE] stream, …)` and the like.
@@ -52,7 +136,7 @@ impl Cursor<'_> {
             let near = nearest(word, WINDOWS);
             return Err(self.refused(&match near.is_empty() {
                 true => {
-                    format!("{word}(…) is not supported: FROM takes a stream, a view, TUMBLE, HOP or SESSION")
+                    format!("{word}(…) is not supported: FROM takes a stream, a view, a subquery, UNNEST or a window")
                 }
                 false => format!("there is no window {word}{near}"),
             }));

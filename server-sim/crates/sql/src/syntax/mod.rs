@@ -9,9 +9,11 @@ mod dialect;
 mod from;
 mod keywords;
 mod lexer;
+mod query;
 mod select;
 mod source;
 mod statement;
+pub(crate) mod subquery;
 mod unsupported;
 
 pub(crate) use keywords::interval_unit;
@@ -37,8 +39,8 @@ pub(crate) fn with_cursor<T>(
     let is_standard = dialect >= Dialect::STANDARD;
     let (mut tokens, source) = lexer::tokens(text, is_standard)?;
     keywords::mark_names(&mut tokens, is_standard);
-    let stack =
-        tokens.len().min(MAX_LEVELS + 1) * STACK_BYTES_PER_LEVEL + tokens.len() * STACK_BYTES_PER_TOKEN;
+    let stack = tokens.len().min(MAX_LEVELS + query::MAX_DEPTH) * STACK_BYTES_PER_LEVEL
+        + tokens.len() * STACK_BYTES_PER_TOKEN;
     let hooks = Hooks::new(&tokens, is_standard);
     stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source), &source))
 }

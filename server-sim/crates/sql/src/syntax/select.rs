@@ -1,24 +1,41 @@
 //! Parses the clauses of a `SELECT`.
 
-use super::ast::{Emit, Item, Located, Select, Setting};
+use super::ast::{Emit, From, Item, Join, Located, Rows, Select, Setting, Table};
 use super::cursor::Cursor;
 use super::keywords::{begins_operand, is_any_word, is_prefix, is_word};
 use super::unsupported::{CLAUSES, STATEMENTS};
+use crate::node_plans::JoinKind;
 use hstream_query::engine::SqlError;
-use sqlparser::ast::{Expr, OrderByExpr};
+use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, OrderByExpr, WindowSpec};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// Maximum number of select items.
 const MAX_ITEMS: usize = 1000;
+/// The column for the elements of an `UNNEST` in the select list.
+const ELEMENT: &str = "UNNEST(…)";
+
+/// If a value is `UNNEST(array)` or `EXPLODE(array)`, replaces it with the column [`ELEMENT`] and returns the array.
+fn take_unnest_argument(value: &mut Located) -> Option<Located> {
+    let Expr::Function(function) = &mut value.expr else { return None };
+    let name = function.name.to_string();
+    let is_unnest = ["UNNEST", "EXPLODE"].iter().any(|known| known.eq_ignore_ascii_case(&name));
+    let FunctionArguments::List(list) = &mut function.args else { return None };
+    let ([FunctionArg::Unnamed(FunctionArgExpr::Expr(array))], true) = (&mut list.args[..], is_unnest) else {
+        return None;
+    };
+    let array = std::mem::replace(array, Expr::Tuple(Vec::new()));
+    value.expr = Expr::Identifier(Ident::with_quote('"', ELEMENT));
+    Some(Located { expr: array, tokens: value.tokens.start + 2..value.tokens.end - 1 })
+}
 
 impl Cursor<'_> {
-    /// Parses `SELECT … [EMIT …] [WITH (…)]`.
-    pub(crate) fn select(&mut self) -> Result<Box<Select>, SqlError> {
+    /// Parses the clauses from `SELECT` to `QUALIFY`.
+    pub(super) fn clauses(&mut self) -> Result<Select, SqlError> {
         let start = self.at();
         self.refuse(&STATEMENTS)?;
         self.expect("SELECT")?;
-        let mut select = Box::new(Select { distinct: self.quantifier()?, ..Select::default() });
+        let mut select = Select { distinct: self.quantifier()?, ..Select::default() };
         if select.distinct.is_some() && *self.peek(1) == Token::LParen && self.take_words(&["ON"]) {
             (select.distinct, select.distinct_on) = (None, self.parenthesised(Self::sort_key)?);
         }
@@ -42,6 +59,48 @@ impl Cursor<'_> {
         if self.take("HAVING") {
             select.having = Some((at, self.expression()?));
         }
+        if is_word(self.peek(2), "AS") && self.take_words(&["WINDOW"]) {
+            select.named_windows = self.list(Self::named_window)?;
+        }
+        if self.take_words(&["QUALIFY"]) {
+            select.qualify = Some(self.expression()?);
+        }
+        if self.is_standard() {
+            self.move_unnest(&mut select)?;
+        }
+        Ok(select)
+    }
+
+    /// `name AS (PARTITION BY … ORDER BY …)`
+    fn named_window(&mut self) -> Result<(String, WindowSpec), SqlError> {
+        let name = self.name("a name")?;
+        self.expect("AS")?;
+        self.expect("(")?;
+        Ok((name, self.standard(Parser::parse_window_spec)?))
+    }
+
+    /// Turns the select item `UNNEST(array)` into a table in `FROM`.
+    fn move_unnest(&self, select: &mut Select) -> Result<(), SqlError> {
+        let mut calls = select.items.iter_mut().filter_map(|item| match item {
+            Item::Named { value, alias } => Some((take_unnest_argument(value)?, alias)),
+            _ => None,
+        });
+        let Some((array, alias)) = calls.next() else { return Ok(()) };
+        if let Some((second, _)) = calls.next() {
+            let message = "a select list can have only one UNNEST: write CROSS JOIN UNNEST(…) for each array";
+            return Err(self.refused_at(second.tokens.start, message));
+        }
+        alias.get_or_insert_with(|| "unnest".to_owned());
+        let at = array.tokens.start;
+        let rows = Rows::Unnest { array: Box::new(array), has_ordinal: false, is_item: true };
+        let tables = &mut select.from.get_or_insert(From { tables: Vec::new(), window: None }).tables;
+        let join = (!tables.is_empty()).then(|| Join::new(JoinKind::Inner));
+        tables.push(Table { alias: Some(ELEMENT.to_owned()), join, ..Table::new(at, rows) });
+        Ok(())
+    }
+
+    /// Parses the clauses that apply to the result of a query.
+    pub(super) fn result_clauses(&mut self, select: &mut Select) -> Result<(), SqlError> {
         if self.take_words(&["PARTITION", "BY"]) {
             select.partition_by = Some(self.expression()?);
         }
@@ -50,14 +109,12 @@ impl Cursor<'_> {
             select.order_by = self.list(Self::sort_key)?;
         }
         // ksqlDB writes LIMIT after EMIT CHANGES.
-        self.limit(&mut select)?;
+        self.limit(select)?;
         select.emit = self.emit()?;
-        self.limit(&mut select)?;
+        self.limit(select)?;
         select.options.extend(self.options()?);
-        self.limit(&mut select)?;
-        self.refuse(&CLAUSES)?;
-        select.tokens = start..self.at();
-        Ok(select)
+        self.limit(select)?;
+        self.refuse(&CLAUSES)
     }
 
     fn sort_key(&mut self) -> Result<(usize, OrderByExpr), SqlError> {
@@ -66,8 +123,11 @@ impl Cursor<'_> {
 
     /// Whether the next token can follow a select list without `FROM`.
     fn follows_select_list(&self) -> bool {
-        matches!(self.peek(0), Token::SemiColon | Token::EOF)
-            || is_any_word(self.peek(0), &["WHERE", "GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET", "EMIT"])
+        matches!(self.peek(0), Token::SemiColon | Token::EOF | Token::RParen)
+            || is_any_word(
+                self.peek(0),
+                &["WHERE", "GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET", "EMIT", "UNION"],
+            )
     }
 
     /// Parses `DISTINCT` or `ALL`, unless the word is a column. Returns the position of `DISTINCT`.

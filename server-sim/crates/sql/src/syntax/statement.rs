@@ -43,7 +43,7 @@ impl Cursor<'_> {
 
     fn command(&mut self) -> Result<Statement, SqlError> {
         self.refuse(&STATEMENTS)?;
-        if is_word(self.peek(0), "SELECT") {
+        if self.is_query() {
             return self.select().map(Statement::Select);
         }
         self.expecting("SELECT");
@@ -169,7 +169,7 @@ impl Cursor<'_> {
     fn insert(&mut self) -> Result<Statement, SqlError> {
         self.expect("INTO")?;
         let stream = self.resource("a stream")?;
-        if is_word(self.peek(0), "SELECT") || is_word(self.peek(0), "WITH") {
+        if self.is_query() {
             return Ok(Statement::InsertSelect { stream, select: self.select()? });
         }
         if self.take("VALUES") {

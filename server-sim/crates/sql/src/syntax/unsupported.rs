@@ -1,19 +1,15 @@
 //! Names the standard statements and clauses that this dialect lacks.
 
-pub(crate) const SUBQUERIES: &str =
-    "subqueries are not supported: use CREATE STREAM … AS for the inner query";
-pub(super) const JOINS: &str = "joins are not supported: a query can read only one stream";
-const SET_OPERATIONS: &str = "INTERSECT and EXCEPT are not supported";
-const ARRAY_ROWS: &str = "UNNEST and LATERAL are not supported: select array elements by index";
+pub(crate) const SUBQUERIES: &str = "a subquery is not supported here: move it to FROM, and join it";
+const SET_OPERATIONS: &str = "INTERSECT and EXCEPT are not supported: use WHERE EXISTS or WHERE NOT EXISTS";
 const NULL_TESTS: &str = "ISNULL and NOTNULL are not supported: use IS NULL or IS NOT NULL";
 const IMMUTABLE: &str = "UPDATE, DELETE and MERGE are not supported: a stream is append-only";
 const TRANSACTIONS: &str = "transactions are not supported: each statement takes effect by itself";
 const RIGHTS: &str = "GRANT and REVOKE are not supported: rights belong to tokens";
 
 /// The first word of a statement, and the reason for refusing it.
-pub(super) const STATEMENTS: [(&str, &str); 15] = [
-    ("WITH", "WITH queries are not supported: use CREATE STREAM … AS for each part"),
-    ("VALUES", "VALUES is supported only in INSERT"),
+pub(super) const STATEMENTS: [(&str, &str); 14] = [
+    ("VALUES", "VALUES is supported only in INSERT and in FROM (VALUES …)"),
     ("UPDATE", IMMUTABLE),
     ("DELETE", IMMUTABLE),
     ("MERGE", IMMUTABLE),
@@ -40,31 +36,24 @@ pub(super) const OBJECTS: [(&str, &str); 6] = [
 ];
 
 /// A word in a `SELECT`, and the reason for refusing it.
-pub(super) const CLAUSES: [(&str, &str); 24] = [
-    ("JOIN", JOINS),
-    ("INNER", JOINS),
-    ("LEFT", JOINS),
-    ("RIGHT", JOINS),
-    ("FULL", JOINS),
-    ("CROSS", JOINS),
-    ("NATURAL", JOINS),
-    ("ASOF", JOINS),
-    ("UNION", "UNION is not supported: write both queries into one stream with INSERT INTO … SELECT"),
+pub(super) const CLAUSES: [(&str, &str); 14] = [
+    ("NATURAL", "NATURAL JOIN is not supported, because streams have no schema: use USING (…)"),
+    ("ASOF", "ASOF JOIN is not supported: join a view, which has the latest value of each key"),
     ("INTERSECT", SET_OPERATIONS),
     ("EXCEPT", SET_OPERATIONS),
     ("EXCLUDE", "* EXCLUDE is not supported: list the columns"),
-    ("UNNEST", ARRAY_ROWS),
-    ("LATERAL", ARRAY_ROWS),
+    ("LATERAL", "LATERAL is supported only before UNNEST"),
     ("ISNULL", NULL_TESTS),
     ("NOTNULL", NULL_TESTS),
-    ("QUALIFY", "QUALIFY is not supported"),
-    ("WINDOW", "named windows are not supported; WINDOW TUMBLING (…) belongs directly after FROM"),
     ("TABLESAMPLE", "TABLESAMPLE is not supported: use WHERE RANDOM() < …"),
     ("MATCH_RECOGNIZE", "MATCH_RECOGNIZE is not supported"),
     ("PIVOT", "PIVOT is not supported: use aggregates with FILTER (WHERE …)"),
     ("UNPIVOT", "UNPIVOT is not supported"),
     ("INTO", "SELECT INTO is not supported: use CREATE STREAM … AS SELECT"),
-    ("FOR", "FOR UPDATE and FOR SYSTEM_TIME are not supported"),
+    (
+        "FOR",
+        "FOR UPDATE and FOR SYSTEM_TIME are not supported; a plain JOIN with a view reads its current rows",
+    ),
 ];
 
 pub(super) fn reason(word: &str, table: &[(&str, &'static str)]) -> Option<&'static str> {

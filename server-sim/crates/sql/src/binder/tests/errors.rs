@@ -37,10 +37,7 @@ fn errors_say_where_what_and_what_was_meant() {
         ),
         ("SELECT @kye FROM rides;", "at <line 1, column 8>: there is no column @kye; did you mean @key?"),
         ("SELECT a FROM TUMBLE(s, INTERVAL 1 DAY);", "at <line 1, column 15>: TUMBLE needs a GROUP BY"),
-        (
-            "SELECT a FROM (SELECT b FROM s);",
-            "at <line 1, column 15>: subqueries are not supported: use CREATE STREAM … AS for the inner query",
-        ),
+        ("SELECT a FROM (SELECT b FROM s);", "at <line 1, column 8>: subquery has no column a: it has b"),
         ("SELECT a, b AS a FROM s;", "at <line 1, column 11>: two columns are called a: rename one with AS"),
         (
             "SELECT a FROM s WHERE SUM(a) > 1;",
@@ -72,12 +69,8 @@ fn errors_say_where_what_and_what_was_meant() {
             "at <line 1, column 13>: 2023-13-01 (STRING) is not a DATE in ISO 8601",
         ),
         (
-            "CREATE VIEW v AS SELECT a FROM s;",
-            "at <line 1, column 18>: a view needs a GROUP BY; CREATE STREAM … AS keeps every row",
-        ),
-        (
             "CREATE STREAM s WITH (REPLICAS = 1);",
-            "at <line 1, column 23>: there is no option REPLICAS: expected REPLICATE, DURATION, SHARDS, START, DEAD_LETTER_STREAM, GRACE, KEEP, TTL, IDLE_TIMEOUT, TIME_ZONE or OFFSET; did you mean REPLICATE?",
+            "at <line 1, column 23>: there is no option REPLICAS: expected REPLICATE, DURATION, SHARDS, START, DEAD_LETTER_STREAM, GRACE, KEEP, TTL, IDLE_TIMEOUT, TIME_ZONE, OFFSET or CHANGE_COLUMN; did you mean REPLICATE?",
         ),
         ("CREATE STREAM s WITH (REPLICATE = 0);", "at <line 1, column 35>: REPLICATE must be 1 or more"),
         (
@@ -177,19 +170,12 @@ fn the_text_is_read_to_its_end_before_its_meaning_is_checked() {
 #[test]
 fn unsupported_constructs_are_refused_by_name() {
     for (text, name) in [
-        ("SELECT a.x FROM a JOIN b ON a.id = b.id WITHIN (INTERVAL 10 MINUTE)", "joins"),
-        ("SELECT x FROM a t LEFT JOIN b USING (id)", "joins"),
-        ("SELECT x FROM a, b", "joins"),
-        ("SELECT x FROM a CROSS JOIN UNNEST(tags) t", "UNNEST"),
-        ("SELECT UNNEST(tags) FROM a", "UNNEST"),
-        ("SELECT x FROM a WHERE x IN (SELECT y FROM b)", "subqueries"),
-        ("SELECT x FROM a WHERE EXISTS (SELECT 1)", "subqueries"),
-        ("SELECT (SELECT 1)", "subqueries"),
-        ("WITH t AS (SELECT 1) SELECT * FROM t", "WITH"),
-        ("SELECT x FROM a UNION ALL SELECT x FROM b", "UNION"),
+        ("SELECT x FROM a NATURAL JOIN b", "NATURAL"),
+        ("SELECT x FROM a, LATERAL (SELECT 1) t", "LATERAL"),
+        ("SELECT x FROM a WHERE x > ALL (SELECT y FROM b)", "subquery"),
+        ("WITH RECURSIVE t AS (SELECT 1) SELECT * FROM t", "RECURSIVE"),
         ("SELECT 1 EXCEPT SELECT 2", "EXCEPT"),
-        ("SELECT LAG(x) OVER (PARTITION BY k ORDER BY t ROWS 1 PRECEDING) FROM a", "LAG with OVER"),
-        ("SELECT SUM(x) OVER () FROM a", "OVER"),
+        ("SELECT NTILE(4) OVER (ORDER BY t) FROM a", "NTILE"),
         ("SELECT k, SUM(x) FROM a GROUP BY ROLLUP (k)", "ROLLUP"),
         ("SELECT DISTINCT ON (k) x FROM a EMIT CHANGES", "DISTINCT ON"),
         ("SELECT * FROM generate_series(1, 3)", "generate_series"),

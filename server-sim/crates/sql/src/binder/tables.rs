@@ -1,0 +1,146 @@
+//! The tables of the current `SELECT`, and the resolution of column names among them.
+
+use super::scope::{Binder, Bound};
+use crate::blocks::{Table, WindowCall};
+use crate::expression::{Expression, Operation};
+use crate::record::Column;
+use crate::suggest::nearest;
+use hstream_query::engine::SqlError;
+use sqlparser::ast::WindowSpec;
+use std::collections::HashMap;
+
+/// A table, and how expressions can refer to it.
+#[derive(Debug)]
+pub(super) struct Visible {
+    pub(super) table: Table,
+    pub(super) qualifiers: Vec<String>,
+    /// Whether `*` includes it. Unqualified names can refer to an `UNNEST` in any case.
+    pub(super) is_listed: bool,
+}
+
+impl Visible {
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.table.columns.iter().flatten().any(|column| column == name)
+    }
+}
+
+/// The state of the binder that belongs to one `SELECT`.
+#[derive(Debug, Default)]
+pub(super) struct Scope {
+    pub(super) tables: Vec<Visible>,
+    /// Whether there are several tables, once all are added.
+    pub(super) is_joined: bool,
+    /// The table that unqualified names refer to first: the one in a window function or in `EXISTS`.
+    pub(super) preferred: Option<usize>,
+    /// The names that a join equates, with the value that stands for both sides.
+    pub(super) merged: HashMap<String, Bound>,
+    /// See [`Block::shared`](crate::blocks::Block::shared).
+    pub(super) shared: Vec<String>,
+    /// See [`Block::owners`](crate::blocks::Block::owners).
+    pub(super) owners: HashMap<usize, (usize, Column)>,
+    /// The first position of each column that no table has. It may still turn out to be an alias or a window bound.
+    pub(super) unknown: HashMap<usize, usize>,
+    pub(super) starred: Vec<usize>,
+    /// The table of each subquery that gives a value, by its position.
+    pub(super) scalars: HashMap<usize, usize>,
+    pub(super) has_group_by: bool,
+    pub(super) named_windows: Vec<(String, WindowSpec)>,
+    pub(super) calls: Vec<WindowCall>,
+}
+
+impl Binder<'_> {
+    /// Returns the table that a qualifier names. The latest wins, so a table in `EXISTS` hides an outer one.
+    pub(super) fn table_named(&self, qualifier: &str) -> Option<usize> {
+        self.scope.tables.iter().rposition(|table| table.qualifiers.iter().any(|known| known == qualifier))
+    }
+
+    /// Binds a column of one table.
+    pub(super) fn column_of(&mut self, at: usize, table: usize, column: Column) -> Result<Bound, SqlError> {
+        let Table { alias, columns, .. } = &self.scope.tables[table].table;
+        if let (Column::Member(name), Some(known)) = (&column, columns)
+            && !known.contains(name)
+        {
+            if self.scope.is_joined {
+                return Err(self.no_column(at, name, &self.scope.tables[table..=table]));
+            }
+            return Ok(self.unknown(at, column));
+        }
+        if !self.scope.is_joined {
+            return Ok(self.numbered(column));
+        }
+        let (name, types) = (format!("{alias}.{}", column.name()), Self::types_of(&column));
+        let Bound { expression, .. } = match column {
+            Column::Member(_) => self.numbered(Column::Member(name)),
+            _ => self.numbered(Column::Hidden(name)),
+        };
+        if let Expression::Column(index) = expression {
+            self.scope.owners.insert(index, (table, column));
+        }
+        Ok(Bound { expression, types })
+    }
+
+    /// Binds a column without a qualifier.
+    pub(super) fn unqualified(&mut self, at: usize, column: Column) -> Result<Bound, SqlError> {
+        let Scope { tables, is_joined, preferred, merged, .. } = &self.scope;
+        let name = match (&column, tables.len()) {
+            (_, 1) if !is_joined => return self.column_of(at, 0, column),
+            (Column::Member(name), 1..) => name,
+            _ => return Ok(self.numbered(column)),
+        };
+        if let Some(table) =
+            preferred.filter(|table| tables[*table].table.columns.is_none() || tables[*table].has(name))
+        {
+            return self.column_of(at, table, column);
+        }
+        if let Some(bound) = merged.get(name) {
+            return Ok(bound.clone());
+        }
+        let is_unnest = |table: &Visible| matches!(table.table.rows, crate::blocks::Rows::Unnest(..));
+        let those = |test: &dyn Fn(&Visible) -> bool| -> Vec<usize> {
+            let is_wanted = |table: &Visible| (table.is_listed || is_unnest(table)) && test(table);
+            (0..tables.len()).filter(|index| is_wanted(&tables[*index])).collect()
+        };
+        match (&those(&|table| table.has(name))[..], &those(&|table| table.table.columns.is_none())[..]) {
+            ([table], _) | ([], [table]) => self.column_of(at, *table, column),
+            ([first, second, ..], _) => {
+                let (first, second) = (&tables[*first].table.alias, &tables[*second].table.alias);
+                Err(self
+                    .bind_error(at, &format!("{name} is ambiguous: write {first}.{name} or {second}.{name}")))
+            }
+            ([], []) => Ok(self.unknown(at, column)),
+            ([], _) => Ok(self.numbered(column)),
+        }
+    }
+
+    fn unknown(&mut self, at: usize, column: Column) -> Bound {
+        let bound = self.numbered(column);
+        if let Expression::Column(index) = bound.expression {
+            self.scope.unknown.entry(index).or_insert(at);
+        }
+        bound
+    }
+
+    /// Fails if an expression over rows reads a column that no table has.
+    pub(super) fn check_known(&self, expression: &Expression) -> Result<(), SqlError> {
+        match expression.columns().into_iter().find_map(|column| self.scope.unknown.get_key_value(&column)) {
+            Some((column, at)) => Err(self.no_column(*at, self.columns[*column].name(), &self.scope.tables)),
+            None => Ok(()),
+        }
+    }
+
+    fn no_column(&self, at: usize, name: &str, tables: &[Visible]) -> SqlError {
+        let known: Vec<&str> = tables
+            .iter()
+            .flat_map(|table| table.table.columns.iter().flatten())
+            .map(String::as_str)
+            .collect();
+        let owner = if let [only] = tables { &only.table.alias } else { "FROM" };
+        let near = nearest(name, known.iter().copied());
+        self.bind_error(at, &format!("{owner} has no column {name}: it has {}{near}", known.join(", ")))
+    }
+
+    /// The first of two values that is not NULL.
+    pub(super) fn either(&self, at: usize, first: Bound, second: Bound) -> Result<Bound, SqlError> {
+        self.call(at, Operation::Coalesce, vec![first, second])
+    }
+}

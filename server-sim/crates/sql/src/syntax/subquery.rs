@@ -1,0 +1,47 @@
+//! Placeholders for subqueries within expressions. [`Select::subqueries`](super::ast::Select::subqueries) has the queries.
+
+use super::source::position;
+use sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value, ValueWithSpan};
+
+pub(super) const VALUE: &str = "(SELECT)";
+pub(super) const EXISTS: &str = "EXISTS (SELECT)";
+pub(super) const IN: &str = "IN (SELECT)";
+pub(super) const NOT_IN: &str = "NOT IN (SELECT)";
+
+/// `[NOT] EXISTS (…)` or `value [NOT] IN (…)`.
+#[derive(Debug)]
+pub(crate) struct Test<'e> {
+    /// The position of the subquery.
+    pub(crate) at: usize,
+    /// The operand of `IN`.
+    pub(crate) value: Option<&'e Expr>,
+    pub(crate) is_negated: bool,
+}
+
+fn placeholder(expr: &Expr, kind: &str) -> Option<usize> {
+    match expr {
+        Expr::Value(ValueWithSpan { value: Value::Placeholder(name), span }) if name == kind => {
+            position(*span)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the position of the subquery if the expression is one that gives a value.
+pub(crate) fn scalar(expr: &Expr) -> Option<usize> {
+    placeholder(expr, VALUE)
+}
+
+/// Returns the test if the expression is one.
+pub(crate) fn test(expr: &Expr) -> Option<Test<'_>> {
+    match expr {
+        Expr::Nested(inner) => test(inner),
+        Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
+            test(expr).map(|test| Test { is_negated: !test.is_negated, ..test })
+        }
+        Expr::BinaryOp { left, op: BinaryOperator::Custom(name), right } if name == IN || name == NOT_IN => {
+            Some(Test { at: scalar(right)?, value: Some(left), is_negated: name == NOT_IN })
+        }
+        _ => Some(Test { at: placeholder(expr, EXISTS)?, value: None, is_negated: false }),
+    }
+}
