@@ -5,8 +5,8 @@ use crate::value::Value;
 use chrono::{SubsecRound as _, Utc};
 use std::ops::Range;
 
-/// Limits of one chunk. They bound the memory of a step, whatever the width of the query.
-const MAX_CHUNK_VALUES: usize = 1 << 15;
+/// Limits of one chunk. They bound the memory of a step, whatever the width of the query, and keep the values in the CPU cache.
+const MAX_CHUNK_VALUES: usize = 1 << 11;
 pub(crate) const MAX_CHUNK_ROWS: usize = 8192;
 /// A chunk ends once its rows have about this many bytes.
 pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -84,7 +84,7 @@ enum Source<'a> {
 
 impl Evaluated<'_> {
     /// The value of an expression for the row at an index of [`Evaluated::rows`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn result(&self, expression: usize, index: usize) -> Value<'_> {
         let value = match self.sources[expression] {
             Source::Column(column) => self.columns[index].get(column).unwrap_or(&Value::Null),

@@ -1,12 +1,10 @@
 //! Decodes stored records into rows, and encodes results as records.
 
-use crate::struct_codec::{self, Field};
+use crate::struct_codec::{self, Field, FieldIndex, Name};
 use crate::value::{Value, quoted};
 use chrono::DateTime;
-use hashbrown::{DefaultHashBuilder, HashTable};
 use hstream_query::engine::{Output, Rows};
 use hstreamdb_proto::api::RecordId;
-use std::hash::{BuildHasher as _, Hasher as _};
 use std::ops::Range;
 
 /// A column that an expression can reference. Unquoted field names cannot start with `@`.
@@ -57,8 +55,6 @@ pub(crate) fn hidden_field(name: &str) -> String {
 /// Shard, batch and index of a record.
 pub(crate) type RecordPosition = (u64, u64, u32);
 
-/// Up to this many names, a linear search is faster than hashing.
-const MAX_LINEAR_SEARCH_NAMES: usize = 6;
 const DAMAGED: &str = "the record is damaged";
 
 /// The records of a step that are JSON objects.
@@ -91,8 +87,10 @@ impl<'a> Records<'a> {
         wanted: Option<&Columns>,
         mut left_out: impl FnMut(RecordPosition, String),
     ) -> Records<'a> {
-        let mut records = Records { rows: Vec::new(), converted: Vec::new() };
-        let is_wanted = |name: &str| wanted.is_none_or(|columns| columns.member(name.as_bytes()).is_some());
+        let rows = Vec::with_capacity(batches.iter().map(|batch| batch.records.len()).sum());
+        let mut records = Records { rows, converted: Vec::new() };
+        let is_wanted =
+            |name: &[u8]| wanted.is_none_or(|columns| columns.fields.find(Name::new(name)).is_some());
         for batch in batches {
             for (index, record) in (batch.first..).zip(batch.records) {
                 match members_of(record, &mut records.converted, &is_wanted) {
@@ -165,11 +163,11 @@ impl<'a> Records<'a> {
     ) -> Result<(), String> {
         for member in struct_codec::entries(self.fields(row)) {
             let (name, value) = member.ok_or(DAMAGED)?;
-            match columns.member(name) {
-                Some((name, index)) => {
-                    struct_codec::read_into(value, &mut values[*index]).ok_or_else(|| damaged(name))?
-                }
-                None if name.is_ascii() || std::str::from_utf8(name).is_ok() => {}
+            let name = Name::new(name);
+            match columns.fields.find(name) {
+                Some(index) => struct_codec::read_into(value, &mut values[index])
+                    .ok_or_else(|| damaged(&name.to_text()))?,
+                None if name.is_text() => {}
                 None => return Err(DAMAGED.into()),
             }
         }
@@ -209,10 +207,7 @@ impl<'a> Records<'a> {
 /// The columns that a query names, for [`Records::columns`].
 #[derive(Debug)]
 pub(crate) struct Columns {
-    members: HashTable<(String, usize)>,
-    /// The same names as a list, if there are few enough for a linear search.
-    few: Option<Vec<(String, usize)>>,
-    hasher: DefaultHashBuilder,
+    fields: FieldIndex,
     others: Vec<(Column, usize)>,
     count: usize,
 }
@@ -220,44 +215,19 @@ pub(crate) struct Columns {
 impl Columns {
     /// Selects the wanted columns.
     pub(crate) fn new(columns: &[Column], wanted: &[bool]) -> Columns {
-        let (mut members, mut others, hasher) = (HashTable::new(), Vec::new(), DefaultHashBuilder::default());
-        for (place, column) in columns.iter().enumerate().filter(|(place, _)| wanted[*place]) {
+        let (mut fields, mut others) = (Vec::new(), Vec::new());
+        for (index, column) in columns.iter().enumerate().filter(|(index, _)| wanted[*index]) {
             match column.field() {
-                Some(name) => {
-                    let hash = |(name, _): &(String, usize)| hash(&hasher, name.as_bytes());
-                    let member = (name, place);
-                    members.insert_unique(hash(&member), member, hash);
-                }
-                None => others.push((column.clone(), place)),
+                Some(name) => fields.push((name, index)),
+                None => others.push((column.clone(), index)),
             }
         }
-        let few = (members.len() <= MAX_LINEAR_SEARCH_NAMES).then(|| members.iter().cloned().collect());
-        Columns { members, few, hasher, others, count: columns.len() }
+        Columns { fields: FieldIndex::new(fields), others, count: columns.len() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.others.is_empty()
+        self.fields.is_empty() && self.others.is_empty()
     }
-
-    /// The name and column index of a field, if it is wanted.
-    #[inline(always)]
-    fn member(&self, name: &[u8]) -> Option<&(String, usize)> {
-        // Names are short, so this loop is faster than calling `memcmp`.
-        let is_it = |(known, _): &(String, usize)| {
-            known.len() == name.len() && known.bytes().zip(name).all(|(one, other)| one == *other)
-        };
-        match &self.few {
-            Some(few) => few.iter().find(|member| is_it(member)),
-            None => self.members.find(hash(&self.hasher, name), is_it),
-        }
-    }
-}
-
-#[inline(always)]
-fn hash(hasher: &DefaultHashBuilder, name: &[u8]) -> u64 {
-    let mut hasher = hasher.build_hasher();
-    hasher.write(name);
-    hasher.finish()
 }
 
 /// Decodes the value of a field.
@@ -266,15 +236,17 @@ pub(crate) fn read_member<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, 
     struct_codec::read(value).ok_or_else(|| damaged(name))
 }
 
+#[cold]
 fn damaged(field: &str) -> String {
     format!("{field} is damaged")
 }
 
 /// Returns a record's header, and its fields if it is an object. Converts the wanted fields of a JSON text payload.
+#[inline(always)]
 fn members_of<'a>(
     record: &'a [u8],
     converted: &mut Vec<u8>,
-    is_wanted: &dyn Fn(&str) -> bool,
+    is_wanted: &impl Fn(&[u8]) -> bool,
 ) -> Result<(&'a [u8], Members<'a>), String> {
     let (header, payload) = take_apart(record).ok_or(DAMAGED)?;
     // A Struct begins with this byte. Some clients write text under the JSON flag.
@@ -292,25 +264,37 @@ pub(crate) fn key_and_fields(record: &[u8]) -> (&str, &[u8]) {
     (header_key(header), fields)
 }
 
+/// Like [`key_and_fields`], without the key.
+pub(crate) fn fields_of(record: &[u8]) -> &[u8] {
+    take_apart(record).unwrap_or_default().1
+}
+
 fn header_key(header: &[u8]) -> &str {
-    let key = header_fields(header).filter(|(number, _)| *number == 3).last();
-    key.and_then(|(_, key)| std::str::from_utf8(key).ok()).unwrap_or_default()
+    let any_key = || header_fields(header).filter(|(number, _)| *number == 3).last().map(|(_, key)| key);
+    only_key(header).or_else(any_key).and_then(|key| std::str::from_utf8(key).ok()).unwrap_or_default()
+}
+
+/// Fast path for a header that has nothing but a short key.
+#[inline(always)]
+fn only_key(header: &[u8]) -> Option<&[u8]> {
+    match header {
+        [0x1a, length @ ..=0x7f, key @ ..] if key.len() == usize::from(*length) => Some(key),
+        _ => None,
+    }
 }
 
 /// Header and payload of a record.
-fn take_apart(mut record: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (mut header, mut payload) = (&record[..0], &record[..0]);
-    while !record.is_empty() {
-        match struct_codec::field(&mut record)? {
-            (1, Field::Bytes(found)) => header = found,
-            (2, Field::Bytes(found)) => payload = found,
-            _ => {}
-        }
-    }
-    Some((header, payload))
+#[inline(always)]
+fn take_apart(record: &[u8]) -> Option<(&[u8], &[u8])> {
+    // A record has the same fields as an entry of a map.
+    struct_codec::entry(record)
 }
 
+#[inline(always)]
 fn is_json(mut header: &[u8]) -> bool {
+    if only_key(header).is_some() {
+        return true;
+    }
     let mut is_json = true;
     while let Some((number, field)) = struct_codec::field(&mut header) {
         if let (1, Field::Number(flag)) = (number, field) {

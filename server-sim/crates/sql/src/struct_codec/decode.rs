@@ -1,5 +1,6 @@
 //! Decodes the values of a Struct.
 
+use super::encode::integer_front;
 use super::wire::{Field, field, member, members};
 use crate::number::whole;
 use crate::value::{Value, json};
@@ -27,10 +28,27 @@ pub(crate) fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()>
         && text.len() == usize::from(*length)
     {
         *slot = Value::text(std::str::from_utf8(text).ok()?);
+    } else if let Some(integer) = short_integer(value) {
+        *slot = Value::Integer(integer);
     } else {
         *slot = read_within(value, 0)?;
     }
     Some(())
+}
+
+/// Fast path for `{"$numberLong": "7"}` with up to 18 digits, the most common value in results.
+#[inline(always)]
+fn short_integer(value: &[u8]) -> Option<i64> {
+    let (front, text) = value.split_first_chunk()?;
+    if !(1..=18).contains(&text.len()) || *front != integer_front(text.len()) {
+        return None;
+    }
+    let (sign, digits) = match text {
+        [b'-', digits @ ..] if !digits.is_empty() => (-1, digits),
+        digits => (1, digits),
+    };
+    let add = |sum: i64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0'));
+    Some(sign * digits.iter().try_fold(0, add)?)
 }
 
 pub(super) fn read_within(mut value: &[u8], depth: usize) -> Option<Value<'_>> {

@@ -1,8 +1,10 @@
 //! Encodes values and JSON text as the fields of a Struct.
 
-use super::wire::{nested, text};
+use super::json_scanner::{Scanner, Token};
+use super::wire::{bytes, nested, text};
 use crate::number::MAX_EXACT;
 use crate::value::Value;
+use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
 use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
@@ -19,8 +21,8 @@ pub(crate) fn write_member(
     nested(out, 1, |out| {
         text(out, 1, name);
         nested(out, 2, |out| match value {
-            Value::Json(json) => parse(out, json),
-            Value::Bytes(_) => parse(out, &value.to_json()),
+            Value::Json(json) => write_json(out, json),
+            Value::Bytes(_) => write_json(out, &value.to_json()),
             scalar => {
                 write_scalar(out, scalar);
                 Ok(())
@@ -29,7 +31,12 @@ pub(crate) fn write_member(
     })
 }
 
-fn parse(out: &mut Vec<u8>, json: &str) -> Result<(), serde_json::Error> {
+fn write_json(out: &mut Vec<u8>, json: &str) -> Result<(), serde_json::Error> {
+    let (start, mut scanner) = (out.len(), Scanner(json.as_bytes()));
+    if write_scanned_tree(out, &mut scanner, 0, Form::Stored).is_some() {
+        return Ok(());
+    }
+    out.truncate(start);
     Tree { out, depth: 0, form: Form::Stored }.deserialize(&mut serde_json::Deserializer::from_str(json))
 }
 
@@ -54,13 +61,19 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value<'_>) {
 fn write_integer(out: &mut Vec<u8>, value: i64) {
     let mut digits = itoa::Buffer::new();
     let digits = digits.format(value).as_bytes();
-    let mut front = *b"\x2a\x13\x0a\x11\x0a\x0b$numberLong\x12\x02\x1a\x00";
-    // Patch the lengths of the Struct, its entry, the entry's value and its string. All of them end with the digits.
-    for offset in [1, 3, 18, 20] {
-        front[offset] += digits.len() as u8;
-    }
-    out.extend_from_slice(&front);
+    out.extend_from_slice(&integer_front(digits.len()));
     out.extend_from_slice(digits);
+}
+
+/// The bytes that precede the text of a labelled integer.
+#[inline(always)]
+pub(super) fn integer_front(text_length: usize) -> [u8; 21] {
+    let mut front = *b"\x2a\x13\x0a\x11\x0a\x0b$numberLong\x12\x02\x1a\x00";
+    // Patch the lengths of the Struct, its entry, the entry's value and its string. All of them end with the text.
+    for offset in [1, 3, 18, 20] {
+        front[offset] += text_length as u8;
+    }
+    front
 }
 
 fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
@@ -68,6 +81,7 @@ fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
     let _ = match (value.as_integer(), value) {
         (Some(integer), Value::Float(_)) => serde_json::to_writer(out, &integer),
         (None, Value::Float(value)) => serde_json::to_writer(out, value),
+        (_, Value::Timestamp(time)) if write_timestamp(out, time).is_some() => Ok(()),
         (_, other) => {
             out.extend_from_slice(other.to_text().as_bytes());
             Ok(())
@@ -75,12 +89,44 @@ fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
     };
 }
 
+/// Fast path for the text of a timestamp. It writes nothing for a leap second or a year without four digits.
+fn write_timestamp(out: &mut Vec<u8>, time: &DateTime<Utc>) -> Option<()> {
+    let time = time.naive_utc();
+    let year = u32::try_from(time.year()).ok().filter(|year| *year <= 9999)?;
+    let nanos = Some(time.nanosecond()).filter(|nanos| *nanos < 1_000_000_000 && nanos % 1000 == 0)?;
+    let micros = nanos / 1000;
+    let mut text = *b"0000-00-00T00:00:00.000000";
+    for (offset, pair) in [
+        (0, year / 100),
+        (2, year % 100),
+        (5, time.month()),
+        (8, time.day()),
+        (11, time.hour()),
+        (14, time.minute()),
+        (17, time.second()),
+        (20, micros / 10_000),
+        (22, micros / 100 % 100),
+        (24, micros % 100),
+    ] {
+        text[offset] += (pair / 10) as u8;
+        text[offset + 1] += (pair % 10) as u8;
+    }
+    let length = match (micros, micros % 1000) {
+        (0, _) => 19,
+        (_, 0) => 23,
+        _ => 26,
+    };
+    out.extend_from_slice(&text[..length]);
+    out.push(b'Z');
+    Some(())
+}
+
 /// Encodes the fields of a JSON object, which need not be canonical.
 ///
 /// # Errors
 /// The text is not a JSON object, or is nested too deeply. Nothing is written in that case.
 pub(crate) fn write_object_of_text(out: &mut Vec<u8>, json: &[u8]) -> Result<(), serde_json::Error> {
-    write_members(out, json, Form::Stored)
+    write_members(out, json, Form::Stored, &|_| true)
 }
 
 /// Encodes only the wanted fields of a JSON object. The output is for in-process use and must not be stored.
@@ -90,14 +136,87 @@ pub(crate) fn write_object_of_text(out: &mut Vec<u8>, json: &[u8]) -> Result<(),
 pub(crate) fn write_wanted(
     out: &mut Vec<u8>,
     json: &[u8],
-    is_wanted: &dyn Fn(&str) -> bool,
+    is_wanted: &impl Fn(&[u8]) -> bool,
 ) -> Result<(), serde_json::Error> {
-    write_members(out, json, Form::Read { is_wanted })
+    write_members(out, json, Form::Read, is_wanted)
 }
 
-fn write_members(out: &mut Vec<u8>, json: &[u8], form: Form<'_>) -> Result<(), serde_json::Error> {
+#[inline(always)]
+fn write_members(
+    out: &mut Vec<u8>,
+    json: &[u8],
+    form: Form,
+    is_wanted: &impl Fn(&[u8]) -> bool,
+) -> Result<(), serde_json::Error> {
+    let (start, mut scanner) = (out.len(), Scanner(json));
+    if write_scanned_fields(out, &mut scanner, 0, form, is_wanted).and_then(|()| scanner.end()).is_some() {
+        return Ok(());
+    }
+    out.truncate(start);
+    write_parsed(out, json, form, is_wanted)
+}
+
+#[inline(always)]
+fn write_scanned_fields(
+    out: &mut Vec<u8>,
+    scanner: &mut Scanner<'_>,
+    depth: usize,
+    form: Form,
+    is_wanted: &impl Fn(&[u8]) -> bool,
+) -> Option<()> {
+    scanner.fields(|scanner, name| {
+        if !is_wanted(name) {
+            return scanner.skip_value();
+        }
+        nested(out, 1, |out| {
+            bytes(out, 1, name);
+            nested(out, 2, |out| write_scanned(out, scanner, depth, form))
+        })
+    })
+}
+
+/// Writes the next value as the content of a `google.protobuf.Value`.
+#[inline(always)]
+fn write_scanned(out: &mut Vec<u8>, scanner: &mut Scanner<'_>, depth: usize, form: Form) -> Option<()> {
+    match scanner.token()? {
+        Token::Null => write_scalar(out, &Value::Null),
+        Token::Boolean(value) => write_scalar(out, &Value::Boolean(value)),
+        Token::Integer(value) => form.write_integer(out, value),
+        Token::Fraction(text) => {
+            form.write(out, &Value::of_number(std::str::from_utf8(text).ok()?.parse().ok()?))
+        }
+        Token::Text(text) => bytes(out, 3, text),
+        Token::Rare(json) => {
+            Tree { out, depth, form }.deserialize(&mut serde_json::Deserializer::from_str(json)).ok()?
+        }
+        Token::Object | Token::Array => write_scanned_tree(out, scanner, depth, form)?,
+    }
+    Some(())
+}
+
+/// Like [`write_scanned`], for an object or an array.
+#[inline(never)]
+fn write_scanned_tree(out: &mut Vec<u8>, scanner: &mut Scanner<'_>, depth: usize, form: Form) -> Option<()> {
+    let depth = deeper::<serde_json::Error>(depth).ok()?;
+    match scanner.token()? {
+        Token::Object => nested(out, 5, |out| write_scanned_fields(out, scanner, depth, form, &|_| true)),
+        Token::Array => nested(out, 6, |out| {
+            scanner.elements(|scanner| nested(out, 1, |out| write_scanned(out, scanner, depth, form)))
+        }),
+        _ => None,
+    }
+}
+
+/// Like [`write_members`], with the full parser.
+#[cold]
+pub(super) fn write_parsed(
+    out: &mut Vec<u8>,
+    json: &[u8],
+    form: Form,
+    is_wanted: &dyn Fn(&[u8]) -> bool,
+) -> Result<(), serde_json::Error> {
     let start = out.len();
-    let members = Fields { out, depth: 0, form };
+    let members = Fields { out, depth: 0, form, is_wanted };
     // Validating the whole text as UTF-8 once is faster than validating each string.
     let written = match std::str::from_utf8(json) {
         Ok(json) => members.of_whole(serde_json::Deserializer::from_str(json)),
@@ -111,33 +230,43 @@ fn write_members(out: &mut Vec<u8>, json: &[u8], form: Form<'_>) -> Result<(), s
 
 /// How JSON is written.
 #[derive(Clone, Copy)]
-enum Form<'a> {
+pub(super) enum Form {
     /// Numbers have type labels.
     Stored,
     /// For in-process use. Numbers have no label unless they would lose precision, because labels are expensive.
-    Read {
-        /// Selects the top-level fields to write.
-        is_wanted: &'a dyn Fn(&str) -> bool,
-    },
+    Read,
 }
 
-impl Form<'_> {
+impl Form {
     fn write(self, out: &mut Vec<u8>, value: &Value<'_>) {
-        let number = match (self, value) {
-            (Form::Read { .. }, Value::Integer(value)) if value.unsigned_abs() <= MAX_EXACT => *value as f64,
-            (Form::Read { .. }, Value::Float(value)) => *value,
-            _ => return write_scalar(out, value),
-        };
-        out.push(2 << 3 | 1);
-        out.extend_from_slice(&number.to_le_bytes());
+        match (self, value) {
+            (_, Value::Integer(value)) => self.write_integer(out, *value),
+            (Form::Read, Value::Float(value)) => write_double(out, *value),
+            _ => write_scalar(out, value),
+        }
     }
+
+    #[inline(always)]
+    fn write_integer(self, out: &mut Vec<u8>, value: i64) {
+        match self {
+            Form::Read if value.unsigned_abs() <= MAX_EXACT => write_double(out, value as f64),
+            _ => write_integer(out, value),
+        }
+    }
+}
+
+#[inline(always)]
+fn write_double(out: &mut Vec<u8>, number: f64) {
+    let mut field = [2 << 3 | 1; 9];
+    field[1..].copy_from_slice(&number.to_le_bytes());
+    out.extend_from_slice(&field);
 }
 
 /// Writes JSON as the content of a `google.protobuf.Value`.
 struct Tree<'a> {
     out: &'a mut Vec<u8>,
     depth: usize,
-    form: Form<'a>,
+    form: Form,
 }
 
 impl<'de> DeserializeSeed<'de> for Tree<'_> {
@@ -197,7 +326,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<(), A::Error> {
         let (depth, form) = (deeper(self.depth)?, self.form);
-        nested(self.out, 5, |out| Fields { out, depth, form }.visit_map(members))
+        nested(self.out, 5, |out| Fields { out, depth, form, is_wanted: &|_| true }.visit_map(members))
     }
 }
 
@@ -205,7 +334,8 @@ impl<'de> Visitor<'de> for Tree<'_> {
 struct Fields<'a> {
     out: &'a mut Vec<u8>,
     depth: usize,
-    form: Form<'a>,
+    form: Form,
+    is_wanted: &'a dyn Fn(&[u8]) -> bool,
 }
 
 impl Fields<'_> {
@@ -235,11 +365,7 @@ impl<'de> Visitor<'de> for Fields<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
-        let Fields { out, depth, form } = self;
-        let is_wanted = match form {
-            Form::Read { is_wanted } if depth == 0 => is_wanted,
-            _ => &|_: &str| true,
-        };
+        let Fields { out, depth, form, is_wanted } = self;
         loop {
             let start = out.len();
             let is_there = nested(out, 1, |out| match members.next_key_seed(Name { out, is_wanted })? {
@@ -263,7 +389,7 @@ impl<'de> Visitor<'de> for Fields<'_> {
 /// Writes a field name if it is wanted, and returns whether it is.
 struct Name<'a> {
     out: &'a mut Vec<u8>,
-    is_wanted: &'a dyn Fn(&str) -> bool,
+    is_wanted: &'a dyn Fn(&[u8]) -> bool,
 }
 
 impl<'de> DeserializeSeed<'de> for Name<'_> {
@@ -282,7 +408,7 @@ impl Visitor<'_> for Name<'_> {
     }
 
     fn visit_str<E>(self, name: &str) -> Result<bool, E> {
-        let is_wanted = (self.is_wanted)(name);
+        let is_wanted = (self.is_wanted)(name.as_bytes());
         if is_wanted {
             text(self.out, 1, name);
         }

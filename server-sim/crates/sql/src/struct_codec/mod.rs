@@ -2,10 +2,15 @@
 
 mod decode;
 mod encode;
+mod field_index;
+mod json_scanner;
 #[cfg(test)]
 mod tests;
 mod wire;
 
 pub(crate) use decode::{read, read_into};
 pub(crate) use encode::{write_member, write_object_of_text, write_wanted};
-pub(crate) use wire::{Field, entries, field, member, members, nested, sized, text, varint, write_varint};
+pub(crate) use field_index::{FieldIndex, Name};
+pub(crate) use wire::{
+    Field, entries, entry, field, member, members, nested, sized, text, varint, write_varint,
+};

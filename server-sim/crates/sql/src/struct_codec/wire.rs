@@ -109,8 +109,9 @@ fn with_text<'a>((name, value): (&'a [u8], &'a [u8])) -> Option<(&'a str, &'a [u
     Some((std::str::from_utf8(name).ok()?, value))
 }
 
+/// The length-delimited fields 1 and 2 of a message, such as the name and the value of an entry of a map.
 #[inline(always)]
-pub(super) fn entry(entry: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(crate) fn entry(entry: &[u8]) -> Option<(&[u8], &[u8])> {
     // Almost all have a short name and a short value, in this order.
     if let [0x0a, length @ ..=0x7f, rest @ ..] = entry
         && let Some((name, [0x12, length @ ..=0x7f, value @ ..])) =
@@ -157,15 +158,31 @@ pub(crate) fn sized<R>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> R)
 
 #[inline(never)]
 fn put_long_length(out: &mut Vec<u8>, at: usize, length: usize) {
-    let mut varint = Vec::new();
-    write_varint(&mut varint, length as u64);
-    out.splice(at..=at, varint);
+    // The varint is appended for now, which makes room to move the content.
+    let end = out.len();
+    write_varint(out, length as u64);
+    let (mut varint, size) = ([0; 10], out.len() - end);
+    varint[..size].copy_from_slice(&out[end..]);
+    out.copy_within(at + 1..end, at + size);
+    out[at..at + size].copy_from_slice(&varint[..size]);
+    out.pop();
 }
 
 /// Writes a string field.
 #[inline(always)]
 pub(crate) fn text(out: &mut Vec<u8>, number: u8, text: &str) {
-    out.push(number << 3 | BYTES as u8);
-    write_varint(out, text.len() as u64);
-    out.extend_from_slice(text.as_bytes());
+    bytes(out, number, text.as_bytes());
+}
+
+#[inline(always)]
+pub(super) fn bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
+    let tag = number << 3 | BYTES as u8;
+    match u8::try_from(bytes.len()) {
+        Ok(length @ ..=0x7f) => out.extend_from_slice(&[tag, length]),
+        _ => {
+            out.push(tag);
+            write_varint(out, bytes.len() as u64);
+        }
+    }
+    out.extend_from_slice(bytes);
 }

@@ -1,0 +1,190 @@
+//! Splits JSON text into tokens. It is the fast path for records whose names have no escapes.
+//!
+//! It accepts only valid JSON. `serde_json` reads rare values and the records that it refuses, and words the errors.
+
+use serde_json::value::RawValue;
+
+/// Integers with up to this many digits fit into an `i64`.
+const MAX_INTEGER_DIGITS: usize = 18;
+
+/// A value, or the start of one.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Token<'a> {
+    Null,
+    Boolean(bool),
+    Integer(i64),
+    /// The text of a number with a fraction.
+    Fraction(&'a [u8]),
+    /// The content of a string that has no escapes. It is valid UTF-8.
+    Text(&'a [u8]),
+    /// The text of any other string or number.
+    Rare(&'a str),
+    /// Read it with [`Scanner::fields`].
+    Object,
+    /// Read it with [`Scanner::elements`].
+    Array,
+}
+
+/// The unread text. Methods return `None` if they refuse it.
+pub(super) struct Scanner<'a>(pub(super) &'a [u8]);
+
+impl<'a> Scanner<'a> {
+    /// Reads an object. `each` receives the name of each field, and must read its value.
+    #[inline(always)]
+    pub(super) fn fields(&mut self, mut each: impl FnMut(&mut Self, &'a [u8]) -> Option<()>) -> Option<()> {
+        self.list(*b"{}", |scanner| {
+            scanner.expect(b'"')?;
+            let name = scanner.string()?;
+            scanner.expect(b':')?;
+            each(scanner, name)
+        })
+    }
+
+    /// Reads an array. `each` must read one value.
+    pub(super) fn elements(&mut self, each: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+        self.list(*b"[]", each)
+    }
+
+    /// Succeeds if only spaces remain.
+    pub(super) fn end(&mut self) -> Option<()> {
+        self.skip_spaces();
+        self.0.is_empty().then_some(())
+    }
+
+    #[inline(always)]
+    pub(super) fn skip_value(&mut self) -> Option<()> {
+        match self.token()? {
+            Token::Object | Token::Array => self.any_value().map(drop),
+            _ => Some(()),
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn token(&mut self) -> Option<Token<'a>> {
+        self.skip_spaces();
+        let start = self.0;
+        let (token, rest) = match start {
+            [b'"', rest @ ..] => {
+                self.0 = rest;
+                (self.string().map(Token::Text), self.0)
+            }
+            [b'-' | b'0'..=b'9', ..] => (self.number(), self.0),
+            [b'n', b'u', b'l', b'l', rest @ ..] => (Some(Token::Null), rest),
+            [b't', b'r', b'u', b'e', rest @ ..] => (Some(Token::Boolean(true)), rest),
+            [b'f', b'a', b'l', b's', b'e', rest @ ..] => (Some(Token::Boolean(false)), rest),
+            [b'{', ..] => return Some(Token::Object),
+            [b'[', ..] => return Some(Token::Array),
+            _ => return None,
+        };
+        self.0 = if token.is_some() { rest } else { start };
+        token.or_else(|| self.any_value().map(Token::Rare))
+    }
+
+    #[inline(always)]
+    fn list(&mut self, [open, close]: [u8; 2], mut each: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+        self.expect(open)?;
+        if self.expect(close).is_some() {
+            return Some(());
+        }
+        loop {
+            each(self)?;
+            if self.expect(b',').is_none() {
+                return self.expect(close);
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn any_value(&mut self) -> Option<&'a str> {
+        let json = first_value(self.0)?;
+        self.0 = self.0.get(json.len()..)?;
+        Some(json)
+    }
+
+    #[inline(always)]
+    fn skip_spaces(&mut self) {
+        while let [b' ' | b'\n' | b'\r' | b'\t', rest @ ..] = self.0 {
+            self.0 = rest;
+        }
+    }
+
+    #[inline(always)]
+    fn expect(&mut self, byte: u8) -> Option<()> {
+        if self.0.first() != Some(&byte) {
+            self.skip_spaces();
+        }
+        self.0 = self.0.strip_prefix(&[byte])?;
+        Some(())
+    }
+
+    /// Reads a string after its opening quote, unless it has an escape.
+    #[inline(always)]
+    fn string(&mut self) -> Option<&'a [u8]> {
+        let (length, is_ascii) = plain_length(self.0);
+        let (text, [b'"', rest @ ..]) = self.0.split_at_checked(length)? else { return None };
+        self.0 = rest;
+        (is_ascii || std::str::from_utf8(text).is_ok()).then_some(text)
+    }
+
+    /// Reads a number that has no exponent.
+    #[inline(always)]
+    fn number(&mut self) -> Option<Token<'a>> {
+        let start = self.0;
+        let unsigned = start.strip_prefix(b"-");
+        self.0 = unsigned.unwrap_or(start);
+        let has_zero = self.0.first() == Some(&b'0');
+        let (magnitude, digits) = self.digits();
+        if digits == 0 || digits > MAX_INTEGER_DIGITS || (has_zero && digits > 1) {
+            return None;
+        }
+        let token = match self.0 {
+            [b'.', rest @ ..] => {
+                self.0 = rest;
+                Some(self.digits()).filter(|(_, digits)| *digits > 0)?;
+                Token::Fraction(start.get(..start.len() - self.0.len())?)
+            }
+            _ => Token::Integer(if unsigned.is_some() { -magnitude } else { magnitude }),
+        };
+        (!matches!(self.0, [b'e' | b'E', ..])).then_some(token)
+    }
+
+    /// Reads digits. Returns their value, which may have overflowed, and their number.
+    #[inline(always)]
+    fn digits(&mut self) -> (i64, usize) {
+        let (mut value, before) = (0_i64, self.0.len());
+        while let [digit @ b'0'..=b'9', rest @ ..] = self.0 {
+            value = value.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
+            self.0 = rest;
+        }
+        (value, before - self.0.len())
+    }
+}
+
+/// The offset of the first quote, backslash or control character, and whether the bytes before it are ASCII.
+#[inline(always)]
+fn plain_length(text: &[u8]) -> (usize, bool) {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    const HIGH_BITS: u64 = ONES << 7;
+    // Sets the high bit of the first byte that is below the limit, and of no earlier byte.
+    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & HIGH_BITS;
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+    let (words, tail) = text.as_chunks();
+    let mut seen = 0;
+    for (index, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
+        let found = equal(word, b'"') | equal(word, b'\\') | below(word, b' ');
+        if found != 0 {
+            seen |= word & (found - 1) & !found;
+            return (index * 8 + found.trailing_zeros() as usize / 8, seen & HIGH_BITS == 0);
+        }
+        seen |= word;
+    }
+    let plain = tail.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | ..b' '));
+    let length = plain.inspect(|byte| seen |= u64::from(**byte)).count();
+    (words.len() * 8 + length, seen & HIGH_BITS == 0)
+}
+
+/// The valid JSON value at the start of the text.
+#[inline(never)]
+fn first_value(json: &[u8]) -> Option<&str> {
+    serde_json::Deserializer::from_slice(json).into_iter::<&RawValue>().next()?.ok().map(RawValue::get)
+}
