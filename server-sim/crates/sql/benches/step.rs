@@ -1,25 +1,52 @@
 //! Benchmarks query throughput in rows per CPU second: `cargo bench -p hstream-sql --bench step`.
 
 use bytes::Bytes;
-use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{Bencher, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use hstream_query::Engine;
-use hstream_query::engine::{Operator, Rows, Statement};
+use hstream_query::engine::{Context, Operator, Rows, Statement};
 use hstream_sql::Sql;
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use hstreamdb_proto::structure::parse;
 use prost::Message as _;
 use std::time::Duration;
 
-fn record(row: u32) -> Bytes {
-    let json = format!(
-        r#"{{"line": "U{}", "car": {}, "delay": {}, "note": "on its way"}}"#,
-        row % 9,
-        row % 1000,
-        row % 600
-    );
-    let payload = parse(&json).expect("an object").encode_to_vec().into();
-    let header = HStreamRecordHeader { key: format!("U{}", row % 9), ..HStreamRecordHeader::default() };
-    HStreamRecord { header: Some(header), payload }.encode_to_vec().into()
+const QUERIES: [(&str, &str); 4] = [
+    ("filter", "SELECT line, car, delay FROM rides WHERE delay >= 300"),
+    ("rare", "SELECT * FROM rides WHERE delay = 7 AND line = 'U2'"),
+    ("groups", "SELECT car, COUNT(*), SUM(delay), MAX(delay) FROM rides GROUP BY car"),
+    ("times", "SELECT *, @time AS appended, delay / 7.0 AS weeks FROM rides"),
+];
+const STORED_BATCHES: u64 = 40;
+
+/// How a record stores its fields.
+#[derive(Debug, Clone, Copy)]
+enum Encoding {
+    /// A Struct, as clients write it.
+    Struct,
+    /// A Struct with type labels, as queries write it.
+    Labelled,
+    Text,
+}
+
+fn ride(row: u32) -> String {
+    let (line, car, delay) = (row % 9, row % 1000, row.wrapping_mul(7919) % 600);
+    format!(r#"{{"line":"U{line}","car":{car},"delay":{delay},"note":"on its way"}}"#)
+}
+
+fn record(row: u32, encoding: Encoding) -> Bytes {
+    let mut header = HStreamRecordHeader { key: format!("U{}", row % 9), ..HStreamRecordHeader::default() };
+    let payload = match encoding {
+        Encoding::Struct => parse(&ride(row)).expect("an object").encode_to_vec(),
+        Encoding::Labelled => {
+            let step = operator("SELECT * FROM rides;").step(&batch(&[record(row, Encoding::Struct)]), 0);
+            return step.expect("it goes on").results.remove(0).record;
+        }
+        Encoding::Text => {
+            header.flag = 1;
+            ride(row).into_bytes()
+        }
+    };
+    HStreamRecord { header: Some(header), payload: payload.into() }.encode_to_vec().into()
 }
 
 fn operator(text: &str) -> Box<dyn Operator> {
@@ -37,6 +64,60 @@ fn cpu_time() -> Duration {
     Duration::from_nanos(used.split(' ').next().and_then(|nanos| nanos.parse().ok()).expect("nanoseconds"))
 }
 
+fn measure<R>(bencher: &mut Bencher<'_>, mut run: impl FnMut() -> R) {
+    bencher.iter_custom(|times| {
+        let begun = cpu_time();
+        (0..times).for_each(|_| drop(std::hint::black_box(run())));
+        // The kernel updates the time only at each tick, and Criterion refuses zero.
+        (cpu_time() - begun).max(Duration::from_nanos(1))
+    });
+}
+
+/// Runs a `SELECT` over stored records, which are these, repeated. Returns the number of results.
+fn run_stored(text: &str, records: &[Bytes]) -> usize {
+    let Ok(Statement::Select { query, .. }) = Sql.read(text) else { panic!("{text}") };
+    let mut query = Sql.plan_finite(&query, &Context::new(Sql.dialect()), 1 << 30).expect("it runs");
+    let mut results = 0;
+    for pushed in 0..=STORED_BATCHES {
+        if pushed == STORED_BATCHES {
+            query.end_source(0);
+        }
+        while let Some(page) = query.next_page(1 << 20).expect("it goes on") {
+            results += page.len();
+        }
+        query.push(&batch(records), 0).expect("it goes on");
+    }
+    assert!(query.is_finished() && query.failures().is_empty() && results > 0);
+    results
+}
+
+/// Compares the encodings of records, in continuous and in finite queries.
+fn encodings(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("encodings");
+    group.sample_size(10);
+    for encoding in [Encoding::Struct, Encoding::Labelled, Encoding::Text] {
+        let records: Vec<Bytes> = (0..5_000).map(|row| record(row, encoding)).collect();
+        group.throughput(Throughput::Elements(records.len() as u64 * STORED_BATCHES));
+        let top = ("top", "SELECT * FROM rides ORDER BY delay DESC LIMIT 10");
+        for (name, text) in QUERIES.into_iter().chain([top]) {
+            group.bench_function(
+                BenchmarkId::new(format!("stored_{name}"), format!("{encoding:?}")),
+                |bencher| {
+                    measure(bencher, || run_stored(text, &records));
+                },
+            );
+        }
+        group.throughput(Throughput::Elements(records.len() as u64));
+        for (name, text) in QUERIES {
+            let mut operator = operator(&format!("{text};"));
+            group.bench_function(BenchmarkId::new(name, format!("{encoding:?}")), |bencher| {
+                measure(bencher, || operator.step(&batch(&records), 0).expect("it goes on"));
+            });
+        }
+    }
+    group.finish();
+}
+
 fn step(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("step");
     group.sample_size(10);
@@ -52,17 +133,11 @@ fn step(criterion: &mut Criterion) {
         ),
     ] {
         for rows in [10, 1_000, 30_000] {
-            let records: Vec<Bytes> = (0..rows).map(record).collect();
+            let records: Vec<Bytes> = (0..rows).map(|row| record(row, Encoding::Struct)).collect();
             let mut operator = operator(text);
             group.throughput(Throughput::Elements(records.len() as u64));
             group.bench_function(BenchmarkId::new(name, records.len()), |bencher| {
-                bencher.iter_custom(|times| {
-                    let begun = cpu_time();
-                    for _ in 0..times {
-                        std::hint::black_box(operator.step(&batch(&records), 0).expect("it goes on"));
-                    }
-                    cpu_time() - begun
-                });
+                measure(bencher, || operator.step(&batch(&records), 0).expect("it goes on"));
             });
         }
     }
@@ -125,5 +200,5 @@ fn million(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, step, million);
+criterion_group!(benches, step, encodings, million);
 criterion_main!(benches);

@@ -10,19 +10,19 @@ pub(super) const LEFT_OUT: &str = "left out of an aggregate";
 
 /// The reason, number and last message of each kind of failure.
 #[derive(Debug, Default)]
-pub(super) struct Failures {
-    pub(super) counts: Vec<(&'static str, u64, String)>,
+pub(crate) struct Failures {
+    pub(crate) counts: Vec<(&'static str, u64, String)>,
     /// The reasons under which the current row is already counted.
     counted: Vec<&'static str>,
 }
 
 impl Failures {
     /// Starts the next row. A row counts once for each reason.
-    pub(super) fn next_row(&mut self) {
+    pub(crate) fn next_row(&mut self) {
         self.counted.clear();
     }
 
-    pub(super) fn add(&mut self, reason: &'static str, why: String) {
+    pub(crate) fn add(&mut self, reason: &'static str, why: String) {
         if self.counted.contains(&reason) {
             return;
         }

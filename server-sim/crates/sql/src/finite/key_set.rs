@@ -4,7 +4,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use std::hash::BuildHasher as _;
 
 #[derive(Debug, Default)]
-pub(super) struct KeySet {
+pub(crate) struct KeySet {
     /// The concatenated keys.
     bytes: Vec<u8>,
     ends: Vec<usize>,
@@ -15,7 +15,7 @@ pub(super) struct KeySet {
 
 impl KeySet {
     /// Returns the number of the key, and whether the key is new.
-    pub(super) fn insert(&mut self, key: &[u8]) -> (usize, bool) {
+    pub(crate) fn insert(&mut self, key: &[u8]) -> (usize, bool) {
         let KeySet { bytes, ends, index, hasher } = self;
         let hash = hasher.hash_one(key);
         let known =
@@ -29,11 +29,11 @@ impl KeySet {
         (ends.len() - 1, true)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
 
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.bytes.len() + self.ends.len() * size_of::<usize>() + self.index.allocation_size()
     }
 }

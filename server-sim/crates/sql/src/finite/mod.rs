@@ -8,9 +8,14 @@ mod request;
 mod snapshot;
 mod sorter;
 
+pub(crate) use failures::Failures;
+pub(crate) use key_set::KeySet;
+pub(crate) use output::memory_error;
+pub(crate) use sorter::Sorter;
+
 use crate::plan::Select;
 use crate::value::Value;
-use failures::{Failures, WHERE_FAILED};
+use failures::WHERE_FAILED;
 use groups::Groups;
 use hstream_query::engine::{RowSet, SqlError};
 use output::Output;

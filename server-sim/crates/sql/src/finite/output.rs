@@ -7,7 +7,6 @@ use super::snapshot::Snapshot;
 use super::sorter::Sorter;
 use crate::aggregates::exact_codec;
 use crate::results::refused;
-use crate::sort_key::SortKey;
 use crate::state_codec;
 use crate::value::Value;
 use hstream_query::engine::SqlError;
@@ -19,12 +18,14 @@ const ADVICE: &str = "add a WHERE condition or a LIMIT, or select fewer columns"
 /// # Errors
 /// `bytes` exceeds the limit.
 pub(super) fn check_memory(bytes: usize, max_bytes: usize, advice: &str) -> Result<(), SqlError> {
-    if bytes <= max_bytes {
-        return Ok(());
-    }
+    if bytes <= max_bytes { Ok(()) } else { Err(memory_error(max_bytes, advice)) }
+}
+
+/// The error of a `SELECT` that exceeds its memory limit.
+pub(crate) fn memory_error(max_bytes: usize, advice: &str) -> SqlError {
     let limit =
         if max_bytes >= 1 << 20 { format!("{} MiB", max_bytes >> 20) } else { format!("{max_bytes} bytes") };
-    Err(refused(&format!("this SELECT needs more than {limit} of memory: {advice}")))
+    refused(&format!("this SELECT needs more than {limit} of memory: {advice}"))
 }
 
 /// Turns rows or groups into the rows of a snapshot.
@@ -48,14 +49,12 @@ pub(super) struct Output<'r> {
 impl<'r> Output<'r> {
     pub(super) fn new(request: &'r Request, max_bytes: usize) -> Self {
         let end = request.offset.saturating_add(request.limit.unwrap_or(u64::MAX));
-        let directions: Vec<_> = request.order.iter().map(SortKey::direction).collect();
-        // DISTINCT ON removes rows after sorting, so any row can be within the limit.
-        let wanted = end.try_into().ok().filter(|_| request.distinct_keys == 0).unwrap_or(usize::MAX);
         Output {
             request,
             max_bytes,
             seen: KeySet::default(),
-            sorter: (!directions.is_empty()).then(|| Sorter::new(directions, wanted)),
+            sorter: (!request.order.is_empty())
+                .then(|| Sorter::new(&request.order, request.distinct_keys, end)),
             snapshot: Snapshot::new(request.names.clone()),
             rows: 0,
             end,
@@ -96,8 +95,8 @@ impl<'r> Output<'r> {
         let other_bytes = other_bytes + self.seen.held_bytes();
         let bytes = match &mut self.sorter {
             Some(sorter) => {
-                sorter.add(&keys, &self.row, self.max_bytes.saturating_sub(other_bytes));
-                sorter.held_bytes()
+                sorter.add(&keys, &self.row, self.max_bytes.saturating_sub(other_bytes) / 2);
+                sorter.peak_bytes()
             }
             None => {
                 self.rows += 1;
@@ -115,9 +114,8 @@ impl<'r> Output<'r> {
         let Output { request, seen, sorter, mut snapshot, .. } = self;
         drop(seen);
         if let Some(mut sorter) = sorter {
-            let offset = request.offset.try_into().unwrap_or(usize::MAX);
-            let limit = request.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX);
-            sorter.sorted(request.distinct_keys).skip(offset).take(limit).for_each(|row| snapshot.push(row));
+            sorter.sort();
+            sorter.rows(request.offset).for_each(|row| snapshot.push(row));
         }
         snapshot.failures = failures;
         snapshot

@@ -1,7 +1,7 @@
-//! Sorts encoded rows. With a `LIMIT`, it keeps only the rows that can still be in the result.
+//! Sorts encoded rows. With `LIMIT` or `DISTINCT ON`, it keeps only the rows that can still be in the result.
 
 use crate::aggregates::exact_codec;
-use crate::sort_key::{Direction, compare_rows};
+use crate::sort_key::{Direction, SortKey, compare_rows};
 use crate::state_codec::{sized, write_sized};
 use crate::value::Value;
 use std::cmp::Ordering;
@@ -11,10 +11,14 @@ const MIN_SURPLUS_ROWS: usize = 256;
 
 /// A stable sort of rows by their keys.
 #[derive(Debug)]
-pub(super) struct Sorter {
+pub(crate) struct Sorter {
     directions: Vec<Direction>,
     /// The number of leading rows that the result needs.
     wanted: usize,
+    /// Of the rows that agree in this many leading keys, only the first counts. 0 keeps all rows.
+    distinct_keys: usize,
+    /// The number of rows at which the surplus begins.
+    kept: usize,
     /// For each row, in order of arrival: its keys, and then the length-prefixed row.
     bytes: Vec<u8>,
     entries: Vec<Entry>,
@@ -73,35 +77,54 @@ fn next<'b>(keys: &mut &'b [u8]) -> Value<'b> {
 }
 
 impl Sorter {
-    pub(super) fn new(directions: Vec<Direction>, wanted: usize) -> Sorter {
-        Sorter { directions, wanted, bytes: Vec::new(), entries: Vec::new(), cutoff: None }
+    /// `wanted` is `OFFSET` plus `LIMIT`.
+    pub(crate) fn new(order: &[SortKey], distinct_keys: usize, wanted: u64) -> Sorter {
+        let wanted = wanted.try_into().unwrap_or(usize::MAX);
+        Sorter {
+            directions: order.iter().map(SortKey::direction).collect(),
+            wanted,
+            distinct_keys: distinct_keys.min(order.len()),
+            kept: if distinct_keys == 0 { wanted } else { 0 },
+            bytes: Vec::new(),
+            entries: Vec::new(),
+            cutoff: None,
+        }
     }
 
     /// Whether a row with these keys cannot be in the result.
-    pub(super) fn excludes(&self, keys: &[Value<'_>]) -> bool {
+    pub(crate) fn excludes(&self, keys: &[Value<'_>]) -> bool {
         self.cutoff.as_ref().is_some_and(|cutoff| compare_rows(&self.directions, keys, cutoff).is_ge())
     }
 
-    pub(super) fn add(&mut self, keys: &[Value<'_>], row: &[u8], max_bytes: usize) {
+    /// Adds a row. Beyond `max_bytes`, the sorter drops surplus rows sooner.
+    pub(crate) fn add(&mut self, keys: &[Value<'_>], row: &[u8], max_bytes: usize) {
         self.entries
             .push(Entry { abbreviation: keys.first().map_or(0, abbreviation), offset: self.bytes.len() });
         keys.iter().for_each(|key| exact_codec::write(&mut self.bytes, key));
         write_sized(&mut self.bytes, row);
-        // Dropping rows takes time in proportion to the wanted rows, so the surplus must be in proportion too.
+        // Dropping rows takes time in proportion to the kept rows, so the surplus must be in proportion too.
         let is_short = self.held_bytes() > max_bytes;
-        let allowed = if is_short { self.wanted / 8 } else { self.wanted.max(MIN_SURPLUS_ROWS) };
-        if self.entries.len().saturating_sub(self.wanted) > allowed {
+        let allowed = if is_short { self.kept / 8 } else { self.kept.max(MIN_SURPLUS_ROWS) };
+        if self.entries.len().saturating_sub(self.kept) > allowed {
             self.drop_surplus();
         }
     }
 
     fn drop_surplus(&mut self) {
+        let last = self.wanted.saturating_sub(1);
+        if self.distinct_keys > 0 {
+            self.sort();
+        } else {
+            let order = |left: &Entry, right: &Entry| compare(&self.directions, &self.bytes, left, right);
+            self.entries.select_nth_unstable_by(last, order);
+        }
         let Sorter { directions, bytes, entries, .. } = self;
-        let order = |left: &Entry, right: &Entry| compare(directions, bytes, left, right);
-        let (_, last, _) = entries.select_nth_unstable_by(self.wanted.saturating_sub(1), order);
-        let mut keys = &bytes[last.offset..];
-        self.cutoff = Some(directions.iter().map(|_| next(&mut keys).into_owned()).collect());
+        if let Some(last) = entries.get(last) {
+            let mut keys = &bytes[last.offset..];
+            self.cutoff = Some(directions.iter().map(|_| next(&mut keys).into_owned()).collect());
+        }
         entries.truncate(self.wanted);
+        self.kept = entries.len();
         // Offsets break ties, so the rows must stay in order of arrival.
         entries.sort_unstable_by_key(|entry| entry.offset);
         let mut end = 0;
@@ -113,21 +136,29 @@ impl Sorter {
         bytes.truncate(end);
     }
 
-    /// Sorts the rows, and returns the wanted ones. Of rows that agree in `distinct_keys` leading keys, only the first counts.
-    pub(super) fn sorted(&mut self, distinct_keys: usize) -> impl Iterator<Item = &[u8]> {
+    /// Sorts the rows, and keeps the wanted ones.
+    pub(crate) fn sort(&mut self) {
         self.entries.sort_unstable_by(|left, right| compare(&self.directions, &self.bytes, left, right));
-        if let Some(leading @ [_, ..]) = self.directions.get(..distinct_keys) {
+        if let leading @ [_, ..] = &self.directions[..self.distinct_keys] {
             self.entries.dedup_by(|left, right| compare_keys(leading, &self.bytes, left, right).is_eq());
         }
-        self.entries
-            .iter()
-            .take(self.wanted)
-            .map(|entry| row_at(&self.bytes, entry.offset, self.directions.len()).0)
+        self.entries.truncate(self.wanted);
     }
 
-    /// The peak memory, which includes the sorted copy of the rows.
-    pub(super) fn held_bytes(&self) -> usize {
-        2 * self.bytes.len() + self.entries.len() * size_of::<Entry>()
+    /// The rows from an index on. They are in order after [`Sorter::sort`].
+    pub(crate) fn rows(&self, first: u64) -> impl Iterator<Item = &[u8]> {
+        let entries = usize::try_from(first).ok().and_then(|first| self.entries.get(first..));
+        let row = |entry: &Entry| row_at(&self.bytes, entry.offset, self.directions.len()).0;
+        entries.unwrap_or_default().iter().map(row)
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.bytes.len() + self.entries.len() * size_of::<Entry>()
+    }
+
+    /// The memory together with a sorted copy of the rows.
+    pub(super) fn peak_bytes(&self) -> usize {
+        self.held_bytes() + self.bytes.len()
     }
 }
 

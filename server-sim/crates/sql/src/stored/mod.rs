@@ -1,0 +1,206 @@
+//! Runs a `SELECT` over stored records: it feeds them to a pipeline, and returns the result in pages.
+
+mod backlog;
+mod constant;
+mod header;
+mod queue;
+mod range;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use constant::evaluate;
+
+use crate::finite::{Failures, memory_error};
+use crate::flow::END;
+use crate::pipeline::Pipeline;
+use crate::planner::{self, Finite, SourceFilter};
+use crate::{binder, record};
+use backlog::Backlog;
+use bytes::{Buf as _, Bytes};
+use header::Header;
+use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
+use queue::RowQueue;
+use range::Candidates;
+
+/// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`.
+///
+/// # Errors
+/// The statement is invalid.
+pub(crate) fn query(
+    select: &Query,
+    context: &Context,
+    max_bytes: usize,
+) -> Result<Box<dyn FiniteQuery>, SqlError> {
+    let Finite { pipeline, columns, has_all, filters, ordered } = planner::finite(select, context)?;
+    let items = if has_all && !columns.is_empty() { binder::columns(select, context)? } else { Vec::new() };
+    let before_star = items.iter().zip(&columns).take_while(|((item, _), column)| item == *column).count();
+    Ok(Box::new(StoredQuery {
+        pipeline,
+        filters,
+        max_bytes,
+        progress: Progress { ordered, watermark: 0, ended: Vec::new() },
+        pushed_watermark: 0,
+        pushed_ends: Vec::new(),
+        backlog: Backlog::default(),
+        header: Header::new(columns, has_all.then_some(before_star)),
+        results: RowQueue::default(),
+        failures: Failures::default(),
+    }))
+}
+
+/// How far the pipeline has read its sources.
+#[derive(Debug)]
+struct Progress {
+    /// The sources that `watermark` applies to.
+    ordered: Vec<usize>,
+    watermark: i64,
+    ended: Vec<usize>,
+}
+
+impl Progress {
+    fn watermark_of(&self, source: Option<usize>) -> i64 {
+        match source {
+            Some(source) if self.ended.contains(&source) => END,
+            Some(source) if self.ordered.contains(&source) => self.watermark,
+            Some(_) => 0,
+            None => END,
+        }
+    }
+}
+
+struct StoredQuery {
+    pipeline: Pipeline,
+    filters: Vec<SourceFilter>,
+    max_bytes: usize,
+    progress: Progress,
+    /// These two become part of `progress` once the backlog is empty.
+    pushed_watermark: i64,
+    pushed_ends: Vec<usize>,
+    backlog: Backlog,
+    header: Header,
+    results: RowQueue,
+    failures: Failures,
+}
+
+impl StoredQuery {
+    fn has_ended(&self) -> bool {
+        self.pipeline.watermark() == Some(END)
+    }
+
+    fn step(&mut self, batches: &[Rows<'_>]) -> Result<(), SqlError> {
+        if self.backlog.is_empty() {
+            self.progress.watermark = self.pushed_watermark;
+            self.progress.ended.append(&mut self.pushed_ends);
+        }
+        let pass = self.pipeline.run(batches, |source| self.progress.watermark_of(source))?;
+        let mut previous = None;
+        for error in pass.errors {
+            if error.place.is_none() || std::mem::replace(&mut previous, error.place) != error.place {
+                self.failures.next_row();
+            }
+            self.failures.add(error.reason, error.why);
+        }
+        let mut rows = pass.rows.records;
+        for row in &mut rows {
+            // The fields are the end of the record.
+            row.advance(row.len() - record::fields_of(row).len());
+            self.header.note(row);
+        }
+        self.results.extend(rows);
+        if self.has_ended() {
+            self.backlog = Backlog::default();
+            return Ok(());
+        }
+        self.check_memory()
+    }
+
+    /// The limit applies to state. The rows of one step have a fixed bound.
+    fn check_memory(&self) -> Result<(), SqlError> {
+        let (operators, header) = (self.pipeline.held_bytes(), self.header.held_bytes());
+        if operators + header <= self.max_bytes {
+            return Ok(());
+        }
+        let advice = match header > operators {
+            true => {
+                "the rows have too many different field names, so list the columns instead of *".to_owned()
+            }
+            false => self.pipeline.memory_advice(),
+        };
+        Err(memory_error(self.max_bytes, &advice))
+    }
+
+    /// Runs a step that needs no further input. Returns `false` if there is none.
+    fn resume(&mut self) -> Result<bool, SqlError> {
+        let is_busy = self.pipeline.is_busy();
+        if self.has_ended() || (!is_busy && self.backlog.is_empty() && self.pushed_ends.is_empty()) {
+            return Ok(false);
+        }
+        let (max_rows, mut records) = (if is_busy { 0 } else { self.max_step_rows() }, Vec::new());
+        let batches = self.backlog.take(max_rows, &mut records);
+        self.step(&batches).map(|()| true)
+    }
+
+    fn max_step_rows(&self) -> usize {
+        self.pipeline.max_step_rows().max(1)
+    }
+}
+
+impl FiniteQuery for StoredQuery {
+    fn columns(&self) -> &[String] {
+        self.header.names()
+    }
+
+    fn range(&self, source: usize) -> ScanRange {
+        let uses = self.filters.iter().filter(|filter| filter.source == source);
+        let candidates = uses.map(|SourceFilter { columns, condition, .. }| match condition {
+            Some(condition) => Candidates::of(&condition.clone().folded(), columns),
+            None => Candidates::ALL,
+        });
+        candidates.reduce(Candidates::or).unwrap_or(Candidates::ALL).to_range()
+    }
+
+    fn ordered_sources(&self) -> Vec<usize> {
+        self.progress.ordered.clone()
+    }
+
+    fn push(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<(), SqlError> {
+        if self.has_ended() {
+            return Ok(());
+        }
+        // Only `end_source` may end an input.
+        let watermark = i64::try_from(watermark_ms).unwrap_or(END).min(END - 1);
+        self.pushed_watermark = self.pushed_watermark.max(watermark);
+        let rows: usize = batches.iter().map(|batch| batch.records.len()).sum();
+        if self.backlog.is_empty() && !self.pipeline.is_busy() && rows <= self.max_step_rows() {
+            return self.step(batches);
+        }
+        self.backlog.push(batches);
+        Ok(())
+    }
+
+    fn end_source(&mut self, source: usize) {
+        self.pushed_ends.push(source);
+    }
+
+    fn next_page(&mut self, max_bytes: usize) -> Result<Option<Vec<Bytes>>, SqlError> {
+        if self.results.is_empty() && !self.resume()? {
+            return Ok(None);
+        }
+        Ok(Some(self.results.take(max_bytes)))
+    }
+
+    fn is_finished(&self) -> bool {
+        self.has_ended() && self.results.is_empty()
+    }
+
+    fn failures(&self) -> Vec<(&'static str, u64, String)> {
+        self.failures.counts.clone()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.pipeline.held_bytes()
+            + self.header.held_bytes()
+            + self.backlog.held_bytes()
+            + self.results.held_bytes()
+    }
+}

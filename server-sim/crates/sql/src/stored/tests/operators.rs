@@ -1,0 +1,147 @@
+//! Joins, subqueries, windows and views in finite queries.
+
+use super::*;
+use hstream_query::engine::Source;
+
+fn orders() -> Stream {
+    stream([
+        r#"{"id":1,"buyer":"ann","price":10,"tags":["a","b"]}"#,
+        r#"{"id":2,"buyer":"bob","price":25}"#,
+        r#"{"id":3,"buyer":"ann","price":5,"tags":["b"]}"#,
+        r#"{"id":4,"price":7}"#,
+        r#"{"id":5,"buyer":"eve","price":40}"#,
+    ])
+}
+
+fn buyers() -> Stream {
+    stream([
+        r#"{"name":"ann","city":"Ulm"}"#,
+        r#"{"name":"cy","city":"Rome"}"#,
+        r#"{"name":"bob","city":"Ulm"}"#,
+    ])
+}
+
+/// Asserts the results of queries over `orders` and `buyers`, and reports all that differ.
+fn assert_results(cases: &[(&str, &str)]) {
+    let streams = [("orders", &orders()), ("buyers", &buyers())];
+    let results = cases.iter().map(|(text, expected)| (text, values(text, &streams).join(", "), expected));
+    let wrong: Vec<_> = results.filter(|(_, found, expected)| found != *expected).collect();
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn groups_and_windows_emit_once() {
+    assert_results(&[
+        (
+            "SELECT buyer, SUM(price) FROM orders GROUP BY buyer ORDER BY 2 DESC",
+            "eve 40, bob 25, ann 15, NULL 7",
+        ),
+        ("SELECT buyer FROM orders GROUP BY buyer HAVING MIN(id) < 3 ORDER BY COUNT(*)", "bob, ann"),
+        ("SELECT COUNT(*), MAX(price) FROM orders WHERE id > 9", "0 NULL"),
+        ("SELECT buyer, COUNT(*) FROM orders WHERE id > 9 GROUP BY buyer", ""),
+        ("SELECT DISTINCT COUNT(*) AS n FROM orders GROUP BY buyer ORDER BY n", "1, 2"),
+        ("SELECT DISTINCT buyer FROM orders ORDER BY buyer NULLS FIRST", "NULL, ann, bob, eve"),
+        (
+            "SELECT window_start, SUM(price) FROM TUMBLE(orders, INTERVAL 2 SECONDS) ORDER BY window_start",
+            "2023-11-14T22:13:20Z 35, 2023-11-14T22:13:22Z 12, 2023-11-14T22:13:24Z 40",
+        ),
+        (
+            "SELECT s FROM (SELECT COUNT(*) AS s FROM SESSION(orders, INTERVAL 3 SECONDS) GROUP BY buyer) t ORDER BY s",
+            "1, 1, 1, 2",
+        ),
+    ]);
+}
+
+#[test]
+fn joins_need_no_interval() {
+    assert_results(&[
+        (
+            "SELECT id, city FROM orders JOIN buyers ON orders.buyer = buyers.name ORDER BY id",
+            "1 Ulm, 2 Ulm, 3 Ulm",
+        ),
+        (
+            "SELECT o.id, b.name FROM orders o FULL JOIN buyers b ON o.buyer = b.name ORDER BY o.id",
+            "1 ann, 2 bob, 3 ann, 4 NULL, 5 NULL, NULL cy",
+        ),
+        (
+            "SELECT b.city, COUNT(o.id) FROM buyers b LEFT JOIN orders o ON o.buyer = b.name GROUP BY b.city ORDER BY 1",
+            "Rome 0, Ulm 3",
+        ),
+        ("SELECT COUNT(*) FROM orders a JOIN orders b ON a.price < b.price", "10"),
+        ("SELECT COUNT(*) FROM orders a CROSS JOIN orders b CROSS JOIN orders c CROSS JOIN buyers d", "375"),
+        (
+            "SELECT o.id FROM orders o JOIN buyers b ON o.buyer = b.name WITHIN (INTERVAL 1 SECOND) ORDER BY 1",
+            "1, 2",
+        ),
+        ("SELECT name FROM buyers b WHERE NOT EXISTS (SELECT 1 FROM orders o WHERE o.buyer = b.name)", "cy"),
+        ("SELECT id FROM orders WHERE buyer IN (SELECT name FROM buyers) ORDER BY id", "1, 2, 3"),
+        ("SELECT id FROM orders WHERE price > (SELECT AVG(price) FROM orders) ORDER BY id", "2, 5"),
+    ]);
+}
+
+#[test]
+fn subqueries_compose() {
+    assert_results(&[
+        (
+            "WITH t AS (SELECT buyer, SUM(price) AS s FROM orders GROUP BY buyer) SELECT MAX(s), COUNT(*) FROM t",
+            "40 4",
+        ),
+        ("SELECT buyer FROM orders UNION SELECT name FROM buyers ORDER BY 1", "ann, bob, cy, eve, NULL"),
+        ("SELECT COUNT(*) FROM (SELECT id FROM orders UNION ALL SELECT 9 FROM buyers) t", "8"),
+        ("SELECT o.id, t.tag FROM orders o CROSS JOIN UNNEST(o.tags) t(tag)", "1 a, 1 b, 3 b"),
+        (
+            "SELECT t.id, b.city FROM (SELECT * FROM orders ORDER BY price LIMIT 2) t LEFT JOIN buyers b ON t.buyer = b.name ORDER BY 1",
+            "3 Ulm, 4 NULL",
+        ),
+    ]);
+}
+
+#[test]
+fn window_functions_see_whole_partitions() {
+    assert_results(&[
+        (
+            "SELECT id FROM orders QUALIFY ROW_NUMBER() OVER (PARTITION BY buyer ORDER BY price) = 1 ORDER BY id",
+            "2, 3, 4, 5",
+        ),
+        ("SELECT id, LEAD(id) OVER (ORDER BY price) FROM orders ORDER BY id", "1 2, 2 5, 3 4, 4 1, 5 NULL"),
+        ("SELECT LAG(price) OVER (ORDER BY @time) FROM orders ORDER BY id", "NULL, 10, 25, 5, 7"),
+        ("SELECT SUM(price) OVER (PARTITION BY buyer) FROM orders ORDER BY id", "15, 25, 15, 7, 40"),
+        (
+            "SELECT buyer, RANK() OVER (ORDER BY COUNT(*) DESC) AS r FROM orders GROUP BY buyer ORDER BY r, buyer LIMIT 2",
+            "ann 1, bob 2",
+        ),
+    ]);
+}
+
+#[test]
+fn the_rows_of_a_view_join_a_stream() {
+    let mut context = Context::new(Dialect::STANDARD);
+    let view = Source::ViewRows { index: 1, columns: vec!["name".into(), "city".into()] };
+    context.sources = vec![Source::Stream { index: 0, start: Vec::new() }, view];
+    let text = "SELECT o.id, v.* FROM orders o JOIN v ON o.buyer = v.name WHERE o.price > 5 ORDER BY o.id";
+    let run = Run::with(text, &context, 1 << 20).read(&[("orders", &orders()), ("v", &buyers())], 2).unwrap();
+    assert_eq!(run.values(), ["1 ann Ulm", "2 bob Ulm"]);
+    assert_eq!(run.query.columns(), ["id", "name", "city"]);
+}
+
+#[test]
+fn operators_that_follow_append_time_need_little_memory() {
+    let s = stream((0..2000).map(|n| format!(r#"{{"n":{n}}}"#)));
+    for text in [
+        "SELECT a.n FROM s a JOIN s b ON a.n = b.n WITHIN (INTERVAL 5 SECONDS)",
+        "SELECT LAG(n) OVER (ORDER BY @time) FROM s",
+        "SELECT COUNT(*) FROM TUMBLE(s, INTERVAL 1 SECOND) GROUP BY n",
+    ] {
+        let run = Run::new(text).read(&[("s", &s)], 10).unwrap();
+        assert!(run.rows.len() == 2000 && run.peak_bytes < 40_000, "{text}: {} bytes", run.peak_bytes);
+    }
+}
+
+#[test]
+fn a_large_batch_is_split_into_steps() {
+    let records = (0..200).map(|n| record(RAW, "", format!(r#"{{"n":{n}}}"#).as_bytes())).collect();
+    let text = "SELECT SUM(c), COUNT(DISTINCT id) FROM \
+        (SELECT COUNT(*) AS c, MIN(@id) AS id FROM HOP(s, INTERVAL 100 SECONDS, INTERVAL 1 SECOND) GROUP BY n) t";
+    let run = Run::new(text).read(&[("s", &vec![(START_MS, records)])], 1).unwrap();
+    assert_eq!(run.values(), ["20000 200"]);
+}
