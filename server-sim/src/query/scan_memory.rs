@@ -53,8 +53,9 @@ impl Reservation {
         let ScanBudget { budget, total } = &self.shared;
         let unit = (total / UNITS).max(1);
         let needed = bytes.div_ceil(unit).min(UNITS);
-        self.units.truncate(needed);
-        let missing = needed - self.units.len();
+        // With a spare unit, a scan whose size varies slightly does not queue behind new scans again.
+        self.units.truncate(needed + 1);
+        let missing = needed.saturating_sub(self.units.len());
         if missing == 0 {
             return Ok(());
         }
@@ -83,7 +84,7 @@ mod tests {
         let refused = second.resize(5 << 20).await.unwrap_err();
         assert_eq!(refused.class(), Some(Class::ResourceExhausted));
         assert!(refused.to_string().contains("16 MiB"), "{refused}");
-        let (grown, shrunk) = tokio::join!(second.resize(5 << 20), first.resize(11 << 20));
+        let (grown, shrunk) = tokio::join!(second.resize(5 << 20), first.resize(10 << 20));
         assert_eq!((grown, shrunk), (Ok(()), Ok(())));
         drop((first, second));
         assert_eq!(shared.budget.usage("").used, 0);

@@ -82,11 +82,11 @@ async fn the_kind_of_source_decides_between_a_push_query_and_a_read() {
     assert_eq!(client.query("SELECT n FROM nowhere").await.unwrap_err().kind(), ErrorKind::NotFound);
     for (error, advice) in [
         (client.query("SELECT n FROM orders ORDER BY n").await.unwrap_err(), "orders is a stream"),
-        (client.query("SELECT * FROM totals EMIT CHANGES").await.unwrap_err(), "totals is a view"),
-        (client.execute_query("SELECT * FROM totals EMIT CHANGES").await.unwrap_err(), "totals is a view"),
+        (client.execute_query("SELECT * FROM totals EMIT CHANGES").await.unwrap_err(), "never ends"),
     ] {
         assert!(error.kind() == ErrorKind::InvalidArgument && error.to_string().contains(advice), "{error}");
     }
+    assert!(client.query("SELECT * FROM totals EMIT CHANGES").await.unwrap().is_push());
     // Released programs read the stream of this name.
     run(&client, "CREATE STREAM totals").await;
     assert!(client.query("SELECT * FROM totals").await.unwrap().is_push());

@@ -145,14 +145,13 @@ async fn query_follows_streams_in_every_form_of_statement_and_never_reads_stored
         assert_eq!(first["n"], n, "{sql}");
         rows.close().await.unwrap();
     }
-    for sql in
-        ["SELECT n FROM s LIMIT 3", "SELECT n FROM s ORDER BY n", "SELECT s.n FROM s JOIN t ON s.n = t.n"]
-    {
+    for (sql, advice) in [
+        ("SELECT n FROM s LIMIT 3", "client.select"),
+        ("SELECT n FROM s ORDER BY n", "client.select"),
+        ("SELECT s.n FROM s JOIN t ON s.n = t.n", "WITHIN"),
+    ] {
         let error = client.query(sql).await.unwrap_err();
-        assert!(
-            error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("client.select"),
-            "{error}"
-        );
+        assert!(error.kind() == ErrorKind::InvalidArgument && error.to_string().contains(advice), "{error}");
     }
     let mut views =
         client.query("SELECT COUNT(*) AS c FROM v AS a JOIN v AS b ON a.n = b.n + 1").await.unwrap();
@@ -208,7 +207,9 @@ async fn a_large_scan_streams_ends_at_its_tail_and_stops_with_its_caller() {
     let client = server.client(ADMIN).await;
     run(&client, "CREATE STREAM s").await;
     run(&client, "CREATE STREAM t").await;
-    fill(&client, "s", 0..MANY, WIDE).await;
+    fill(&client, "s", 0..MANY * 2 / 3, WIDE).await;
+    let last_third = Offset::Timestamp(next_millisecond().await.try_into().unwrap());
+    fill(&client, "s", MANY * 2 / 3..MANY, WIDE).await;
     let is_released = async || (scan_memory(&server).await == 0).then_some(());
 
     let (first, read) = scan(&client, "SELECT n FROM s LIMIT 2").await;
@@ -260,9 +261,10 @@ async fn a_large_scan_streams_ends_at_its_tail_and_stops_with_its_caller() {
     eventually("the forbidden scan is released", TIMEOUT, is_released).await;
     assert_eq!(count(&mut forbidden).await.unwrap_err().kind(), ErrorKind::PermissionDenied);
 
-    let (mut trimmed, mut deleted) =
-        (select(&client, "SELECT * FROM s").await, select(&client, "SELECT * FROM s").await);
-    client.trim_stream("s", Offset::Latest).await.unwrap();
+    // Larger rows fill the buffers sooner, so both scans wait before the records that are removed.
+    let mut trimmed = select(&client, "SELECT text, text AS again FROM s").await;
+    let mut deleted = select(&client, "SELECT REPEAT(text, 16) FROM s").await;
+    client.trim_stream("s", last_third).await.unwrap();
     assert!(count(&mut trimmed).await.unwrap() < MANY);
     assert_eq!(trimmed.warnings().iter().map(|warning| &warning.reason[..]).collect::<Vec<_>>(), ["gone"]);
     client.delete_stream("s", DeleteStreamOptions::default()).await.unwrap();

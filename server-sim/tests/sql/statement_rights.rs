@@ -92,6 +92,7 @@ fn cases() -> Vec<Case> {
             &["read:src#", "write:wrong#"],
         ),
         // EXPLAIN accesses no stream.
+        case(&[SRC], "SELECT * FROM src#;", &["read:src#"]),
         case(&[], "EXPLAIN SELECT * FROM src#;", &[]),
         // Queries.
         case(&[SRC], QUERY, OF_QUERY),

@@ -301,6 +301,8 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
     replace(&mut seats, 0, &server_binary()).await;
     let refused = execute_at(&seats[0], NEW_SYNTAX).await.unwrap_err();
     assert!(refused.contains("dialect 2") && refused.contains("earlier release: 2, 3"), "{refused}");
+    let refused = execute_at(&seats[0], "SELECT n FROM rides;").await.unwrap_err();
+    assert!(refused.contains("stored records") && refused.contains("earlier release: 2, 3"), "{refused}");
     append_and_check(&seats[0], 5..10, at_ms, &first).await;
     for at in [1, 2] {
         replace(&mut seats, at, &server_binary()).await;

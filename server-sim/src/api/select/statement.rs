@@ -86,7 +86,9 @@ impl Selection {
                 Err(missing)
                     if missing.class() == Some(Class::ViewNotFound) && streams != Streams::Ignore =>
                 {
-                    Named::Stream(node.stream(Right::Read, &name)?.streams.find(&name).await?.ok_or(missing)?)
+                    // A caller that may see the name learns that it is missing, as it would for a view.
+                    let right = if node.can_see(&name) { Right::Describe } else { Right::Read };
+                    Named::Stream(node.stream(right, &name)?.streams.find(&name).await?.ok_or(missing)?)
                 }
                 view => Named::View(view?),
             };

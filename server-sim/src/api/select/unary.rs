@@ -18,7 +18,7 @@ const ADVICE: &str =
 /// Collects the rows of all pages. `wrap` converts each row.
 ///
 /// # Errors
-/// [`Class::ResourceExhausted`] if the result is too large; DEADLINE_EXCEEDED if a scan takes too long; those of [`Pages::next`](super::Pages::next).
+/// [`Class::ResourceExhausted`] if the result is too large or a scan takes too long; those of [`Pages::next`](super::Pages::next).
 pub(in crate::api) async fn whole_result(
     node: &Access,
     call: &ReadOrigin,
@@ -51,7 +51,8 @@ pub(in crate::api) async fn whole_result(
             scan.kept.resize(held).await.map_err(status)?;
             if !page.end && call.response_deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 let text = format!("the SELECT did not end within the timeout of this call; {ADVICE}");
-                return Err(Status::deadline_exceeded(text));
+                // Clients would retry DEADLINE_EXCEEDED, and so repeat the scan.
+                return Err(status(ServerError::new(Class::ResourceExhausted, text)));
             }
         }
         if page.end {

@@ -38,6 +38,8 @@ pub struct ScanInput {
     pub(super) skipped: Vec<(&'static str, u64, String)>,
     stored_records: u64,
     stored_bytes: u64,
+    /// The size after decompression.
+    bytes: usize,
 }
 
 impl ScanInput {
@@ -96,6 +98,8 @@ pub struct ReadAhead {
     /// The number of sources that have not ended.
     open_sources: usize,
     buffered_bytes: Arc<AtomicUsize>,
+    /// The size of the largest input so far.
+    max_input_bytes: usize,
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -126,7 +130,7 @@ impl ReadAhead {
             background::spawn(reader.run(groups(sources, ordered))),
             background::spawn(unpacker.run(stored, unpacked)),
         ];
-        ReadAhead { inputs, open_sources, buffered_bytes, tasks }
+        ReadAhead { inputs, open_sources, buffered_bytes, max_input_bytes: 0, tasks }
     }
 
     /// Returns the next input, or `None` after the end of the last source.
@@ -140,12 +144,13 @@ impl ReadAhead {
         let stopped = || engine_failure("the read of the stored records has stopped".to_owned());
         let input = self.inputs.recv().await.ok_or_else(stopped)??;
         self.open_sources -= usize::from(input.ended.is_some());
+        self.max_input_bytes = self.max_input_bytes.max(input.bytes);
         Ok(Some(input))
     }
 
     /// Returns the approximate memory of the buffers, in bytes.
     pub fn held_bytes(&self) -> usize {
-        self.buffered_bytes.load(Ordering::Relaxed) + Self::MIN_BYTES
+        self.buffered_bytes.load(Ordering::Relaxed) + Self::MIN_BYTES.max(3 * self.max_input_bytes)
     }
 }
 
@@ -273,16 +278,16 @@ impl Unpacker {
 
     /// Decompresses the input of one step.
     fn take(&mut self) -> ScanInput {
-        let (mut input, mut bytes) = (ScanInput::default(), 0);
+        let mut input = ScanInput::default();
         // The records of an uncompressed chunk need somewhat more memory than the chunk.
-        while bytes < 2 * INPUT_BYTES
+        while input.bytes < 2 * INPUT_BYTES
             && input.ended.is_none()
             && let Some(item) = self.items.pop_front()
         {
             match item {
                 Merged::Batch { span, batch, watermark_ms } => {
                     input.watermark_ms = watermark_ms;
-                    bytes += self.add(&mut input, &span, &batch);
+                    input.bytes += self.add(&mut input, &span, &batch);
                 }
                 Merged::Gap(shard, gap) => {
                     let (reason, fate) = match gap.kind {
