@@ -68,29 +68,40 @@ impl Input {
         }
     }
 
-    /// Whether both are the same stream, or the same definition of a view. Start positions do not count.
-    pub fn is_same(&self, other: &Input) -> bool {
+    /// Whether both are the same stream. Start positions do not count, and a stream that was created again has other shards.
+    pub fn is_same_stream(&self, other: &Input) -> bool {
+        let (Input::Stream(one), Input::Stream(other)) = (self, other) else { return false };
+        one.start.iter().map(|start| start.0).eq(other.start.iter().map(|start| start.0))
+    }
+
+    /// Whether both are the same stream, or the same definition of a view.
+    pub fn is_same(&self, other: &Input, engine: &dyn Engine) -> bool {
         match (self, other) {
-            (Input::Stream(one), Input::Stream(other)) => {
-                one.start.iter().map(|start| start.0).eq(other.start.iter().map(|start| start.0))
-            }
-            (Input::View(one), Input::View(other)) => one.is_same(other),
-            _ => false,
+            (Input::View(one), Input::View(other)) => one.is_same(other, engine),
+            _ => self.is_same_stream(other),
         }
     }
 }
 
 impl ViewCopy {
-    /// See [`Input::is_same`].
-    pub fn is_same(&self, other: &ViewCopy) -> bool {
-        (&self.task, &self.sql, self.dialect, &self.parameters, self.generation)
-            == (&other.task, &other.sql, other.dialect, &other.parameters, other.generation)
+    /// Whether both have the same `SELECT`, sources and origin of their state.
+    pub fn is_same(&self, other: &ViewCopy, engine: &dyn Engine) -> bool {
+        let has_same_select = || {
+            let [one, other] = [self, other].map(|view| parse_stored(engine, &view.sql, &view.context()));
+            one.is_ok_and(|(one, _)| other.is_ok_and(|(other, _)| is_same_select(&one, &other)))
+        };
+        (&self.task, self.generation, self.context()) == (&other.task, other.generation, other.context())
+            && (self.sql == other.sql || has_same_select())
             && self.inputs.len() == other.inputs.len()
-            && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other))
+            && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other, engine))
+    }
+
+    fn context(&self) -> Context {
+        Context::new(Dialect(self.dialect)).with_parameters(&self.parameters)
     }
 
     fn to_source(&self, engine: &dyn Engine, streams: &[&str]) -> Result<Source, SqlError> {
-        let mut context = Context::new(Dialect(self.dialect)).with_parameters(&self.parameters);
+        let mut context = self.context();
         let (query, _) = parse_stored(engine, &self.sql, &context)?;
         (context.generation, context.sources) = (self.generation, to_sources(engine, &self.inputs, streams)?);
         Ok(Source::View { query, context })
@@ -171,4 +182,10 @@ pub(super) fn parse_stored(
         return Ok((query, options));
     }
     refused("the stored statement is not a query")
+}
+
+/// Whether two queries have the same text, apart from the final semicolon.
+pub(super) fn is_same_select(one: &Query, other: &Query) -> bool {
+    let is_ending = |last: char| last == ';' || last.is_whitespace();
+    one.text.trim_end_matches(is_ending) == other.text.trim_end_matches(is_ending)
 }

@@ -15,8 +15,8 @@ use crate::auth::Principal;
 use crate::cluster::ownership::Claim;
 use crate::error::Result;
 use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
-use hstream_query::ViewState;
 use hstream_query::engine::{Dialect, SqlError};
+use hstream_query::{Engine, ViewState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -129,7 +129,7 @@ impl Queries {
     ) -> Result<Continuation> {
         let engine = &**self.context.engine()?;
         let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
-        let has_same_views = have_same_views(&old_inputs, &new_inputs);
+        let has_same_views = have_same_views(engine, &old_inputs, &new_inputs);
         let old = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
         let Some(((old, old_options), old_context)) =
             old.filter(|_| !(has_same_views && new.repeats(engine, before)))
@@ -145,7 +145,7 @@ impl Queries {
         let keeps_groups = has_same_views
             && (!(old.is_grouped || has_pipeline)
                 || engine.keeps_groups((&old, &old_context), (&select, &context)));
-        let is_named = |old: &&Input| new_inputs.iter().any(|new| new.is_same(old));
+        let is_named = |old: &&Input| new_inputs.iter().any(|new| new.is_same_stream(old));
         let known: Vec<&StreamInput> =
             old_inputs.iter().filter(is_named).filter_map(Input::as_stream).collect();
         if !new.options.from_earliest || known.is_empty() {
@@ -208,7 +208,7 @@ impl Queries {
             let mut positions = copy_journal_without_state(context, claim, before, after).await?;
             let old_inputs = before.inputs();
             for input in &mut resolved.inputs {
-                let is_known = old_inputs.iter().any(|old| old.is_same(input));
+                let is_known = old_inputs.iter().any(|old| old.is_same_stream(input));
                 match input {
                     Input::Stream(stream) if is_known => stream.advance(&positions),
                     // The previous statement read this stream at most for a view, and perhaps from a later start.
@@ -248,10 +248,10 @@ impl Queries {
 }
 
 /// Whether two statements name the same definitions of views, at the same indices.
-fn have_same_views(old: &[Input], new: &[Input]) -> bool {
+fn have_same_views(engine: &dyn Engine, old: &[Input], new: &[Input]) -> bool {
     let are_in = |inputs: &[Input], others: &[Input]| {
         let mut views = inputs.iter().enumerate().filter(|(_, input)| input.as_view().is_some());
-        views.all(|(index, view)| others.get(index).is_some_and(|other| other.is_same(view)))
+        views.all(|(index, view)| others.get(index).is_some_and(|other| other.is_same(view, engine)))
     };
     are_in(old, new) && are_in(new, old)
 }

@@ -127,7 +127,7 @@ impl Queries {
     ) -> Result<()> {
         let log = &self.context.records;
         for input in &mut resolved.inputs {
-            let known = before.iter().find(|known| known.is_same(input)).and_then(Input::as_stream);
+            let known = before.iter().find(|known| known.is_same_stream(input)).and_then(Input::as_stream);
             let Input::Stream(stream) = input else { continue };
             if let Some(known) = known {
                 stream.start.clone_from(&known.start);

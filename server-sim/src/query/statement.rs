@@ -1,6 +1,7 @@
 //! Statements that create a query.
 
 use super::definition::Definition;
+use super::inputs::is_same_select;
 use crate::error::{Class, ServerError};
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Options, Query, SqlError, Statement};
@@ -93,10 +94,7 @@ impl NewStatement {
 
     /// Returns whether `stored` has the same `SELECT`, dialect and parameters.
     pub fn repeats(&self, engine: &dyn Engine, stored: &Definition) -> bool {
-        fn text(query: &Query) -> &str {
-            query.text.trim_end_matches(|last: char| last == ';' || last.is_whitespace())
-        }
         self.context == stored.context()
-            && stored.parse(engine).is_ok_and(|(query, _)| text(&query) == text(&self.query))
+            && stored.parse(engine).is_ok_and(|(query, _)| is_same_select(&query, &self.query))
     }
 }

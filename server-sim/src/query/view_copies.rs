@@ -77,7 +77,8 @@ impl Queries {
     /// Returns the warning for a replaced view whose readers keep an earlier definition.
     pub(super) fn outdated_readers(&self, view: &Definition) -> Option<String> {
         let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
-        let readers = self.readers_of(name, |_, copy| !copy.is_same(&current))?;
+        let engine = self.context.engine.as_deref()?;
+        let readers = self.readers_of(name, |_, copy| !copy.is_same(&current, engine))?;
         Some(format!(
             "the previous definition of view {name} is still used by {readers}; replace each reader, or create it again"
         ))
@@ -125,10 +126,8 @@ impl QueryContext {
     }
 
     fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
-        match self.catalog.read().view(&copy.name) {
-            Some(view) => (!view.to_copy().is_same(copy)).then_some("replaced"),
-            None => Some("dropped"),
-        }
+        let Some(view) = self.catalog.read().view(&copy.name).cloned() else { return Some("dropped") };
+        (!view.to_copy().is_same(copy, self.engine.as_deref()?)).then_some("replaced")
     }
 }
 
