@@ -45,6 +45,8 @@ pub(crate) struct Block {
     pub(crate) calls: Vec<WindowCall>,
     pub(crate) qualify: Option<Expression>,
     pub(crate) options: TimeOptions,
+    /// `KEEP` of a view over the results of windows, in milliseconds.
+    pub(crate) keep: Option<i64>,
     /// The number of tables that read this block.
     pub(crate) uses: usize,
 }

@@ -51,9 +51,16 @@ pub(crate) struct Output {
     ids: Vec<Range<usize>>,
     deleted: Vec<Range<usize>>,
     settled: Vec<Range<usize>>,
+    /// The size of the rows that earlier passes of this step have produced.
+    earlier_bytes: usize,
 }
 
 impl Output {
+    /// Continues a step in which the operator has produced this many bytes.
+    pub(crate) fn after(earlier_bytes: usize) -> Output {
+        Output { earlier_bytes, ..Output::default() }
+    }
+
     /// Adds a row. `write` adds its fields. `id` is `None` in an append-only flow.
     pub(crate) fn push(
         &mut self,
@@ -109,7 +116,7 @@ impl Output {
 
     /// The size of the rows so far.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.len() + self.rows.len() * size_of::<Rows<'_>>()
+        self.earlier_bytes + self.bytes.len() + self.rows.len() * size_of::<Rows<'_>>()
     }
 
     pub(crate) fn finish(self) -> Flow {

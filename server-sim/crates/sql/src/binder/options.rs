@@ -130,19 +130,21 @@ impl Binder<'_> {
             ("TTL", Some(shared)) => {
                 return self.milliseconds(name, at, expr, 1).map(|ms| shared.ttl = Some(ms));
             }
+            ("KEEP", Some(_)) if query.is_view && query.window.is_none() => {
+                self.scope.keep = Some(self.milliseconds(name, at, expr, 0)?);
+                return Ok(());
+            }
             ("IDLE_TIMEOUT", Some(shared)) => {
                 return self.milliseconds(name, at, expr, 1).map(|ms| shared.idle_timeout = Some(ms));
             }
             _ => {}
         }
-        let has_subqueries = query.shared.is_some() && query.window.is_none();
         let misplaced = |why: &str| Err(self.error(setting.at, &format!("{name} {why}")));
         let Some(grouping) = query.grouping.as_deref_mut() else {
             return misplaced("needs a query with GROUP BY");
         };
         match (name, query.window.as_deref_mut()) {
             ("KEEP", _) if !query.is_view => return misplaced("is for views"),
-            ("KEEP", _) if has_subqueries => grouping.keep = Some(self.milliseconds(name, at, expr, 0)?),
             ("TTL", None) => grouping.ttl = Some(self.milliseconds(name, at, expr, 1)?),
             ("TTL", Some(_)) => {
                 return misplaced("is for groups without a time window; GRACE is for windows");

@@ -177,6 +177,7 @@ impl Binder<'_> {
             calls: std::mem::take(&mut self.scope.calls),
             qualify,
             options,
+            keep: self.scope.keep,
             uses: 1,
         };
         let joins = self.scope.tables.iter().filter_map(|table| table.table.join.as_ref());

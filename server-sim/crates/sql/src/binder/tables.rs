@@ -44,6 +44,8 @@ pub(super) struct Scope {
     /// The table of each subquery that gives a value, by its position.
     pub(super) scalars: HashMap<usize, usize>,
     pub(super) has_group_by: bool,
+    /// See [`Block::keep`](crate::blocks::Block::keep).
+    pub(super) keep: Option<i64>,
     pub(super) named_windows: Vec<(String, WindowSpec)>,
     pub(super) calls: Vec<WindowCall>,
 }

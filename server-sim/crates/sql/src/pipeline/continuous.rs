@@ -75,7 +75,7 @@ impl Continuous {
         };
         self.pipeline.observe_shards(&self.shards.iter().map(with_later).collect::<Vec<_>>(), batches);
         let watermark = i64::try_from(watermark_ms).unwrap_or(i64::MAX - 1);
-        let Pass { rows, changes, errors } = self.pipeline.run(batches, |_| watermark)?;
+        let Pass { rows, changes, errors } = self.pipeline.pass(batches, |_| watermark)?;
         let result =
             |record: bytes::Bytes| Output { key: record::key_and_fields(&record).0.to_owned(), record };
         step.results.extend(rows.records.into_iter().map(result));
@@ -92,6 +92,7 @@ impl Operator for Continuous {
 
     fn step(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
         let (mut step, mut rest) = (Step::default(), batches);
+        self.pipeline.begin_step();
         if self.watermark_ms.is_none() || batches.is_empty() {
             self.pass(&[], batches, watermark_ms, &mut step)?;
         }

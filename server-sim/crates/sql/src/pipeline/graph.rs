@@ -2,7 +2,7 @@
 
 use super::stage::{Operation, Stage};
 use crate::finite::Source;
-use crate::flow::{Flow, Input};
+use crate::flow::{Flow, Input, Output};
 use crate::node::{Node, Outcome};
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
@@ -23,6 +23,8 @@ pub(crate) struct Pipeline {
     stages: Vec<Stage>,
     /// The watermark of each stage's output. `None` until its first step.
     watermarks: Vec<Option<i64>>,
+    /// The size of each stage's output in the current step.
+    produced: Vec<usize>,
     /// The stage of each state prefix.
     prefixes: HashMap<Vec<u8>, usize>,
     /// The source of each known shard.
@@ -44,7 +46,8 @@ impl Pipeline {
                 }
             }
         }
-        Pipeline { watermarks: vec![None; stages.len()], stages, prefixes, shards, is_behind: true }
+        let (watermarks, produced) = (vec![None; stages.len()], vec![0; stages.len()]);
+        Pipeline { watermarks, produced, stages, prefixes, shards, is_behind: true }
     }
 
     fn nodes(&self) -> impl Iterator<Item = &dyn Node> {
@@ -56,6 +59,20 @@ impl Pipeline {
     /// # Errors
     /// An operator cannot continue.
     pub(crate) fn run(
+        &mut self,
+        batches: &[Rows<'_>],
+        watermark_of: impl Fn(Option<usize>) -> i64,
+    ) -> Result<Pass, SqlError> {
+        self.begin_step();
+        self.pass(batches, watermark_of)
+    }
+
+    /// Starts a step of several passes, which share the size limit for each operator's output.
+    pub(super) fn begin_step(&mut self) {
+        self.produced.fill(0);
+    }
+
+    pub(super) fn pass(
         &mut self,
         batches: &[Rows<'_>],
         watermark_of: impl Fn(Option<usize>) -> i64,
@@ -84,7 +101,7 @@ impl Pipeline {
             let is_idle = |input: &Input<'_>| {
                 input.batches.is_empty() && input.deleted.is_empty() && input.settled.is_empty()
             };
-            let mut outcome = Outcome::default();
+            let mut outcome = Outcome { rows: Output::after(self.produced[index]), ..Outcome::default() };
             if index < busy && self.watermarks[index].is_some() && inputs.iter().all(is_idle) {
                 self.is_behind = true;
             } else {
@@ -92,6 +109,7 @@ impl Pipeline {
             }
             add_prefix(prefix.as_deref().unwrap_or_default(), outcome.changes.finish(), &mut pass.changes);
             pass.errors.extend(outcome.errors.into_step(Vec::new()).dropped);
+            self.produced[index] = outcome.rows.bytes();
             scanned.push(None);
             flows.push(outcome.rows.finish());
         }

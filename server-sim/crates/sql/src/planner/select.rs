@@ -17,6 +17,8 @@ use crate::window::Shape;
 use crate::{grouped, materialize, sort};
 use hstream_query::engine::SqlError;
 
+const MISPLACED_KEEP: &str = "KEEP is for a view of final results; TTL is for rows that can still change";
+
 /// The meaning of `*` in a block.
 fn star_of(block: &Block) -> Star {
     if !block.is_joined() {
@@ -85,7 +87,11 @@ impl Builder<'_> {
         let (listed, has_all) = (names(&block.select.items), block.select.items.contains(&Item::All));
         let encoding = if role == Role::Results { Encoding::Labelled } else { Encoding::Complete };
         let is_grouped = block.select.grouping.is_some() && block.calls.is_empty();
+        let keep = block.keep;
         let mut edge = if is_grouped {
+            if let (Some(grouping), Some(_)) = (&mut block.select.grouping, keep) {
+                grouping.keep = keep;
+            }
             self.group(block.select, &input, role, block.options)?
         } else if block.calls.is_empty() {
             let Select { columns, filter, items, .. } = block.select;
@@ -108,7 +114,13 @@ impl Builder<'_> {
             if !edge.is_updating && !self.has_keys {
                 return Err(refused(VIEW_NEEDS_GROUPS));
             }
-            let node = for_role(materialize::view(listed, has_all, role), role);
+            let expires = !edge.is_updating && (edge.clocks.has_windows || keep.is_some());
+            let node = match expires {
+                true => materialize::expiring_view(listed, has_all, role, keep),
+                false if keep.is_some() => return Err(refused(MISPLACED_KEEP)),
+                false => materialize::view(listed, has_all, role),
+            };
+            let node = for_role(node, role);
             edge = Edge { is_updating: true, ..self.add(node, &[&edge], Clocks::default())? };
         }
         Ok(edge)
@@ -137,6 +149,9 @@ impl Builder<'_> {
         let keys: Vec<Option<WindowField>> =
             grouping.by.iter().map(|key| input.window(&key.expression, columns).cloned()).collect();
         let is_per_window = grouping.window.is_none() && keys.iter().any(Option::is_some);
+        if grouping.window.is_none() && !is_per_window && grouping.keep.is_some() {
+            return Err(refused(MISPLACED_KEEP));
+        }
         let mut bounds = if is_per_window { keys } else { vec![None; keys.len()] };
         match &grouping.window {
             Some(window) => {

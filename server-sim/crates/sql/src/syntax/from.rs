@@ -58,11 +58,11 @@ impl Cursor<'_> {
             )
         } else if is_call {
             let is_wrapped = self.take_words(&["TABLE"]) && self.take("(");
-            let (stream, window) = self.window_function()?;
+            let (rows, window) = self.window_function()?;
             if is_wrapped {
                 self.expect(")")?;
             }
-            (Rows::Named(stream), Some(window))
+            (rows, Some(window))
         } else {
             (Rows::Named(self.resource("a stream")?), None)
         };
@@ -129,7 +129,7 @@ impl Cursor<'_> {
     }
 
     /// `TUMBLE([TABLE] stream, …)` and the like.
-    fn window_function(&mut self) -> Result<(String, Window), SqlError> {
+    fn window_function(&mut self) -> Result<(Rows, Window), SqlError> {
         let (at, word) = (self.at(), bare(self.peek(0)).unwrap_or_default());
         let Some(name) = WINDOWS.into_iter().find(|name| name.eq_ignore_ascii_case(word)) else {
             self.refuse(&CLAUSES)?;
@@ -146,14 +146,17 @@ impl Cursor<'_> {
         if matches!(self.peek(1), Token::Word(_)) {
             self.take_words(&["TABLE"]);
         }
-        let stream = self.resource("a stream")?;
+        let rows = match self.is_standard() && *self.peek(0) == Token::LParen {
+            true => self.rows_in_parentheses()?,
+            false => Rows::Named(self.resource("a stream")?),
+        };
         let partition = match name == "SESSION" && self.take_words(&["PARTITION", "BY"]) {
             true => Some(self.expression()?),
             false => None,
         };
         self.expect(",")?;
         let arguments = self.list(Self::expression)?;
-        self.expect(")").map(|()| (stream, Window { at, name, arguments, partition }))
+        self.expect(")").map(|()| (rows, Window { at, name, arguments, partition }))
     }
 
     /// `TUMBLING (SIZE 1 HOUR, …)`, `HOPPING (SIZE 1 HOUR, ADVANCE BY 1 MINUTE, …)` or `SESSION (1 HOUR, …)`
