@@ -5,6 +5,7 @@ mod wire;
 
 mod catalog;
 mod faults;
+mod joins;
 mod lookups;
 mod mixed_config;
 mod node_status;

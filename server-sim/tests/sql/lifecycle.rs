@@ -12,17 +12,17 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-async fn run(client: &Client, statements: &[&str]) {
+pub(crate) async fn run(client: &Client, statements: &[&str]) {
     for sql in statements {
         client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
     }
 }
 
-async fn refusal(client: &Client, sql: &str) -> String {
+pub(crate) async fn refusal(client: &Client, sql: &str) -> String {
     client.execute_query(sql).await.expect_err(sql).to_string()
 }
 
-async fn read(client: &Client, view: &str) -> Result<Value, Error> {
+pub(crate) async fn read(client: &Client, view: &str) -> Result<Value, Error> {
     let rows = client.execute_view_query(&format!("SELECT * FROM {view};")).await?;
     let mut rows: Vec<Value> = rows.into_iter().map(|row| plain_row(row).into()).collect();
     rows.sort_by_key(Value::to_string);
@@ -33,13 +33,26 @@ async fn queries(client: &Client) -> Vec<Value> {
     client.execute_query("SHOW QUERIES;").await.unwrap()[0]["queries"].as_array().unwrap().clone()
 }
 
-async fn shown(client: &Client, id: &str) -> Value {
+pub(crate) async fn shown(client: &Client, id: &str) -> Value {
     queries(client).await.into_iter().find(|query| query["id"] == id).unwrap()
 }
 
-async fn until_aborted(client: &Client, id: &str) -> String {
+pub(crate) async fn until_aborted(client: &Client, id: &str) -> String {
     let aborted = async || Some(shown(client, id).await).filter(|query| query["status"] == "TASK_ABORTED");
     eventually("the query is aborted", TIMEOUT, aborted).await["trouble"].as_str().unwrap().to_owned()
+}
+
+/// Removes all records of a stream.
+pub(crate) async fn trim(server: &Server, stream: &str) {
+    let mut wire = HStreamApiClient::connect(server.url().replace("hstream://", "http://")).await.unwrap();
+    let latest = stream_offset::Offset::SpecialOffset(SpecialOffset::Latest as i32);
+    let trim = TrimStreamRequest {
+        stream_name: stream.into(),
+        trim_point: Some(StreamOffset { offset: Some(latest) }),
+    };
+    let mut trim = tonic::Request::new(trim);
+    trim.metadata_mut().insert("authorization", format!("Basic {ADMIN}").parse().unwrap());
+    wire.trim_stream(trim).await.unwrap();
 }
 
 const COUNTS: [&str; 4] = [
@@ -163,15 +176,7 @@ async fn a_replacement_rebuilds_a_view_or_says_what_it_discards() {
     let rebuilt = (json!([{"k": "x", "n": 3}]), Value::Null);
     assert_eq!(replace(sums).await, rebuilt);
 
-    let mut wire = HStreamApiClient::connect(server.url().replace("hstream://", "http://")).await.unwrap();
-    let latest = stream_offset::Offset::SpecialOffset(SpecialOffset::Latest as i32);
-    let trim = TrimStreamRequest {
-        stream_name: "s".into(),
-        trim_point: Some(StreamOffset { offset: Some(latest) }),
-    };
-    let mut trim = tonic::Request::new(trim);
-    trim.metadata_mut().insert("authorization", format!("Basic {ADMIN}").parse().unwrap());
-    wire.trim_stream(trim).await.unwrap();
+    trim(&server, "s").await;
     // A rebuild would now lose the trimmed records.
     assert_eq!(replace(sums).await, rebuilt);
     let (rows, notice) = replace(&sums.replace("AS n", "AS total")).await;

@@ -1,5 +1,6 @@
 //! Tests of SQL against real server processes, some of which are killed.
 
+mod join_recovery;
 mod large_views;
 mod lifecycle;
 mod push_queries;
@@ -7,6 +8,7 @@ mod results;
 mod revocation;
 mod scans;
 mod statement_rights;
+mod views_as_sources;
 mod with_tokens;
 
 use hstream_testkit::{Port, ServerOptions, ServerProcess, eventually, sample};
