@@ -14,6 +14,7 @@ pub(crate) use output::memory_error;
 pub(crate) use sorter::Sorter;
 
 use crate::plan::Select;
+use crate::record::Column;
 use crate::value::Value;
 use failures::WHERE_FAILED;
 use groups::Groups;
@@ -28,6 +29,11 @@ pub(crate) type RowVisitor<'f> = dyn FnMut(&[Value<'_>]) -> ControlFlow<()> + 'f
 /// A finite set of rows with named columns.
 pub(crate) trait Source {
     fn columns(&self) -> Vec<&str>;
+
+    /// Whether a statement may name other columns. They follow the listed ones in `needed`, and are NULL.
+    fn has_any_column(&self) -> bool {
+        false
+    }
 
     /// Visits the rows, each with one value per column. A value may be NULL if its column is not `needed`.
     ///
@@ -72,7 +78,14 @@ pub(crate) fn run(
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
     let rows = source.unwrap_or(&OneRow);
-    let request = Request::new(select, &rows.columns())?;
+    let named = if rows.has_any_column() { select.columns.clone() } else { Vec::new() };
+    let mut columns = rows.columns();
+    for column in &named {
+        if matches!(column, Column::Member(name) if !columns.contains(&name.as_str())) {
+            columns.push(column.name());
+        }
+    }
+    let request = Request::new(select, &columns)?;
     let (mut output, mut failures) = (Output::new(&request, max_bytes), Failures::default());
     match &request.grouping {
         _ if request.limit == Some(0) => {}

@@ -17,9 +17,6 @@ use crate::window::duration;
 use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError};
 use hstream_query::part_of;
 
-/// The shard of rows that no single record caused.
-const NO_SHARD: u64 = 0;
-
 /// Runs [`GroupBy`] with a flow as its output.
 pub(crate) struct ContinuousGroups {
     groups: GroupBy,
@@ -28,8 +25,6 @@ pub(crate) struct ContinuousGroups {
     /// Whether a group has the same result after each of its rows.
     is_constant: bool,
     description: Vec<String>,
-    /// The source shards, which the event-time watermark follows.
-    shards: Vec<ShardProgress>,
     /// The time of the last step's results.
     time_ms: i64,
     wait_ms: Option<u64>,
@@ -76,7 +71,6 @@ impl ContinuousGroups {
             kind,
             is_constant,
             description,
-            shards: Vec::new(),
             time_ms: 0,
             wait_ms: None,
             is_busy: false,
@@ -95,20 +89,6 @@ impl ContinuousGroups {
     /// Whether the output has a row even without input. The results of a query do not, as in a query over one stream.
     fn has_empty_row(&self) -> bool {
         self.groups.output.is_one_group() && matches!(self.settings.role, Role::Subquery | Role::ViewCopy)
-    }
-
-    /// Passes the source shards to the watermark. Results of other groups have no shard, so they replace the shards without rows.
-    fn observe(&mut self, batches: &[Rows<'_>]) {
-        let Some(watermark) = self.groups.clock.watermark() else { return };
-        let mut shards = self.shards.clone();
-        if watermark.has_row_since(NO_SHARD, i64::MIN) || batches.iter().any(|batch| batch.shard == NO_SHARD)
-        {
-            shards.retain(|progress| watermark.has_row_since(progress.shard, i64::MIN + 1));
-            shards.push(ShardProgress { shard: NO_SHARD, has_backlog: false });
-        }
-        if !shards.is_empty() {
-            watermark.observe(&shards);
-        }
     }
 
     /// Adds the rows of a step to their groups.
@@ -183,7 +163,6 @@ impl Node for ContinuousGroups {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let input = only(inputs)?;
         self.time_ms = step_time(input, self.time_ms);
-        self.observe(input.batches);
         let closed_before = self.groups.windows.closed;
         let mut progress = self.add(input, outcome)?;
         let expired = self.groups.expire(&progress, &mut outcome.errors);
@@ -230,7 +209,7 @@ impl Node for ContinuousGroups {
     }
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
-        shards.clone_into(&mut self.shards);
+        self.groups.observe_shards(shards);
     }
 
     fn max_step_rows(&self) -> usize {

@@ -20,7 +20,7 @@ mod window;
 pub(crate) use continuous::ContinuousGroups;
 pub(crate) use finite::FiniteGroups;
 pub(crate) use identity::keeps_groups;
-pub(crate) use options::describe;
+pub(crate) use options::{KEEP_MS, describe};
 pub(crate) use updating::UpdatingGroups;
 
 use crate::changes::Changes;
@@ -36,7 +36,7 @@ use hstream_query::engine::{self, Context, Dialect, Operator, Query, RowSet, Sha
 use hstream_query::{part_of, split_state_prefix};
 use identity::IdentityOf;
 use input::{Input, Target};
-use options::{GRACE_MS, KEEP_MS, accepts_any_order};
+use options::{GRACE_MS, accepts_any_order};
 use output::{Output, Sink};
 use state_schema::{GROUP, SCHEMA, StateSchema, TIME, closed_at};
 use std::time::Duration;
@@ -143,7 +143,7 @@ impl GroupBy {
             has_pages: false,
             due: None,
             max_held_bytes: MAX_HELD_BYTES,
-            wall_clock: if cfg!(test) { || 0 } else { || chrono::Utc::now().timestamp_millis() },
+            wall_clock,
         }
     }
 
@@ -368,6 +368,11 @@ impl GroupBy {
         let (view, closed_windows) = (self.view.as_ref()?, self.closed_windows.as_ref());
         Some(ViewRows { view, table, evicted: &windows.evicted, closed_windows, schema })
     }
+}
+
+/// The time by which `KEEP` is measured, unless the watermark is later.
+pub(crate) fn wall_clock() -> i64 {
+    if cfg!(test) { 0 } else { chrono::Utc::now().timestamp_millis() }
 }
 
 fn millis(time: u64) -> i64 {

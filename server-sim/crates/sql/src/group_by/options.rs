@@ -7,7 +7,7 @@ use crate::window::duration;
 /// Default grace period for late rows, in milliseconds.
 pub(super) const GRACE_MS: i64 = 60_000;
 /// Default retention of a view's windows, in milliseconds.
-pub(super) const KEEP_MS: i64 = 24 * 3_600_000;
+pub(crate) const KEEP_MS: i64 = 24 * 3_600_000;
 
 /// Whether windows stay open until they are evicted, so that the order of rows does not matter.
 pub(super) fn accepts_any_order(grouping: &Grouping, is_view: bool) -> bool {

@@ -75,7 +75,7 @@ pub(super) struct ViewRows<'a> {
 
 impl<'a> ViewRows<'a> {
     fn is_visible(&self, group: u32) -> bool {
-        !self.view.is_final && self.table.has(group) && !self.evicted.is_partial(self.table.span(group).first)
+        !self.view.is_final && !self.evicted.is_partial(self.table.span(group).first)
     }
 
     /// Decodes the closed groups whose stored key is `wanted`, and passes them to `each` in small tables until it breaks.

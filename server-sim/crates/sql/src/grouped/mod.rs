@@ -34,3 +34,6 @@ pub(crate) fn node(
         }
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -4,6 +4,8 @@ use super::rows::{Row, StoredRows, rows_of};
 use crate::flow::{END, Input, Origin, Output};
 use crate::node::{Node, Outcome};
 use crate::struct_codec::{self, nested};
+use bytes::Bytes;
+use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
 
 pub(super) struct Changelog {
@@ -54,14 +56,15 @@ impl Node for Changelog {
         }
         // Deletions come first, so that the last record of a partition key is never the deletion of a replaced row.
         for id in input.deleted {
-            if let Some(known) = self.rows.seek(Some(id)) {
+            if let Some(known) = self.rows.seek(id) {
                 self.emit("delete", self.rows.row(known), Origin::at(input.watermark), output);
                 self.rows.remove(known, changes);
             }
         }
+        let settled: HashSet<&Bytes> = input.settled.iter().collect();
         let mut upserts = Vec::with_capacity(input.ids.len());
         for ((row, origin), id) in rows_of(input).zip(input.ids) {
-            let known = self.rows.seek(Some(id));
+            let known = self.rows.seek(id);
             let change = match known.map(|known| self.rows.row(known)) {
                 None => "insert",
                 Some(old) if old == row => continue,
@@ -72,12 +75,14 @@ impl Node for Changelog {
                     "insert"
                 }
             };
-            self.rows.set(known, row, changes);
+            if !settled.contains(id) {
+                self.rows.set(known, row, changes);
+            }
             upserts.push((change, row, origin));
         }
         upserts.into_iter().for_each(|(change, row, origin)| self.emit(change, row, origin, output));
         for id in input.settled {
-            self.rows.seek(Some(id)).into_iter().for_each(|known| self.rows.remove(known, changes));
+            self.rows.seek(id).into_iter().for_each(|known| self.rows.remove(known, changes));
         }
         Ok(input.watermark)
     }

@@ -7,13 +7,24 @@ mod view;
 
 pub(crate) use row_table::RowTable;
 
+use crate::group_by::KEEP_MS;
 use crate::node::Node;
 use crate::node_plans::Role;
 
 /// Creates the last operator of a view whose rows are not groups. `columns` are the names that the select list gives. With
 /// `has_all`, the view also has a column for every other field of its rows. The rows of an append-only input are kept for good.
 pub(crate) fn view(columns: Vec<String>, has_all: bool, role: Role) -> Box<dyn Node> {
-    Box::new(view::View::new(columns, has_all, role == Role::ViewCopy))
+    Box::new(view::View::new(columns, has_all, role == Role::ViewCopy, None))
+}
+
+/// Like [`view()`], but evicts each row of an append-only input after the view's `KEEP`, or its default.
+pub(crate) fn expiring_view(
+    columns: Vec<String>,
+    has_all: bool,
+    role: Role,
+    keep_ms: Option<i64>,
+) -> Box<dyn Node> {
+    Box::new(view::View::new(columns, has_all, role == Role::ViewCopy, Some(keep_ms.unwrap_or(KEEP_MS))))
 }
 
 /// Creates the operator for `CHANGE_COLUMN`. It emits an append-only row for each change, with `insert`, `update` or `delete` in
@@ -21,3 +32,6 @@ pub(crate) fn view(columns: Vec<String>, has_all: bool, role: Role) -> Box<dyn N
 pub(crate) fn changelog(column: String, has_updating_input: bool) -> Box<dyn Node> {
     Box::new(changelog::Changelog::new(column, has_updating_input))
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,25 +3,41 @@
 use super::rows::{StoredRows, rows_of};
 use crate::finite::{RowVisitor, Source};
 use crate::flow::{END, Input, Origin};
-use crate::node::{Node, Outcome};
+use crate::group_by::wall_clock;
+use crate::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::record::{HIDDEN, read_member};
 use crate::results::refused;
 use crate::struct_codec;
 use crate::value::Value;
+use crate::window::duration;
 use hashbrown::{HashMap, HashSet};
 use hstream_query::engine::SqlError;
+
+/// Maximum number of rows that one step evicts.
+const MAX_EVICTED: usize = MAX_OUTPUT_BYTES / 64;
 
 pub(super) struct View {
     columns: Vec<String>,
     has_all: bool,
     /// Whether it emits its changes. The id of a row is then its state key.
     is_copy: bool,
+    /// How long a row of an append-only input is kept.
+    keep_ms: Option<i64>,
+    /// The wall-clock time of the last step.
+    now: i64,
     rows: StoredRows,
 }
 
 impl View {
-    pub(super) fn new(columns: Vec<String>, has_all: bool, is_copy: bool) -> View {
-        View { columns, has_all, is_copy, rows: StoredRows::default() }
+    pub(super) fn new(columns: Vec<String>, has_all: bool, is_copy: bool, keep_ms: Option<i64>) -> View {
+        View { columns, has_all, is_copy, keep_ms, now: 0, rows: StoredRows::default() }
+    }
+
+    /// Withdraws the current row from the output of a copy.
+    fn withdraw(&self, outcome: &mut Outcome) {
+        if self.is_copy {
+            outcome.rows.delete(self.rows.current_key());
+        }
     }
 
     /// The fields that only `*` selects, in the order in which the rows have them.
@@ -36,19 +52,28 @@ impl View {
 impl Node for View {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let Some(input) = inputs.first() else { return Ok(END) };
+        self.now = self.now.max(wall_clock()).max(if input.watermark == END { 0 } else { input.watermark });
+        for _ in 0..MAX_EVICTED {
+            if !self.is_busy() {
+                break;
+            }
+            self.rows.remove_oldest(&mut outcome.changes);
+            self.withdraw(outcome);
+        }
         for id in input.deleted {
-            let Some(known) = self.rows.seek(Some(id)) else { continue };
-            self.rows.remove(known, &mut outcome.changes);
-            if self.is_copy {
-                outcome.rows.delete(self.rows.current_key());
+            if let Some(known) = self.rows.seek(id) {
+                self.rows.remove(known, &mut outcome.changes);
+                self.withdraw(outcome);
             }
         }
         for (index, (row, origin)) in rows_of(input).enumerate() {
-            let known = self.rows.seek(input.ids.get(index).map(AsRef::as_ref));
-            if known.is_some_and(|known| self.rows.row(known) == row) {
-                continue;
+            match input.ids.get(index).map(|id| self.rows.seek(id)) {
+                None => self.rows.append(row, self.now, &mut outcome.changes),
+                Some(Some(known)) if self.rows.row(known) == row => continue,
+                Some(known) => {
+                    self.rows.set(known, row, &mut outcome.changes);
+                }
             }
-            self.rows.set(known, row, &mut outcome.changes);
             if self.is_copy {
                 let id = Some(self.rows.current_key());
                 outcome.rows.push(id, origin, row.key, |out| out.extend_from_slice(row.fields));
@@ -59,7 +84,17 @@ impl Node for View {
 
     fn describe(&self) -> Vec<String> {
         let what = if self.is_copy { "Keeps a copy of each current row" } else { "Stores each current row" };
-        vec![format!("{what} of the view.")]
+        let eviction = self.keep_ms.map(|keep| format!("Evicts a row after {}.", duration(keep)));
+        [format!("{what} of the view.")].into_iter().chain(eviction).collect()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.wait_ms() == Some(0)
+    }
+
+    fn wait_ms(&self) -> Option<u64> {
+        let due = self.rows.oldest()?.saturating_add(self.keep_ms?);
+        Some(due.saturating_sub(self.now).try_into().unwrap_or(0))
     }
 
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
@@ -75,13 +110,14 @@ impl Node for View {
     }
 
     fn memory_advice(&self) -> String {
-        "select fewer rows or columns for the view, or expire old rows using WITH (TTL = …)".to_owned()
+        let option = if self.rows.oldest().is_some() { "KEEP" } else { "TTL" };
+        format!("remove old rows sooner using WITH ({option} = …), or select fewer rows or columns")
     }
 
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
         let mut columns = if self.has_all { self.other_fields() } else { Vec::new() };
         columns.extend(self.columns.iter().map(String::as_str));
-        Some(Box::new(CurrentRows { columns, rows: &self.rows }))
+        Some(Box::new(CurrentRows { columns, has_all: self.has_all, rows: &self.rows }))
     }
 
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
@@ -96,12 +132,17 @@ impl Node for View {
 
 struct CurrentRows<'a> {
     columns: Vec<&'a str>,
+    has_all: bool,
     rows: &'a StoredRows,
 }
 
 impl Source for CurrentRows<'_> {
     fn columns(&self) -> Vec<&str> {
         self.columns.clone()
+    }
+
+    fn has_any_column(&self) -> bool {
+        self.has_all
     }
 
     fn scan(

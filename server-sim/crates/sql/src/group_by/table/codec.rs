@@ -74,7 +74,7 @@ impl Table {
     /// The groups in one state part.
     pub(in crate::group_by) fn part(&self, part: u32) -> impl Iterator<Item = u32> {
         let groups = (0..).zip(&self.parts);
-        groups.filter(move |(_, of)| u32::from(**of) == part).map(|(group, _)| group)
+        groups.filter(move |(group, of)| u32::from(**of) == part && self.has(*group)).map(|(group, _)| group)
     }
 
     /// Splits a stored key, without its prefix, into the window start and the `GROUP BY` values.

@@ -444,7 +444,8 @@ impl Table {
         self.prefix = prefix;
     }
 
-    fn write_key(&self, group: u32, out: &mut Vec<u8>) {
+    /// Writes the key of a group's stored state.
+    pub(super) fn write_key(&self, group: u32, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.prefix);
         self.write_id(group, out);
     }

@@ -8,19 +8,18 @@
 
 mod aggregation;
 mod tree;
+mod writer;
 
 use super::flow_sink::{FlowKind, FlowSink, only, step_time};
 use super::identity::IdentityOf;
 use super::options::{describe_groups, describe_having, describe_time};
 use super::output::{Output, Sink as _};
-use super::rows::{Row, Rows};
-use super::state_schema::{GROUP_TIME, INPUT_ROW, SCHEMA, StateSchema, write_state};
+use super::rows::Rows;
+use super::state_schema::{GROUP_TIME, INPUT_ROW, SCHEMA, StateSchema};
 use super::view::{View, ViewRows};
 use super::window::Windows;
 use super::{MAX_EXPIRED, input};
-use crate::aggregates::exact_codec;
 use crate::changes::Changes;
-use crate::evaluator::Evaluated;
 use crate::finite::{RowVisitor, Source};
 use crate::flow::{END, Input};
 use crate::node::{Node, Outcome};
@@ -29,14 +28,14 @@ use crate::plan::Select;
 use crate::record::Records;
 use crate::results::{NO_ROW, unreadable_state};
 use crate::scan::Scan;
-use crate::state_codec::{signed, write_signed, write_sized};
-use crate::struct_codec::write_varint;
+use crate::state_codec::{signed, write_signed};
 use crate::value::Value;
 use crate::window::Span;
 use aggregation::{Aggregation, InputRow, InputRows};
 use hstream_query::engine::{Dialect, SqlError};
 use hstream_query::part_of;
 use std::cell::{Cell, Ref, RefCell};
+use writer::Writer;
 
 /// The operator for aggregates over rows that can change.
 pub(crate) struct UpdatingGroups {
@@ -64,90 +63,6 @@ pub(crate) struct UpdatingGroups {
     now: i64,
 }
 
-/// Applies the changes of input rows to the state.
-struct Writer<'a> {
-    schema: &'a StateSchema,
-    input_counts: &'a [usize],
-    rows: &'a mut InputRows,
-    aggregation: &'a mut Aggregation,
-    last_arrival: &'a mut u64,
-    has_ttl: bool,
-    changes: &'a mut Changes,
-    /// The state key of the current row.
-    key: Vec<u8>,
-    prefix_bytes: usize,
-    state: Vec<u8>,
-}
-
-impl Writer<'_> {
-    /// Sets the current row. Returns its number and its group, if it exists.
-    fn seek(&mut self, id: &[u8]) -> Option<(u32, u32)> {
-        self.key.truncate(self.prefix_bytes);
-        self.key.extend_from_slice(id);
-        let row = self.rows.find(&self.key)?;
-        Some((row, *self.rows.extra(row)?))
-    }
-
-    fn delete(&mut self, id: &[u8]) {
-        let Some((row, group)) = self.seek(id) else { return };
-        self.aggregation.subtract(group, InputRow::of(self.rows, row), self.schema);
-        self.aggregation.unlink(group, self.rows, row);
-        self.rows.remove(row);
-        self.changes.remove(|out| out.extend_from_slice(&self.key));
-    }
-
-    /// Encodes the state of the row at an index of `evaluated`.
-    fn encode(&mut self, key: &[u8], evaluated: &Evaluated<'_>, index: usize) {
-        self.state.clear();
-        write_varint(&mut self.state, *self.last_arrival + 1);
-        write_sized(&mut self.state, key);
-        let mut first = self.schema.key_count();
-        for (aggregate, count) in self.schema.aggregates.iter().zip(self.input_counts) {
-            write_state(&mut self.state, aggregate.number, |out| {
-                (first..first + count)
-                    .for_each(|input| exact_codec::write(out, &evaluated.result(input, index)));
-            });
-            first += count;
-        }
-    }
-
-    /// Inserts or replaces a row with the encoded state.
-    fn upsert(&mut self, id: &[u8], key: Row<'_>, failed: impl FnMut(usize, String)) {
-        let known = self.seek(id);
-        let new = InputRow::parse(&self.state).unwrap_or_default();
-        let old = known.map(|(row, _)| InputRow::of(self.rows, row));
-        let is_same = old.is_some_and(|old| (old.key, old.inputs) == (new.key, new.inputs));
-        if is_same && !self.has_ttl {
-            return;
-        }
-        let group = self.aggregation.table.group(key, Span::at(key.time));
-        if is_same {
-            return;
-        }
-        if let Some(((_, old_group), old)) = known.zip(old) {
-            self.aggregation.subtract(old_group, old, self.schema);
-        }
-        self.aggregation.add(group, (new, self.schema), failed);
-        match known {
-            Some((row, old_group)) if old_group == group => {
-                self.rows.replace(row, &self.state, group);
-                self.aggregation.touch(group, self.rows, row);
-            }
-            Some((row, old_group)) => {
-                self.aggregation.unlink(old_group, self.rows, row);
-                self.rows.replace(row, &self.state, group);
-                self.aggregation.link(group, self.rows, row);
-            }
-            None => {
-                let row = self.rows.insert(&self.key, &self.state, group);
-                self.aggregation.link(group, self.rows, row);
-            }
-        }
-        *self.last_arrival += 1;
-        self.changes.set(|out| out.extend_from_slice(&self.key), |out| out.extend_from_slice(&self.state));
-    }
-}
-
 impl UpdatingGroups {
     /// The query must have a grouping without a window.
     pub(crate) fn new(mut select: Select, role: Role, identity_of: IdentityOf) -> UpdatingGroups {
@@ -156,13 +71,16 @@ impl UpdatingGroups {
         let mut description = describe_groups(&grouping);
         description.push("Keeps the aggregate inputs of each current input row.".to_owned());
         description.extend(describe_time(&grouping, false).into_iter().chain(describe_having(&grouping)));
+        let schema = StateSchema::new(&grouping, Dialect::STANDARD, identity_of);
+        let mut aggregation = Aggregation::new(&grouping, keys.hasher().clone());
+        aggregation.table.set_prefix(schema.key(GROUP_TIME));
         UpdatingGroups {
             role,
             scan: input::scan(&select, &grouping),
             input_counts: grouping.aggregates.iter().map(|aggregate| aggregate.inputs.len()).collect(),
-            schema: StateSchema::new(&grouping, Dialect::STANDARD, identity_of),
+            schema,
             rows: InputRows::default(),
-            aggregation: Aggregation::new(&grouping, keys.hasher().clone()).into(),
+            aggregation: aggregation.into(),
             keys,
             is_restoring: false.into(),
             last_arrival: 0,
@@ -189,10 +107,12 @@ impl UpdatingGroups {
 
     /// Returns whether an entry is still needed, or `None` if it cannot be decoded.
     fn restore_entry(&mut self, key: &[u8], mut state: &[u8]) -> Option<bool> {
-        if key == [SCHEMA] {
-            return self.schema.restore(state).map(|()| true);
-        }
         let aggregation = self.aggregation.get_mut();
+        if key == [SCHEMA] {
+            self.schema.restore(state)?;
+            aggregation.table.set_prefix(self.schema.key(GROUP_TIME));
+            return Some(true);
+        }
         match self.schema.split(key)? {
             (true, INPUT_ROW, _) => {
                 let input = InputRow::parse(state)?;
@@ -277,20 +197,15 @@ impl UpdatingGroups {
         undated.into_iter().for_each(|group| self.write_time(group, changes));
     }
 
-    fn write_time_key(&self, group: u32, out: &mut Vec<u8>) {
-        out.extend(self.schema.key(GROUP_TIME));
-        self.aggregation.borrow().table.write_id(group, out);
-    }
-
     fn write_time(&self, group: u32, changes: &mut Changes) {
-        let time = self.aggregation.borrow().table.span(group).last;
-        changes.set(|out| self.write_time_key(group, out), |out| write_signed(out, time));
+        let table = &self.aggregation.borrow().table;
+        changes.set(|out| table.write_key(group, out), |out| write_signed(out, table.span(group).last));
     }
 
     /// Removes a group and its rows.
     fn remove(&mut self, group: u32, changes: &mut Changes) {
         if self.has_ttl {
-            changes.remove(|out| self.write_time_key(group, out));
+            changes.remove(|out| self.aggregation.borrow().table.write_key(group, out));
         }
         for row in self.aggregation.get_mut().remove(group) {
             changes.remove(|out| out.extend_from_slice(self.rows.entry(row).0));
@@ -357,7 +272,7 @@ impl Node for UpdatingGroups {
             states.set(|out| out.push(SCHEMA), |out| self.schema.write(out));
         }
         if self.has_ttl {
-            self.aggregation.borrow().table.groups().for_each(|group| self.write_time(group, &mut states));
+            self.aggregation.borrow().table.part(part).for_each(|group| self.write_time(group, &mut states));
         }
         let states = states.finish().into_iter().filter(|(key, _)| part_of(key) == part);
         states.for_each(|(key, state)| each(&key, &state.unwrap_or_default()));
@@ -389,13 +304,7 @@ impl Node for UpdatingGroups {
         if self.output.is_one_group() && table.len() == 0 && part == part_of(&[]) {
             sink.emit_empty(&self.output, table)?;
         }
-        let mut id = Vec::new();
-        let groups = table.groups().filter(|group| {
-            id.clear();
-            table.write_id(*group, &mut id);
-            part_of(&id) == part
-        });
-        self.output.write(table, &groups.collect::<Vec<_>>(), sink)
+        self.output.write(table, &table.part(part).collect::<Vec<_>>(), sink)
     }
 }
 

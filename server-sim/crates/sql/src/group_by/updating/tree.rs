@@ -147,3 +147,61 @@ impl Tree {
         unused.extend(self.partial.take());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use xxhash_rust::xxh3::xxh3_64;
+
+    /// Sums row numbers, and counts its operations.
+    #[derive(Default)]
+    struct Sums {
+        sums: Vec<u64>,
+        operations: usize,
+    }
+
+    impl Partials for Sums {
+        fn reset(&mut self, partial: Option<u32>) -> u32 {
+            let partial = partial.unwrap_or(self.sums.len() as u32);
+            self.sums.resize(self.sums.len().max(partial as usize + 1), 0);
+            self.sums[partial as usize] = 0;
+            partial
+        }
+
+        fn add(&mut self, partial: u32, row: u32) {
+            self.operations += 1;
+            self.sums[partial as usize] += u64::from(row);
+        }
+
+        fn merge(&mut self, partial: u32, other: u32) {
+            self.operations += 1;
+            self.sums[partial as usize] += self.sums[other as usize];
+        }
+    }
+
+    #[test]
+    fn a_change_in_a_large_group_recomputes_few_rows() {
+        let entry = |row: u32| (xxh3_64(&row.to_le_bytes()), row);
+        let (mut tree, mut sums) = (Tree::default(), Sums::default());
+        (0..100_000).for_each(|row| tree.insert(entry(row)));
+        tree.aggregate(&mut sums);
+        let mut expected: u64 = (0..100_000).sum();
+        for row in (0..100_000).step_by(97) {
+            tree.remove(entry(row), &mut Vec::new());
+            (expected, sums.operations) = (expected - u64::from(row), 0);
+            let root = tree.aggregate(&mut sums);
+            assert_eq!(sums.sums[root as usize], expected);
+            assert!(sums.operations <= 64, "{}", sums.operations);
+        }
+    }
+
+    #[test]
+    fn rows_with_the_same_hash_share_a_leaf() {
+        let (mut tree, mut sums) = (Tree::default(), Sums::default());
+        (0..40).for_each(|row| tree.insert((7, row)));
+        tree.touch(7);
+        (0..30).for_each(|row| tree.remove((7, row), &mut Vec::new()));
+        let root = tree.aggregate(&mut sums);
+        assert_eq!(sums.sums[root as usize], (30..40).sum::<u64>());
+    }
+}
