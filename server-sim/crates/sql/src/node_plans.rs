@@ -35,6 +35,8 @@ pub(crate) struct ProjectionPlan {
 pub(crate) struct Star {
     /// After a join: the prefixes of the fields to copy. A field loses its prefix, unless its name would then be taken.
     pub(crate) prefixes: Vec<String>,
+    /// Whether the fields of all tables but the first keep their prefix, because the first can be missing from a row.
+    pub(crate) qualifies_later: bool,
     /// The names that only the first table with that field contributes.
     pub(crate) shared: Vec<String>,
     /// The names of items that do not replace the field of that name.

@@ -158,7 +158,7 @@ impl Binder<'_> {
             return self.scalar_subquery(at);
         }
         match expr {
-            Expr::Value(_) | Expr::BinaryOp { .. } if subquery::test(expr).is_some() => {
+            Expr::Value(_) | Expr::In { .. } if subquery::test(expr).is_some() => {
                 self.unsupported(SUBQUERIES)
             }
             Expr::Identifier(name) => self.name(name),
@@ -234,9 +234,6 @@ impl Binder<'_> {
             },
             Expr::In { expr, target: InTarget::Unnest(array), negated, .. } => {
                 (self.operator(&functions::EQUALS_ANY, [&**expr, array]), *negated)
-            }
-            Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } if subquery::scalar(right).is_some() => {
-                return Err(self.error(self.at, SUBQUERIES));
             }
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => {
                 (self.operator(&functions::EQUALS_ANY, [&**left, right]), false)

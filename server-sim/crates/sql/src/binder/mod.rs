@@ -95,7 +95,7 @@ pub(crate) fn emits(query: &Query, context: &Context) -> bool {
         .unwrap_or(false)
 }
 
-/// Returns the parts of a query's text that its state depends on: all tokens, but for the options that the runtime applies.
+/// Returns the parts of a query's text that its state depends on: all tokens but the options that can change with the state kept.
 pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String, SqlError> {
     with_cursor(&query.text, context.dialect, |cursor, source| {
         let select = cursor.select()?;
@@ -106,7 +106,7 @@ pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String,
         // The options start with `WITH (`.
         let end = options.first().map_or(select.tokens.end, |first| first.at - 2);
         let is_stored = |setting: &&&Setting| {
-            ["TIME_ZONE", "OFFSET", "CHANGE_COLUMN", "TTL"]
+            ["TIME_ZONE", "OFFSET", "CHANGE_COLUMN"]
                 .iter()
                 .any(|name| name.eq_ignore_ascii_case(&setting.name))
         };

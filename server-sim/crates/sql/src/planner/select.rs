@@ -7,7 +7,9 @@ use super::windowing::{call_column, find_top};
 use crate::blocks::{Block, FIRST_CALL, VIEW_NEEDS_GROUPS, WindowCall, names};
 use crate::expression::Expression;
 use crate::node::{Mode, Node};
-use crate::node_plans::{Encoding, GroupSettings, ProjectionPlan, Role, SortPlan, Star, TimeOptions};
+use crate::node_plans::{
+    Encoding, GroupSettings, JoinKind, ProjectionPlan, Role, SortPlan, Star, TimeOptions,
+};
 use crate::pipeline::{Clocks, ViewCopy};
 use crate::plan::{Item, Select};
 use crate::record::{Column, hidden_field};
@@ -37,6 +39,11 @@ fn star_of(block: &Block) -> Star {
     Star {
         reserved: reserved.collect(),
         prefixes: starred.iter().map(|table| format!("{}.", block.tables[*table].alias)).collect(),
+        qualifies_later: block
+            .tables
+            .iter()
+            .flat_map(|table| &table.join)
+            .any(|join| matches!(join.kind, JoinKind::Right | JoinKind::Full)),
         shared: block.shared.clone(),
         qualifier: String::new(),
     }

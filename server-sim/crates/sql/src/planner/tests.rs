@@ -150,6 +150,10 @@ fn a_star_qualifies_only_the_names_that_are_taken() {
     assert_eq!(sorted("u.*, o.id"), "id=10 name=Ann u.id=1");
     assert_eq!(sorted("u.*, UPPER(u.name) AS name"), "id=1 name=ANN");
     assert_eq!(sorted("o.id, u.id"), "id=10 u.id=1");
+    // A row without an order must not show the user's id as that of an order.
+    let unmatched =
+        "SELECT * FROM orders o RIGHT JOIN users u ON u.id = o.user WITHIN 5 SECONDS WHERE o.id IS NULL";
+    assert_eq!(results(unmatched, &SHOP), ["u.name=Bo u.id=2"]);
 }
 
 #[test]
@@ -301,7 +305,7 @@ fn only_an_unchanged_select_keeps_the_state_of_a_pipeline() {
     assert!(keeps(text, &format!("{} WITH (START = EARLIEST, GRACE = '1 minute')", text.replace(' ', "  "))));
     assert!(!keeps(text, &text.replace("a.x", "a.y")));
     assert!(!keeps(text, "SELECT x, COUNT(*) FROM a GROUP BY x"));
-    assert!(!keeps(text, &format!("{text} WITH (TTL = '1 day')")));
+    assert!(keeps(text, &format!("{text} WITH (TTL = '1 day')")));
 }
 
 #[test]
@@ -331,6 +335,11 @@ fn queries_that_cannot_run_say_what_to_change() {
         ("SELECT op FROM s EMIT CHANGES WITH (CHANGE_COLUMN = op)", "which the select list has already"),
         ("CREATE VIEW v AS SELECT a FROM s", "a view needs a GROUP BY"),
         ("CREATE VIEW v AS SELECT a.x FROM a JOIN b USING (k) WITHIN 1 HOUR", "a view needs a GROUP BY"),
+        (
+            &format!("SELECT a FROM s WHERE a{} IN (SELECT a FROM t)", "+a".repeat(9000)),
+            "more than 100 levels",
+        ),
+        (&format!("SELECT a{} FROM s", " IN (SELECT 1)".repeat(4000)), "at most 16 subqueries"),
         (&deep, "nested at most 16 levels"),
         (&sources, "at most 16 streams and views"),
     ] {

@@ -9,7 +9,7 @@ use crate::plan::Item;
 use crate::record::{self, HIDDEN, Records};
 use crate::results::{NO_ROW, Refusal, refused, write_member};
 use crate::scan::Scan;
-use crate::struct_codec;
+use crate::struct_codec::{self, FieldIndex, Name};
 use crate::value::Value;
 use hashbrown::{HashMap, HashSet};
 use hstream_query::engine::SqlError;
@@ -31,7 +31,7 @@ struct Shape {
     key: Option<usize>,
     members: Vec<(String, Source)>,
     /// The fields that are copied without being decoded.
-    copied: HashMap<Box<[u8]>, usize>,
+    copied: FieldIndex,
     /// Set for `*`, with the names of the other items.
     star: Option<(Star, HashSet<String>)>,
     encoding: Encoding,
@@ -71,9 +71,7 @@ pub(crate) fn node(
                     if let Expression::Column(column) = expression { columns[column].field() } else { None };
                 let next = copied.len();
                 members.push(match field {
-                    Some(field) => {
-                        (name, Source::Field(*copied.entry(field.into_bytes().into()).or_insert(next)))
-                    }
+                    Some(field) => (name, Source::Field(*copied.entry(field).or_insert(next))),
                     None => (name, Source::Expression(evaluated(expression))),
                 });
             }
@@ -81,7 +79,7 @@ pub(crate) fn node(
     }
     let star = has_all.then(|| (star, members.iter().map(|(name, _)| name.clone()).collect()));
     let (filter, condition) = filter.unzip();
-    let shape = Shape { key, members, copied, star, encoding };
+    let shape = Shape { key, members, copied: FieldIndex::new(copied), star, encoding };
     Box::new(Projection { scan: Scan::new(&columns, filter, expressions), shape, condition })
 }
 
@@ -101,7 +99,9 @@ impl Shape {
             scratch.fields.resize(self.copied.len(), None);
             for entry in struct_codec::entries(fields) {
                 let (name, value) = entry.ok_or_else(damaged)?;
-                self.copied.get(name).into_iter().for_each(|field| scratch.fields[*field] = Some(value));
+                if let Some(field) = self.copied.find(Name::new(name)) {
+                    scratch.fields[field] = Some(value);
+                }
             }
         }
         for (name, source) in &self.members {
@@ -138,12 +138,17 @@ impl Shape {
             } else if star.prefixes.is_empty() {
                 full
             } else {
-                let Some(name) = star.prefixes.iter().find_map(|prefix| full.strip_prefix(prefix)) else {
+                let mut tables = star.prefixes.iter().enumerate();
+                let Some((table, name)) =
+                    tables.find_map(|(table, prefix)| Some((table, full.strip_prefix(prefix)?)))
+                else {
                     continue;
                 };
                 let is_repeat = star.prefixes.len() > 1 && !scratch.names.insert(name);
+                let is_shared = star.shared.iter().any(|shared| shared == name);
                 match is_repeat {
-                    true if star.shared.iter().any(|shared| shared == name) => continue,
+                    true if is_shared => continue,
+                    false if star.qualifies_later && table > 0 && !is_shared => full,
                     false if !star.reserved.contains(name) => name,
                     _ => full,
                 }

@@ -69,21 +69,6 @@ impl Dialect for Hooks {
         Some(self.prefixed(parser))
     }
 
-    fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Parsed> {
-        let words = 1 + usize::from(is_word(peek(parser, 0), "NOT"));
-        if !self.is_standard || !is_word(peek(parser, words - 1), "IN") || !is_subquery(parser, words) {
-            return None;
-        }
-        (0..words).for_each(|_| parser.advance_token());
-        let name = if words == 1 { subquery::IN } else { subquery::NOT_IN };
-        let test = |right| Expr::BinaryOp {
-            left: Box::new(left.clone()),
-            op: BinaryOperator::Custom(name.to_owned()),
-            right: Box::new(right),
-        };
-        Some(self.skip_subquery(parser, subquery::VALUE).map(test))
-    }
-
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Parsed<u8>> {
         let (token, next) = (peek(parser, 0), peek(parser, 1));
         let is_predicate = |token: &Token, next: &Token| {
@@ -231,12 +216,20 @@ impl Hooks {
 
     fn operand(&self, parser: &mut Parser<'_>) -> Parsed {
         match peek(parser, 0) {
-            Token::LParen if self.is_standard && is_subquery(parser, 0) => {
+            _ if self.is_standard
+                && parser.get_current_token().token == Token::LParen
+                && is_query(parser, 0) =>
+            {
                 self.skip_subquery(parser, subquery::VALUE)
             }
-            token if self.is_standard && is_word(token, "EXISTS") && is_subquery(parser, 1) => {
-                parser.advance_token();
-                self.skip_subquery(parser, subquery::EXISTS)
+            token
+                if self.is_standard
+                    && is_word(token, "EXISTS")
+                    && *peek(parser, 1) == Token::LParen
+                    && is_query(parser, 2) =>
+            {
+                (0..2).for_each(|_| parser.advance_token());
+                self.skip_subquery(parser, subquery::EXISTS).inspect(|_| parser.advance_token())
             }
             Token::LParen => {
                 parser.advance_token();
@@ -260,12 +253,15 @@ impl Hooks {
         }
     }
 
-    /// Skips a subquery in parentheses, and returns a [placeholder](subquery) for it.
+    /// Skips a subquery up to its closing parenthesis, and returns a [placeholder](subquery) for it.
     fn skip_subquery(&self, parser: &mut Parser<'_>, kind: &str) -> Parsed {
-        self.subqueries.borrow_mut().insert(parser.index());
-        let (span, mut open) = (parser.next_token().span, 1);
-        while open > 0 {
+        self.subqueries.borrow_mut().insert(parser.index() - 1);
+        let (span, mut open) = (parser.get_current_token().span, 0);
+        loop {
             match peek(parser, 0) {
+                Token::RParen if open == 0 => {
+                    return Ok(Expr::Value(Value::Placeholder(kind.to_owned()).with_span(span)));
+                }
                 Token::LParen => open += 1,
                 Token::RParen => open -= 1,
                 Token::EOF => return parser.expected_ref(")", parser.peek_token_ref()),
@@ -273,7 +269,6 @@ impl Hooks {
             }
             parser.advance_token();
         }
-        Ok(Expr::Value(Value::Placeholder(kind.to_owned()).with_span(span)))
     }
 
     /// Parses an operand that begins with a word.
@@ -463,13 +458,11 @@ fn subscript(parser: &mut Parser<'_>) -> Parsed<Subscript> {
     parser.expect_token(&Token::RBracket).map(|_| subscript)
 }
 
-/// Whether a query in parentheses begins this many tokens ahead.
-fn is_subquery(parser: &Parser<'_>, ahead: usize) -> bool {
-    let word = peek(parser, ahead + 1);
-    let (name, next) = (peek(parser, ahead + 2), peek(parser, ahead + 3));
+/// Whether a query begins this many tokens ahead.
+fn is_query(parser: &Parser<'_>, ahead: usize) -> bool {
+    let [word, name, next] = [0, 1, 2].map(|more| peek(parser, ahead + more));
     let is_named = matches!(name, Token::Word(_))
         && !is_reserved(name)
         && (is_word(next, "AS") || *next == Token::LParen);
-    let is_with = is_word(word, "WITH") && is_named;
-    *peek(parser, ahead) == Token::LParen && (is_word(word, "SELECT") || is_with)
+    is_word(word, "SELECT") || (is_word(word, "WITH") && is_named)
 }

@@ -103,6 +103,8 @@ pub(super) fn mark_names(tokens: &mut [TokenWithSpan], is_standard: bool) {
             Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING => is_modifier || is_word(next, "FROM"),
             Keyword::WITH => is_modifier || is_any_word(next, &["TIME", "LOCAL"]),
             Keyword::VALUES | Keyword::TABLE => is_modifier,
+            // The statement layer parses subqueries.
+            Keyword::SELECT => false,
             Keyword::RETURNING => *previous != Token::LParen,
             _ => true,
         };

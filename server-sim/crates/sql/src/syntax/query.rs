@@ -8,6 +8,8 @@ use sqlparser::tokenizer::Token;
 
 /// Maximum nesting of queries.
 pub(super) const MAX_DEPTH: usize = 16;
+/// Maximum number of subqueries within the expressions of one `SELECT`.
+const MAX_SUBQUERIES: usize = 16;
 /// Maximum number of members in a `UNION`.
 const MAX_MEMBERS: usize = 64;
 
@@ -101,7 +103,14 @@ impl Cursor<'_> {
     /// Parses the subqueries that the expressions since `start` have skipped.
     fn subqueries(&mut self, start: usize, select: &mut Select) -> Result<(), SqlError> {
         let end = self.at();
-        for at in self.skipped_subqueries(start) {
+        let skipped = self.skipped_subqueries(start);
+        if let Some(at) = skipped.iter().nth(MAX_SUBQUERIES) {
+            return Err(self.refused_at(
+                *at,
+                &format!("the expressions of a SELECT have at most {MAX_SUBQUERIES} subqueries"),
+            ));
+        }
+        for at in skipped {
             self.seek(at + 1);
             select.subqueries.push((at, *self.select()?));
             self.expect(")")?;

@@ -1,12 +1,10 @@
 //! Placeholders for subqueries within expressions. [`Select::subqueries`](super::ast::Select::subqueries) has the queries.
 
 use super::source::position;
-use sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value, ValueWithSpan};
+use sqlparser::ast::{Expr, InTarget, UnaryOperator, Value, ValueWithSpan};
 
 pub(super) const VALUE: &str = "(SELECT)";
 pub(super) const EXISTS: &str = "EXISTS (SELECT)";
-pub(super) const IN: &str = "IN (SELECT)";
-pub(super) const NOT_IN: &str = "NOT IN (SELECT)";
 
 /// `[NOT] EXISTS (…)` or `value [NOT] IN (…)`.
 #[derive(Debug)]
@@ -39,8 +37,8 @@ pub(crate) fn test(expr: &Expr) -> Option<Test<'_>> {
         Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
             test(expr).map(|test| Test { is_negated: !test.is_negated, ..test })
         }
-        Expr::BinaryOp { left, op: BinaryOperator::Custom(name), right } if name == IN || name == NOT_IN => {
-            Some(Test { at: scalar(right)?, value: Some(left), is_negated: name == NOT_IN })
+        Expr::In { expr, target: InTarget::List(list), negated, .. } if list.len() == 1 => {
+            Some(Test { at: scalar(&list[0])?, value: Some(expr), is_negated: *negated })
         }
         _ => Some(Test { at: placeholder(expr, EXISTS)?, value: None, is_negated: false }),
     }
