@@ -7,7 +7,8 @@ use hstream_server::node::NodeConfig;
 use hstream_server::store::jetstream::JetStreamOptions;
 use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
+use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions, plain_row};
+use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -154,6 +155,58 @@ async fn a_cluster_that_was_backed_up_under_load_goes_on_in_new_servers() {
     }
     client.close(Duration::from_secs(10)).await.unwrap();
     cluster_after.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_with_a_view_that_was_backed_up_under_load_continues_exactly() {
+    let (nats, folder) = (Nats::shared().unwrap(), tempfile::tempdir().unwrap());
+    let [before, after] =
+        ["before", "after"].map(|name| nats.store_url(&format!("{name}_{}", std::process::id())));
+    let start = async |store: &str| {
+        let cluster = TestCluster::builder().store(JetStreamOptions::new(store.parse().unwrap())).nodes(2);
+        let cluster = cluster.start().await.unwrap();
+        let client = Client::connect(&cluster.url()).await.unwrap();
+        (cluster, client)
+    };
+    let append = async |client: &Client, n: usize| {
+        for stream in ["changes", "orders"] {
+            client.execute_query(&format!("INSERT INTO {stream} (n) VALUES ({n});")).await.unwrap();
+        }
+    };
+    let (cluster, client) = start(&before).await;
+    for sql in [
+        "CREATE STREAM changes;",
+        "CREATE STREAM orders;",
+        "CREATE VIEW counts AS SELECT n, COUNT(*) AS c FROM changes GROUP BY n;",
+        "INSERT INTO changes (n) VALUES (-1);",
+        "CREATE STREAM joined AS SELECT o.n, v.c FROM orders o JOIN counts v ON o.n = v.n;",
+    ] {
+        client.execute_query(sql).await.unwrap();
+    }
+    let load = async {
+        for n in 0.. {
+            append(&client, n).await;
+        }
+    };
+    let backup = folder.path().join("backup");
+    tokio::select! {
+        () = load => {}
+        _ = succeeds("backup", &backup, &before) => {}
+    }
+    cluster.shutdown().await;
+
+    succeeds("restore", &backup, &after).await;
+    let (cluster, client) = start(&after).await;
+    let orders = read(&client, "orders").await.len();
+    client.execute_query("INSERT INTO orders (n) VALUES (-1);").await.unwrap();
+    let rows = eventually("the last order has its result", DEADLINE, async || {
+        let rows = client.execute_query("SELECT n, c FROM joined;").await.ok()?;
+        let rows: Vec<Value> = rows.into_iter().map(|row| plain_row(row)["SELECTVIEW"].clone()).collect();
+        (rows.len() > orders).then_some(rows)
+    });
+    let expected: Vec<Value> = (0..orders as i64).chain([-1]).map(|n| json!({"n": n, "c": 1})).collect();
+    assert_eq!(rows.await, expected);
+    cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

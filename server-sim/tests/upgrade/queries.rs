@@ -244,6 +244,8 @@ const FIRST_DIALECT_VIEWS: [&str; 4] = [
 ];
 const NEW_SYNTAX: &str =
     "CREATE VIEW cased AS SELECT SUM(CASE WHEN n >= 0 THEN 1 END) AS n FROM rides WITH (START = EARLIEST);";
+/// Copies the state of a view that the earlier release has created.
+const OF_A_VIEW: &str = "CREATE VIEW copied AS SELECT SUM(n) AS n FROM ends;";
 
 /// Runs a statement through one node, and returns the rows of a view as the sum of their column `n`.
 async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String> {
@@ -295,7 +297,7 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
     }
     // The window is an hour ahead, so it stays open.
     let at_ms = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 10 * 10 + 3600) * 1000;
-    let (first, later) = (["ends", "constant", "hops", "kinds"], ["moved", "cased"]);
+    let (first, later) = (["ends", "constant", "hops", "kinds"], ["moved", "cased", "copied"]);
     append_and_check(&seats[0], 0..5, at_ms, &first).await;
 
     replace(&mut seats, 0, &server_binary()).await;
@@ -303,11 +305,14 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
     assert!(refused.contains("dialect 2") && refused.contains("earlier release: 2, 3"), "{refused}");
     let refused = execute_at(&seats[0], "SELECT n FROM rides;").await.unwrap_err();
     assert!(refused.contains("stored records") && refused.contains("earlier release: 2, 3"), "{refused}");
+    let refused = execute_at(&seats[0], OF_A_VIEW).await.unwrap_err();
+    assert!(refused.contains("ends is a view") && refused.contains("earlier release: 2, 3"), "{refused}");
     append_and_check(&seats[0], 5..10, at_ms, &first).await;
     for at in [1, 2] {
         replace(&mut seats, at, &server_binary()).await;
     }
     poll("new syntax is accepted", async || execute_at(&seats[0], NEW_SYNTAX).await.is_ok()).await;
+    execute_at(&seats[0], OF_A_VIEW).await.unwrap();
     // An unchanged statement keeps its dialect. A changed one moves to the new dialect with its state.
     for view in FIRST_DIALECT_VIEWS {
         execute_at(&seats[1], &format!("CREATE OR REPLACE {view}")).await.unwrap();
