@@ -141,6 +141,19 @@ fn event_time_follows_the_slower_side() {
 }
 
 #[test]
+fn a_replacement_with_other_options_keeps_the_rows_and_reopens_no_time() {
+    let options = |grace, idle_timeout| TimeOptions { grace: Some(grace), idle_timeout, ttl: None };
+    let shape = Shape { event_time: [true; 2], ..Shape::within(JoinKind::Left, 0, 100) };
+    let mut run = Run::new(Shape { options: options(0, None), ..shape });
+    let left = [old(1, 1, 0), old(2, 2, 500), old(3, 3, 500)];
+    assert_eq!(run.feed(&left, &[old(1, 9, 500), old(2, 9, 500)], [0; 2]), [at("l1", 0)]);
+    run.shape.options = options(10_000, Some(1000));
+    run.restore();
+    assert_eq!(run.feed(&[], &[old(3, 1, 50), old(4, 2, 550)], [0; 2]), [at("l2 r4", 0)]);
+    assert_eq!((run.feed(&[], &[], [1000; 2]), run.errors()), (vec![at("l3", 1000)], vec![("late", 3)]));
+}
+
+#[test]
 fn an_idle_timeout_completes_an_import_and_admits_a_later_one() {
     let options = TimeOptions { idle_timeout: Some(1000), ..TimeOptions::default() };
     let mut run = Run::new(Shape { event_time: [true; 2], options, ..Shape::within(JoinKind::Left, 0, 100) });
