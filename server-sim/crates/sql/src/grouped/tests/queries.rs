@@ -50,6 +50,14 @@ impl Running {
         self.states.iter().for_each(|(key, state)| assert!(self.operator.restore(key, state).unwrap()));
     }
 
+    /// Continues with the state under another statement, and deletes the obsolete entries.
+    fn replace(&mut self, statement: &str) {
+        let mut states = std::mem::take(&mut self.states);
+        *self = Running::new(statement);
+        states.retain(|key, state| self.operator.restore(key, state).unwrap());
+        self.states = states;
+    }
+
     fn read(&self, text: &str) -> Vec<String> {
         let context = hstream_query::engine::Context::new(Sql.dialect());
         let mut rows = self.operator.snapshot(&query_of(text), &context, usize::MAX).unwrap();
@@ -115,6 +123,46 @@ fn a_view_can_filter_the_groups_of_a_subquery() {
     view.restart();
     view.append(2_000, &[r#"{"k": 1}"#, r#"{"k": 3}"#]);
     assert_eq!(view.read("SELECT * FROM v"), [" k=2 n=1", " k=3 n=1"]);
+}
+
+#[test]
+fn a_replacement_can_add_and_remove_a_ttl() {
+    let text = "CREATE VIEW v AS SELECT n, COUNT(*) AS keys FROM (SELECT k, COUNT(*) AS n FROM s GROUP BY k) GROUP BY n";
+    let with_ttl = format!("{text} WITH (TTL = INTERVAL 64 SECOND)");
+    let mut view = Running::new(text);
+    view.append(1_000, &[r#"{"k": 1}"#, r#"{"k": 2}"#, r#"{"k": 2}"#]);
+    // The TTL of the stored groups starts with the replacement.
+    view.replace(&with_ttl);
+    view.append(100_000, &super::NONE);
+    view.append(163_000, &[r#"{"k": 3}"#]);
+    assert_eq!(view.read("SELECT * FROM v"), [" n=1 keys=2", " n=2 keys=1"]);
+    view.append(164_000, &super::NONE);
+    assert_eq!(view.read("SELECT * FROM v"), [" n=1 keys=1"]);
+    view.replace(text);
+    view.append(900_000, &[r#"{"k": 4}"#]);
+    view.restart();
+    assert_eq!(view.read("SELECT * FROM v"), [" n=1 keys=2"]);
+}
+
+#[test]
+fn a_replacement_can_change_grace_and_keep() {
+    let text = |grace: u32, keep: u32| {
+        format!(
+            "CREATE VIEW v AS SELECT n FROM (SELECT COUNT(*) AS n FROM TUMBLE(s, INTERVAL 1 SECOND))
+             WITH (GRACE = INTERVAL {grace} SECOND, KEEP = INTERVAL {keep} SECOND)"
+        )
+    };
+    let mut view = Running::new(&text(0, 900));
+    view.append(1_500, &["{}"]);
+    view.append(2_500, &["{}", "{}"]);
+    view.replace(&text(10, 20));
+    view.append(12_999, &super::NONE);
+    assert_eq!(view.read("SELECT * FROM v"), [" n=1"]);
+    view.append(13_000, &super::NONE);
+    assert_eq!(view.read("SELECT * FROM v"), [" n=1", " n=2"]);
+    // Tests have no wall clock, so KEEP follows the watermark of the subquery, which lags by the grace period.
+    view.append(32_500, &super::NONE);
+    assert_eq!(view.read("SELECT * FROM v"), [" n=2"]);
 }
 
 #[test]
