@@ -92,7 +92,13 @@ impl Builder<'_> {
             (star_of(&block), find_top(&block.select, &block.calls, block.qualify.as_ref(), limits));
         let sort = if self.graph.mode == Mode::Finite { take_sort(&mut block.select)? } else { None };
         let (listed, has_all) = (names(&block.select.items), block.select.items.contains(&Item::All));
-        let encoding = if role == Role::Results { Encoding::Labelled } else { Encoding::Complete };
+        let has_keys = sort.as_ref().is_some_and(|sort| !sort.order.is_empty());
+        // Labels are added after a sort, which may drop most rows.
+        let [encoding, sorted_encoding] = match (role, has_keys) {
+            (Role::Results, false) => [Encoding::Labelled; 2],
+            (Role::Results, true) => [Encoding::Complete, Encoding::Labelled],
+            _ => [Encoding::Complete; 2],
+        };
         let is_grouped = block.select.grouping.is_some() && block.calls.is_empty();
         let keep = block.keep;
         let mut edge = if is_grouped {
@@ -110,11 +116,10 @@ impl Builder<'_> {
             self.project(&edge, ProjectionPlan { star, encoding, ..last })?
         };
         if let Some(plan) = sort {
-            let has_keys = !plan.order.is_empty();
             edge = self.add(sort::node(plan)?, &[&edge], Clocks::default())?;
             if has_keys {
-                edge = self
-                    .project(&edge, ProjectionPlan { items: vec![Item::All], ..ProjectionPlan::default() })?;
+                let (items, encoding) = (vec![Item::All], sorted_encoding);
+                edge = self.project(&edge, ProjectionPlan { items, encoding, ..ProjectionPlan::default() })?;
             }
         }
         if matches!(role, Role::View | Role::ViewCopy) && !is_grouped {

@@ -49,3 +49,25 @@ impl Backlog {
         taken
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::batch;
+
+    #[test]
+    fn a_split_batch_keeps_the_positions_of_its_records() {
+        let records = ["a", "b", "c", "d"].map(Bytes::from);
+        let mut backlog = Backlog::default();
+        backlog.push(&[batch(&records[..3]), batch(&[]), Rows { lsn: 4, ..batch(&records[3..]) }]);
+        let mut take = |max_rows| {
+            let mut records = Vec::new();
+            let shown = |batch: &Rows<'_>| format!("{}-{} {:?}", batch.lsn, batch.first, batch.records);
+            backlog.take(max_rows, &mut records).iter().map(shown).collect::<Vec<_>>().join(", ")
+        };
+        assert_eq!(take(0), "");
+        assert_eq!(take(2), r#"3-5 [b"a", b"b"]"#);
+        assert_eq!(take(9), r#"3-7 [b"c"], 3-5 [], 4-5 [b"d"]"#);
+        assert!(backlog.is_empty() && backlog.held_bytes() == 0);
+    }
+}

@@ -64,6 +64,10 @@ impl FieldIndex {
         FieldIndex { numbers, short: (short.len() <= MAX_LINEAR_SEARCH_NAMES).then_some(short) }
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.numbers.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.numbers.is_empty()
     }

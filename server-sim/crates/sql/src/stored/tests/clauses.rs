@@ -52,6 +52,15 @@ fn sorted_rows_keep_their_metadata_and_lose_their_sort_keys() {
 }
 
 #[test]
+fn sorted_results_have_the_same_type_labels_as_others() {
+    let s = stream([r#"{"a":1,"b":2.5}"#, r#"{"a":2,"b":[3]}"#]);
+    let rows = |text: &str| Run::new(text).read(&[("s", &s)], 1).unwrap().rows;
+    for select in ["SELECT * FROM s", "SELECT b, missing, a * 1e0 AS f FROM s"] {
+        assert_eq!(rows(&format!("{select} ORDER BY a")), rows(select));
+    }
+}
+
+#[test]
 fn star_stands_for_the_fields_in_order_of_first_appearance() {
     let s = stream([r#"{"z":1,"a":2}"#, r#"{"a":3,"m":4,"y":5}"#]);
     for (text, columns) in [

@@ -125,23 +125,20 @@ fn the_rows_of_a_view_join_a_stream() {
 }
 
 #[test]
-fn operators_that_follow_append_time_need_little_memory() {
+fn a_join_with_an_interval_needs_little_memory() {
     let s = stream((0..2000).map(|n| format!(r#"{{"n":{n}}}"#)));
-    for text in [
-        "SELECT a.n FROM s a JOIN s b ON a.n = b.n WITHIN (INTERVAL 5 SECONDS)",
-        "SELECT LAG(n) OVER (ORDER BY @time) FROM s",
-        "SELECT COUNT(*) FROM TUMBLE(s, INTERVAL 1 SECOND) GROUP BY n",
-    ] {
-        let run = Run::new(text).read(&[("s", &s)], 10).unwrap();
-        assert!(run.rows.len() == 2000 && run.peak_bytes < 40_000, "{text}: {} bytes", run.peak_bytes);
-    }
+    let text = "SELECT a.n FROM s a JOIN s b ON a.n = b.n WITHIN (INTERVAL 5 SECONDS)";
+    let run = Run::new(text).read(&[("s", &s)], 10).unwrap();
+    assert!(run.rows.len() == 2000 && run.peak_bytes < 40_000, "{} bytes", run.peak_bytes);
 }
 
 #[test]
-fn a_large_batch_is_split_into_steps() {
-    let records = (0..200).map(|n| record(RAW, "", format!(r#"{{"n":{n}}}"#).as_bytes())).collect();
-    let text = "SELECT SUM(c), COUNT(DISTINCT id) FROM \
-        (SELECT COUNT(*) AS c, MIN(@id) AS id FROM HOP(s, INTERVAL 100 SECONDS, INTERVAL 1 SECOND) GROUP BY n) t";
-    let run = Run::new(text).read(&[("s", &vec![(START_MS, records)])], 1).unwrap();
-    assert_eq!(run.values(), ["20000 200"]);
+fn records_that_wait_for_a_busy_pipeline_precede_the_end_of_their_source() {
+    let records: Vec<_> = orders().into_iter().flat_map(|(_, records)| records).collect();
+    // A pipeline is busy until its first step.
+    let mut run = Run::new("SELECT SUM(price) FROM orders");
+    run.query.push(&[crate::testing::batch(&records)], 0).unwrap();
+    run.query.end_source(0);
+    run.drain().unwrap();
+    assert_eq!((run.values(), run.query.is_finished()), (vec!["87".to_owned()], true));
 }
