@@ -119,7 +119,8 @@ impl Builder<'_> {
             edge = self.add(sort::node(plan)?, &[&edge], Clocks::default())?;
             if has_keys {
                 let (items, encoding) = (vec![Item::All], sorted_encoding);
-                edge = self.project(&edge, ProjectionPlan { items, encoding, ..ProjectionPlan::default() })?;
+                edge =
+                    self.project(&edge, ProjectionPlan { items, encoding, ..ProjectionPlan::default() })?;
             }
         }
         if matches!(role, Role::View | Role::ViewCopy) && !is_grouped {
