@@ -4,6 +4,7 @@ use crate::changes::Changes;
 use crate::finite::Source;
 use crate::flow::{Input, Output};
 use crate::results::Results;
+use crate::watermark::Watermark;
 use hstream_query::engine::{ShardProgress, SqlError};
 
 /// An operator stops producing rows at about this size, and continues in the next step.
@@ -66,6 +67,17 @@ pub(crate) trait Node: Send {
 
     /// Receives the progress of the source shards that feed this operator, before each step.
     fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
+
+    /// The operator's event-time watermark, if it has one.
+    fn event_watermark(&mut self) -> Option<&mut Watermark> {
+        None
+    }
+
+    /// A lower bound for the event times of the stored rows that the operator may still emit without a match. The pipeline
+    /// [holds](Watermark::hold) the watermarks of later operators there.
+    fn withheld_event_time(&self) -> Option<i64> {
+        None
+    }
 
     /// The largest number of source records for the next step.
     fn max_step_rows(&self) -> usize {

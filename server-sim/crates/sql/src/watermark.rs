@@ -96,6 +96,9 @@ pub(crate) struct Watermark {
     resumed: i64,
     /// While no shard has rows: the time from which the watermark follows the wall clock, and its lag.
     fallback: Option<(i64, i64)>,
+    grace: i64,
+    /// See [`Watermark::hold`].
+    ceiling: i64,
 }
 
 impl Watermark {
@@ -111,7 +114,14 @@ impl Watermark {
             newest: NEVER,
             resumed: NEVER,
             fallback: None,
+            grace,
+            ceiling: i64::MAX,
         }
+    }
+
+    /// Keeps rows from this event time on from being late, until the next call. An earlier operator has yet to emit them.
+    pub(crate) fn hold(&mut self, time: i64) {
+        self.ceiling = time.saturating_add(self.grace).saturating_sub(1);
     }
 
     /// Sets the source shards.
@@ -195,7 +205,7 @@ impl Watermark {
         let live = self.shards.values().filter(|shard| shard.is_settled && shard.live_lag.is_some());
         let live = live.map(|shard| shard.last.appended).max().filter(|appended| has_timed_out(*appended));
         // `slowest` comes from shards that can advance the watermark. The other two only limit it.
-        let (mut slowest, mut limit, mut filtered_limit) = (None::<i64>, now, now);
+        let (mut slowest, mut limit, mut filtered_limit) = (None::<i64>, now.min(self.ceiling), now);
         let mut has_old_rows = false;
         for shard in self.shards.values() {
             let is_quiet = has_timed_out(shard.last.appended.max(self.resumed));

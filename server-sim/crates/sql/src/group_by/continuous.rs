@@ -13,6 +13,7 @@ use crate::flow::{END, Input};
 use crate::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::node_plans::{GroupSettings, Role};
 use crate::plan::Select;
+use crate::watermark::Watermark;
 use crate::window::duration;
 use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError};
 use hstream_query::part_of;
@@ -210,6 +211,10 @@ impl Node for ContinuousGroups {
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
         self.groups.observe_shards(shards);
+    }
+
+    fn event_watermark(&mut self) -> Option<&mut Watermark> {
+        self.groups.clock.watermark()
     }
 
     fn max_step_rows(&self) -> usize {

@@ -92,6 +92,10 @@ impl Clock {
         self.watermark.is_some()
     }
 
+    pub(super) fn watermark(&mut self) -> Option<&mut Watermark> {
+        self.watermark.as_mut()
+    }
+
     pub(super) fn observe(&mut self, shards: &[ShardProgress]) {
         self.watermark.iter_mut().for_each(|watermark| watermark.observe(shards));
     }

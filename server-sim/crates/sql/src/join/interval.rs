@@ -19,6 +19,7 @@ use crate::flow::Input;
 use crate::node::{Mode, Node, Outcome};
 use crate::node_plans::JoinPlan;
 use crate::state_codec::{signed, write_signed};
+use crate::watermark::Watermark;
 use hstream_query::engine::{ShardProgress, SqlError};
 
 /// A symmetric hash join.
@@ -268,6 +269,21 @@ impl Node for IntervalJoin {
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
         self.clock.observe(shards);
+    }
+
+    fn event_watermark(&mut self) -> Option<&mut Watermark> {
+        self.clock.watermark()
+    }
+
+    fn withheld_event_time(&self) -> Option<i64> {
+        let may_be_alone =
+            |side: &usize| self.clock.times[*side] == Time::Event && self.plan.kind.emits_alone(*side, false);
+        // Pending rows have no timer yet.
+        let oldest = |side: usize| {
+            let buffer = &self.buffers[side];
+            if buffer.log.has_pending() { Some(0) } else { buffer.next_expiry() }
+        };
+        (0..2).filter(may_be_alone).filter_map(oldest).min()
     }
 
     fn held_bytes(&self) -> usize {

@@ -2,7 +2,7 @@
 
 use super::stage::{Operation, Stage};
 use crate::finite::Source;
-use crate::flow::{Flow, Input, Output};
+use crate::flow::{END, Flow, Input, Output};
 use crate::node::{Node, Outcome};
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
@@ -81,6 +81,8 @@ impl Pipeline {
         let is_busy = |stage: &Stage| stage.operation().is_some_and(|operation| operation.node.is_busy());
         let busy = self.stages.iter().rposition(is_busy).unwrap_or(0);
         let (mut pass, mut flows, mut scanned) = (Pass::default(), Vec::<Flow>::new(), Vec::new());
+        // The lowest event time that each stage, or a stage before it, has yet to emit.
+        let mut withheld = vec![END; self.stages.len()];
         self.is_behind = false;
         for (index, stage) in self.stages.iter_mut().enumerate() {
             let Operation { node, inputs, prefix, .. } = match stage {
@@ -92,6 +94,8 @@ impl Pipeline {
                     continue;
                 }
             };
+            let earlier = inputs.iter().map(|input| withheld[*input]).min().unwrap_or(END);
+            node.event_watermark().into_iter().for_each(|watermark| watermark.hold(earlier));
             let rows = |input: &usize| scanned[*input].clone().unwrap_or_else(|| flows[*input].batches());
             let rows: Vec<Vec<Rows<'_>>> = inputs.iter().map(rows).collect();
             let inputs = inputs.iter().zip(&rows);
@@ -107,6 +111,7 @@ impl Pipeline {
             } else {
                 self.watermarks[index] = Some(node.step(&inputs, &mut outcome)?);
             }
+            withheld[index] = earlier.min(node.withheld_event_time().unwrap_or(END));
             add_prefix(prefix.as_deref().unwrap_or_default(), outcome.changes.finish(), &mut pass.changes);
             pass.errors.extend(outcome.errors.into_step(Vec::new()).dropped);
             self.produced[index] = outcome.rows.bytes();

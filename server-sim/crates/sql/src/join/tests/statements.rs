@@ -192,6 +192,28 @@ fn three_streams_join_by_append_time_and_by_event_time() {
 }
 
 #[test]
+fn a_row_without_a_match_is_not_late_in_the_next_join() {
+    // One record of `a` has two partners. Its results advance the second join, while the first waits for another record.
+    let records = [
+        (0, 900, r#"{"k":1,"x":"a1","at":@1}"#),
+        (2, 901, r#"{"k":1,"z":"c1","at":@1}"#),
+        (1, 902, r#"{"k":2,"at":@500}"#),
+        (1, 903, r#"{"k":2,"at":@501}"#),
+        (0, 904, r#"{"k":2,"x":"a2","at":@500}"#),
+        (1, 905, r#"{"k":2,"at":@502}"#),
+        (1, 906, r#"{"k":2,"at":@503}"#),
+        (2, 907, r#"{"k":9,"at":@500}"#),
+        (2, 908, r#"{"k":9,"at":@501}"#),
+        (2, 909, r#"{"k":9,"at":@502}"#),
+        (0, 910, r#"{"k":3,"x":"a3","at":@501}"#),
+    ];
+    let text = "SELECT a.x, c.z FROM a LEFT JOIN b ON a.k = b.k AND b.at BETWEEN a.at AND a.at + INTERVAL 5 SECOND
+         JOIN c ON a.k = c.k AND c.at BETWEEN COALESCE(b.at, a.at) AND COALESCE(b.at, a.at) + INTERVAL 5 SECOND
+         EMIT CHANGES WITH (GRACE = INTERVAL 1 SECOND)";
+    check_continuous(text, &records, &["a1 c1"]);
+}
+
+#[test]
 fn windowed_results_join_on_their_window() {
     let counts = |name| {
         format!(
