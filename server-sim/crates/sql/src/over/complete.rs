@@ -1,8 +1,8 @@
 //! The operator for partitions that become complete: those of a finite query, and those of one window.
 
 use super::frame::Rows;
-use super::functions::Functions;
-use super::ranks::{Ranks, Retention, Top};
+use super::functions::{Functions, MAX_STEP_WORK};
+use super::ranks::{Ranks, Top};
 use super::reach::Reach;
 use super::reader::{Incoming, Reader, Timing};
 use super::row::{Stage, millis};
@@ -17,11 +17,8 @@ use crate::struct_codec::{varint, write_varint};
 use hstream_query::engine::SqlError;
 use std::collections::VecDeque;
 
-/// A step of a finite query ends after its aggregates have added about this many rows, so that it can be cancelled.
-const MAX_STEP_WORK: usize = 4 << 20;
-
 #[derive(Debug, Default)]
-struct Members {
+struct PartitionRows {
     sorted: SortedRows,
     /// The length at which a Top-N with ties next drops rows.
     trim_at: usize,
@@ -40,7 +37,6 @@ pub(super) struct Complete {
     reader: Reader,
     functions: Functions,
     table: Table,
-    top: Option<Top>,
     cursor: Option<Cursor>,
     /// The number of emitted rows of the oldest partition.
     emitted: u64,
@@ -51,8 +47,8 @@ pub(super) struct Complete {
 
 #[derive(Debug)]
 struct Table {
-    store: Store<Members>,
-    retention: Option<Retention>,
+    store: Store<PartitionRows>,
+    top: Option<Top>,
     mode: Mode,
     /// The time of the last partition that has begun to be emitted.
     closed: i64,
@@ -71,17 +67,17 @@ impl Table {
         store.refresh(partition, time);
         row.number(store.arrivals);
         let sorted = &store.partitions[partition].state.sorted;
-        if self.retention.is_some_and(|retention| retention.rejects(&store.rows, sorted, &row.sort_key)) {
+        if self.top.is_some_and(|top| top.rejects(&store.rows, sorted, &row.sort_key)) {
             return;
         }
-        let slot = store.add_row(Stage::Member, &row.parts(), partition);
-        let Members { sorted, trim_at } = &mut store.partitions[partition].state;
+        let slot = store.add_row(Stage::Joined, &row.parts(), partition);
+        let PartitionRows { sorted, trim_at } = &mut store.partitions[partition].state;
         sorted.insert(&store.rows, slot);
-        if let Some(retention) = self.retention.filter(|_| sorted.len() >= *trim_at) {
-            let kept = retention.kept(&store.rows, sorted);
+        if let Some(top) = self.top.filter(|_| sorted.len() >= *trim_at) {
+            let kept = top.capacity().unwrap_or_else(|| top.count(&store.rows, sorted.iter()));
             std::iter::from_fn(|| sorted.pop_beyond(kept)).for_each(|slot| store.rows.release(slot));
             // Counting ties takes time in proportion to the kept rows.
-            *trim_at = if retention.capacity().is_some() { 0 } else { sorted.len() + sorted.len() / 4 };
+            *trim_at = if top.capacity().is_some() { 0 } else { sorted.len() + sorted.len() / 4 };
         }
     }
 }
@@ -90,14 +86,11 @@ impl Complete {
     pub(super) fn new(plan: &OverPlan, mode: Mode) -> Complete {
         let (reach, top) = (Reach::of(plan), Top::of(plan));
         let journal = if mode == Mode::Finite { Journal::Off } else { Journal::RowsAndPartitions };
-        let retention =
-            top.zip(reach.bounded_following()).map(|(top, following)| Retention { top, following });
         let timing = if reach.preceding_ms.is_some() { Timing::Optional } else { Timing::Untimed };
         Complete {
             reader: Reader::new(plan, timing),
             functions: Functions::new(plan, true, true),
-            table: Table { store: Store::new(journal, true), retention, mode, closed: i64::MIN },
-            top,
+            table: Table { store: Store::new(journal, true), top, mode, closed: i64::MIN },
             cursor: None,
             emitted: 0,
             watermark: i64::MIN,
@@ -127,13 +120,13 @@ impl Complete {
     fn emit(&mut self, outcome: &mut Outcome) -> bool {
         let (mut added, mut work) = (Vec::new(), 0);
         while let Some(mut cursor) = self.next_partition() {
-            let Table { store, mode, .. } = &mut self.table;
+            let Table { store, mode, top, .. } = &mut self.table;
             let rows =
                 Rows { slab: &store.rows, slots: &cursor.slots, first: 0, partition: cursor.partition };
             while let Some(row) = rows.get(cursor.ranks.row_number) {
                 let (number, mut ranks) = (cursor.ranks.row_number, cursor.ranks);
                 ranks.advance(rows.is_peer_of_previous(number));
-                if self.top.is_some_and(|top| !top.includes(&ranks)) {
+                if top.is_some_and(|top| !top.includes(&ranks)) {
                     break;
                 }
                 if outcome.rows.bytes() >= MAX_OUTPUT_BYTES || *mode == Mode::Finite && work >= MAX_STEP_WORK
@@ -208,8 +201,8 @@ impl Node for Complete {
             Mode::Finite => "its input has ended",
             Mode::Continuous => "a window has closed",
         };
-        let kept = match self.table.retention {
-            Some(retention) => format!("the rows of each partition up to rank {}", retention.top.limit),
+        let kept = match self.table.top {
+            Some(top) => format!("the rows of each partition up to rank {}", top.limit),
             None => "all rows".to_owned(),
         };
         vec![format!("Computes {} when {when}.", self.text), format!("Keeps {kept} until then.")]

@@ -2,7 +2,7 @@
 
 use super::aggregate::Aggregate;
 use super::frame::Rows;
-use super::ranks::{Ranking, Ranks};
+use super::ranks::{Ranking, Ranks, Top};
 use crate::aggregates::Column;
 use crate::node_plans::{OverFunction, OverPlan};
 use crate::record::RecordPosition;
@@ -10,6 +10,8 @@ use crate::results::{NO_VALUE, Results, write_member};
 use crate::value::Value;
 use std::ops::Range;
 
+/// A step of a finite query ends after its aggregates have added about this many rows, so that it can be cancelled.
+pub(super) const MAX_STEP_WORK: usize = 4 << 20;
 const LEFT_OUT: &str = "left out of an aggregate";
 
 /// A function other than a rank.
@@ -73,7 +75,8 @@ impl Functions {
                     (inputs.len(), Kind::Aggregate(Box::new(aggregate), LastValue::default()))
                 }
                 OverFunction::RowNumber | OverFunction::Rank | OverFunction::DenseRank => {
-                    let is_used = plan.is_rank_used || plan.top.is_none_or(|(top, _)| top != index);
+                    let is_used =
+                        plan.is_rank_used || Top::of(plan).and(plan.top).is_none_or(|(top, _)| top != index);
                     functions
                         .ranks
                         .extend(Ranking::of(function).map(|ranking| (field.clone(), ranking, is_used)));

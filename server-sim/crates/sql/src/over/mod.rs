@@ -3,7 +3,7 @@
 //! | Operator | Input | Output |
 //! | --- | --- | --- |
 //! | `complete` | A finite input, or windowed results that are partitioned by their window. | Append-only |
-//! | `running` | Append-only rows in arrival order, or in ascending event time. | Append-only |
+//! | `running` | Append-only rows in arrival order, or in ascending event time. This includes most finite queries that order by `@time`. | Append-only |
 //! | `updating` | Any other Top-N, any other order, and updating input. | Updating |
 //!
 //! All three read rows with `reader`, keep them in a `store`, and compute values with `functions`.
@@ -12,6 +12,7 @@ mod aggregate;
 mod complete;
 mod frame;
 mod functions;
+mod intake;
 mod ranks;
 mod reach;
 mod reader;
@@ -25,12 +26,16 @@ mod sorted_table;
 mod store;
 mod updating;
 
+use crate::expression::Expression;
 use crate::node::{Mode, Node};
 use crate::node_plans::OverPlan;
+use crate::record::Column;
 use crate::results::refused;
+use crate::sort_key::SortKey;
 use crate::window::duration;
 use complete::Complete;
 use hstream_query::engine::SqlError;
+use ranks::Top;
 use reach::Reach;
 use running::Running;
 use updating::Updating;
@@ -43,10 +48,17 @@ const MAX_UPDATED_FRAME_ROWS: u64 = 500;
 /// # Errors
 /// A continuous query cannot compute the functions at a reasonable cost.
 pub(crate) fn node(plan: OverPlan, mode: Mode) -> Result<(Box<dyn Node>, bool), SqlError> {
+    let (reach, is_top, text) = (Reach::of(&plan), Top::of(&plan).is_some(), &plan.text);
+    if mode == Mode::Finite
+        && reach.following == 0
+        && !reach.has_all_following
+        && is_ordered_by_row_time(&plan)
+    {
+        return Ok((Box::new(Running::new(&plan, mode)), false));
+    }
     if mode == Mode::Finite || plan.is_per_window && !plan.has_updating_input {
         return Ok((Box::new(Complete::new(&plan, mode)), false));
     }
-    let (reach, text) = (Reach::of(&plan), &plan.text);
     if !plan.has_updating_input {
         if reach.has_all_following {
             return Err(refused(&format!(
@@ -56,16 +68,10 @@ pub(crate) fn node(plan: OverPlan, mode: Mode) -> Result<(Box<dyn Node>, bool), 
         }
         let is_ascending = plan.order.first().is_none_or(|key| !key.is_descending);
         let is_arrival_order = plan.order.is_empty() || plan.is_arrival_order;
-        if is_ascending && (is_arrival_order || plan.top.is_none()) {
-            return Ok((Box::new(Running::new(&plan, is_arrival_order)), false));
+        if is_ascending && (is_arrival_order || !is_top) {
+            return Ok((Box::new(Running::new(&plan, mode)), false));
         }
-        if plan.top.is_some() && reach.has_range {
-            return Err(refused(&format!(
-                "a continuous Top-N cannot have a RANGE frame in the window of {text}: write the frame with ROWS, \
-                 as in ROWS UNBOUNDED PRECEDING"
-            )));
-        }
-        if plan.top.is_none() && !reach.is_local() {
+        if !is_top && !reach.is_local() {
             return Err(refused(&format!(
                 "in this order, each new record can change {text} for all earlier records: order by an ascending \
                  time, limit a rank as in QUALIFY ROW_NUMBER() OVER (…) <= 10, or use a frame such as ROWS 9 PRECEDING"
@@ -81,6 +87,12 @@ pub(crate) fn node(plan: OverPlan, mode: Mode) -> Result<(Box<dyn Node>, bool), 
     Ok((Box::new(Updating::new(&plan)), true))
 }
 
+/// Whether the only sort key is `@time`, ascending.
+fn is_ordered_by_row_time(plan: &OverPlan) -> bool {
+    matches!(plan.order[..], [SortKey { expression: Expression::Column(column), is_descending: false, .. }]
+        if plan.columns.get(column) == Some(&Column::Time))
+}
+
 /// The milliseconds from a watermark until a time.
 fn wait_until(time: i64, watermark: i64) -> u64 {
     time.saturating_sub(watermark).try_into().unwrap_or(0)
@@ -92,3 +104,6 @@ fn describe_ttl(ttl: Option<i64>) -> String {
         None => "Partitions do not expire without a TTL.".to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests;

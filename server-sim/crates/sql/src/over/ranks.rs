@@ -57,8 +57,10 @@ pub(super) struct Top {
 }
 
 impl Top {
+    /// Returns `None` unless all functions are ranks, because any other one can need the rows beyond the limit.
     pub(super) fn of(plan: &OverPlan) -> Option<Top> {
-        let (function, limit) = plan.top?;
+        let has_only_ranks = plan.functions.iter().all(|(_, function)| Ranking::of(function).is_some());
+        let (function, limit) = plan.top.filter(|_| has_only_ranks)?;
         Some(Top { ranking: Ranking::of(&plan.functions.get(function)?.1)?, limit })
     }
 
@@ -81,39 +83,19 @@ impl Top {
         });
         included.count()
     }
-}
 
-/// Decides which rows a Top-N over append-only input must keep.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Retention {
-    pub(super) top: Top,
-    /// The functions read this many rows after the last included one.
-    pub(super) following: usize,
-}
-
-impl Retention {
-    /// The number of rows to keep, if it does not depend on ties.
+    /// The number of included rows, if it does not depend on ties.
     pub(super) fn capacity(self) -> Option<usize> {
-        let limit = usize::try_from(self.top.limit).unwrap_or(usize::MAX);
-        (self.top.ranking == Ranking::RowNumber).then_some(limit.saturating_add(self.following))
+        (self.ranking == Ranking::RowNumber).then(|| self.limit.try_into().unwrap_or(usize::MAX))
     }
 
-    /// Whether a new row is evidently not needed.
+    /// Whether a new row is evidently beyond the limit.
     pub(super) fn rejects(self, rows: &Slab<Row>, sorted: &SortedRows, sort_key: &[u8]) -> bool {
-        let Some(last) = sorted.last() else { return false };
-        match self.capacity() {
-            Some(capacity) => sorted.len() >= capacity && sort_key > rows[last].sort_key(),
-            None => {
-                (self.top.ranking == Ranking::Rank
-                    && self.following == 0
-                    && sorted.len() as u64 >= self.top.limit)
-                    && peer_key(sort_key) > rows[last].peer_key()
-            }
+        let Some(last) = sorted.last().filter(|_| sorted.len() as u64 >= self.limit) else { return false };
+        match self.ranking {
+            Ranking::RowNumber => sort_key > rows[last].sort_key(),
+            Ranking::Rank => peer_key(sort_key) > rows[last].peer_key(),
+            Ranking::DenseRank => false,
         }
-    }
-
-    /// The number of leading rows to keep.
-    pub(super) fn kept(self, rows: &Slab<Row>, sorted: &SortedRows) -> usize {
-        self.capacity().unwrap_or_else(|| self.top.count(rows, sorted.iter()).saturating_add(self.following))
     }
 }

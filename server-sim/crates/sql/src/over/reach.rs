@@ -49,13 +49,8 @@ impl Reach {
         *side = (*side).max(offset.unsigned_abs());
     }
 
-    /// The number of later rows that a value depends on, if it is bounded.
-    pub(super) fn bounded_following(&self) -> Option<usize> {
-        usize::try_from(self.following).ok().filter(|_| !self.has_all_following && !self.has_range)
-    }
-
     /// Whether a change of a row affects only a fixed number of rows around it.
     pub(super) fn is_local(&self) -> bool {
-        !self.has_all_preceding && self.bounded_following().is_some()
+        !self.has_all_preceding && !self.has_all_following && !self.has_range
     }
 }

@@ -17,7 +17,7 @@ pub(super) const NUMBER_BYTES: usize = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     /// The row is in its partition.
-    Member = 0,
+    Joined = 0,
     /// The row waits for the watermark, outside its partition.
     Buffered = 1,
     /// The row has been emitted for good. Only later rows need its inputs.

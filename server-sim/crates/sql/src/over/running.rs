@@ -1,125 +1,28 @@
 //! The operator for append-only rows in arrival order or in event-time order. It emits each row once.
 //!
-//! A row first waits in a buffer: for the watermark in event-time order, and otherwise only within its step. It then joins its
+//! A row first waits in a buffer: for a watermark, or in arrival order only within its step. It then joins its
 //! partition, and is emitted once the following rows that it needs have joined too. Its inputs stay while later rows need them.
 
 use super::frame::Rows;
-use super::functions::Functions;
+use super::functions::{Functions, MAX_STEP_WORK};
+use super::intake::{Clock, History, Intake};
 use super::ranks::{Ranks, Top};
 use super::reach::Reach;
-use super::reader::{Incoming, Reader, Timing};
-use super::row::{NUMBER_BYTES, Row, Stage, millis, time_of_key};
+use super::reader::{Reader, Timing};
+use super::row::{Row, Stage, millis};
 use super::store::{Journal, MAX_EXPIRED, PAGE, Restored, Store, unreadable};
 use super::{describe_ttl, wait_until};
 use crate::changes::Changes;
 use crate::flow::{END, Input};
-use crate::node::{MAX_OUTPUT_BYTES, Node, Outcome};
+use crate::node::{MAX_OUTPUT_BYTES, Mode, Node, Outcome};
 use crate::node_plans::OverPlan;
-use crate::results::Results;
 use crate::state_codec::{signed, sized, write_signed};
 use crate::struct_codec::{self, varint, write_varint};
 use crate::watermark::{GRACE_MS, Watermark};
 use crate::window::duration;
 use hstream_query::engine::{ShardProgress, SqlError};
 use hstream_query::part_of;
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
-
-#[derive(Debug, Default)]
-struct History {
-    /// The emitted rows that later rows need, and then the rows that wait for following rows.
-    slots: VecDeque<u32>,
-    /// The number of the first row in `slots`.
-    first: u64,
-    /// The ranks of the last emitted row.
-    ranks: Ranks,
-}
-
-impl History {
-    /// The number of rows that have not been emitted.
-    fn waiting(&self) -> u64 {
-        (self.first + self.slots.len() as u64).saturating_sub(self.ranks.row_number)
-    }
-}
-
-#[derive(Debug)]
-struct EventTime {
-    watermark: Watermark,
-    grace: i64,
-    /// The latest time of a row that has left the buffer, in microseconds. Rows up to this time are late.
-    closed: i64,
-    /// Whether the rows come from no stored record, so that the source shards say nothing about them.
-    is_derived: bool,
-}
-
-impl EventTime {
-    /// Rows before this time, in milliseconds, can leave the buffer.
-    fn bound(&mut self, now: i64) -> i64 {
-        if now == END {
-            return END;
-        }
-        self.watermark.start(now);
-        self.watermark.at(now).map_or(i64::MIN, |level| level.time.saturating_sub(self.grace))
-    }
-}
-
-/// The rows that have not joined their partitions, and the other state that new rows change.
-#[derive(Debug)]
-struct Intake {
-    store: Store<History>,
-    /// The time, the arrival number and the slot of each buffered row.
-    buffer: BinaryHeap<Reverse<(i64, [u8; NUMBER_BYTES], u32)>>,
-    /// `None` in arrival order.
-    event_time: Option<EventTime>,
-    top: Option<Top>,
-    ttl: Option<i64>,
-}
-
-impl Intake {
-    fn add(&mut self, row: &mut Incoming<'_>, errors: &mut Results) {
-        if let Some(EventTime { watermark, closed, is_derived, .. }) = &mut self.event_time {
-            let (origin, time) = (row.origin(), time_of_key(&row.sort_key));
-            *is_derived = origin.position.0 == 0;
-            watermark.note(origin.position.0, millis(origin), time.div_euclid(1000));
-            if time <= *closed {
-                let why =
-                    "rows with a later time have been emitted; WITH (GRACE = INTERVAL …) waits for longer";
-                return errors.leave_out("late", origin.position, why.to_owned());
-            }
-        }
-        // This is the common case of a deduplication.
-        if let Some(top) = self.top.filter(|_| self.ttl.is_none())
-            && let Some(partition) = self.store.find(&row.partition_key)
-            && top.is_complete(&self.store.partitions[partition].state.ranks)
-        {
-            return;
-        }
-        row.number(self.store.arrivals);
-        let slot = self.store.add_row(Stage::Buffered, &row.parts(), 0);
-        self.enqueue(slot);
-    }
-
-    fn enqueue(&mut self, slot: u32) {
-        let row = &self.store.rows[slot];
-        self.buffer.push(Reverse((row.time(), row.arrival(), slot)));
-    }
-
-    /// Takes the next rows before a time in milliseconds. In event-time order, these are all rows with the same time.
-    fn take(&mut self, bound: i64, slots: &mut Vec<u32>) {
-        let Some(Reverse((time, ..))) = self.buffer.peek().copied() else { return };
-        match &mut self.event_time {
-            None => slots.extend(self.buffer.pop().map(|Reverse((.., slot))| slot)),
-            Some(event_time) if time.div_euclid(1000) < bound => {
-                event_time.closed = time;
-                while self.buffer.peek().is_some_and(|Reverse((next, ..))| *next == time) {
-                    slots.extend(self.buffer.pop().map(|Reverse((.., slot))| slot));
-                }
-                slots.sort_unstable_by_key(|slot| self.store.rows[*slot].sort_key());
-            }
-            Some(_) => {}
-        }
-    }
-}
+use std::collections::VecDeque;
 
 #[derive(Debug)]
 pub(super) struct Running {
@@ -135,39 +38,41 @@ pub(super) struct Running {
     is_restored: bool,
     is_busy: bool,
     watermark: i64,
+    /// The last watermark of the input other than [`END`].
+    now: i64,
     added: Vec<u8>,
     text: String,
 }
 
 impl Running {
-    pub(super) fn new(plan: &OverPlan, is_arrival_order: bool) -> Running {
+    /// A finite query must be ordered by the time of its rows, and its functions must read no following rows.
+    pub(super) fn new(plan: &OverPlan, mode: Mode) -> Running {
         let (mut reach, options) = (Reach::of(plan), plan.options);
-        let has_peers = reach.has_ties || reach.has_range && !is_arrival_order;
-        reach.preceding = reach.preceding.max(has_peers.into());
         let grace = options.grace.unwrap_or(GRACE_MS);
-        let event_time = (!is_arrival_order).then(|| EventTime {
-            watermark: Watermark::new(grace, options.idle_timeout),
-            grace,
-            closed: i64::MIN,
-            is_derived: false,
-        });
-        let store = Store::new(Journal::RowsAndPartitions, options.ttl.is_some() || reach.following > 0);
+        let (clock, journal, ttl) = match mode {
+            Mode::Finite => (Clock::RowTime, Journal::Off, None),
+            _ if plan.is_arrival_order || plan.order.is_empty() => {
+                (Clock::Arrival, Journal::RowsAndPartitions, options.ttl)
+            }
+            Mode::Continuous => {
+                let watermark = Watermark::new(grace, options.idle_timeout);
+                (Clock::EventTime { watermark, grace }, Journal::RowsAndPartitions, options.ttl)
+            }
+        };
+        let has_peers = !matches!(clock, Clock::Arrival);
+        reach.preceding = reach.preceding.max((reach.has_ties || reach.has_range && has_peers).into());
+        let store = Store::new(journal, ttl.is_some() || reach.following > 0);
         Running {
             reader: Reader::new(plan, Timing::Required),
-            functions: Functions::new(plan, !is_arrival_order, true),
-            intake: Intake {
-                store,
-                buffer: BinaryHeap::new(),
-                event_time,
-                top: Top::of(plan),
-                ttl: options.ttl,
-            },
+            functions: Functions::new(plan, has_peers, true),
+            intake: Intake::new(store, clock, Top::of(plan), ttl),
             reach,
             ready: VecDeque::new(),
             is_ordered: !plan.order.is_empty(),
             is_restored: false,
             is_busy: false,
             watermark: i64::MIN,
+            now: i64::MIN,
             added: Vec::new(),
             text: plan.text.clone(),
         }
@@ -175,9 +80,10 @@ impl Running {
 
     /// Moves a row from the buffer to its partition. Delayed rows get a time of at least `now`.
     fn join(&mut self, slot: u32, now: i64, outcome: &mut Outcome) {
-        let Intake { store, event_time, ttl, .. } = &mut self.intake;
+        let Intake { store, clock, ttl, .. } = &mut self.intake;
         let row = &store.rows[slot];
-        let time = if event_time.is_some() { row.time().div_euclid(1000) } else { millis(row.origin()) };
+        let time =
+            if matches!(clock, Clock::Arrival) { millis(row.origin()) } else { row.time().div_euclid(1000) };
         let (mut partition, mut is_new) = store.assign(slot, time);
         if ttl.is_some_and(|ttl| !is_new && store.partitions[partition].time.saturating_add(ttl) <= time) {
             self.expire(partition, now, outcome);
@@ -201,7 +107,7 @@ impl Running {
         if history.waiting() > self.reach.following {
             self.ready.push_back(partition);
         }
-        store.set_stage(slot, Stage::Member);
+        store.set_stage(slot, Stage::Joined);
     }
 
     /// Emits the next row of a partition, and drops the rows that are no longer needed.
@@ -248,16 +154,17 @@ impl Running {
 
     /// Emits rows and expires partitions. Returns whether the step ended before all that work was done.
     fn advance(&mut self, outcome: &mut Outcome) -> bool {
-        let Intake { event_time, ttl, .. } = &mut self.intake;
-        let bound = event_time.as_mut().map_or(self.watermark, |event_time| event_time.bound(self.watermark));
+        let (bound, ttl) = (self.intake.clock.bound(self.watermark), self.intake.ttl);
+        let is_finite = matches!(self.intake.clock, Clock::RowTime);
         let latest_expired =
             if bound == END { Some(END) } else { ttl.and_then(|ttl| bound.checked_sub(ttl)) };
         // A delayed row must not be behind the watermark of the output.
-        let now = if self.watermark == END { 0 } else { self.watermark };
-        let (mut slots, mut expired) = (Vec::new(), 0);
-        while outcome.rows.bytes() < MAX_OUTPUT_BYTES && expired < MAX_EXPIRED {
+        let now = if is_finite { 0 } else { self.now };
+        let (mut slots, mut expired, mut work) = (Vec::new(), 0, 0);
+        while outcome.rows.bytes() < MAX_OUTPUT_BYTES && expired < MAX_EXPIRED && work < MAX_STEP_WORK {
             if let Some(partition) = self.ready.pop_front() {
                 self.emit(partition, now, outcome);
+                work += if is_finite { self.functions.take_work() } else { 0 };
                 continue;
             }
             slots.clear();
@@ -270,7 +177,7 @@ impl Running {
                     }
                     None => return false,
                 },
-                [slot] if self.intake.event_time.is_none() => {
+                [slot] if matches!(self.intake.clock, Clock::Arrival) => {
                     let arrived = millis(self.intake.store.rows[slot].origin());
                     self.join(slot, arrived, outcome);
                     self.ready
@@ -308,11 +215,10 @@ impl Running {
                 None => changes.remove(|out| write_page_key(out, index, key)),
             });
         }
-        let Intake { store, event_time, .. } = &mut self.intake;
+        let Intake { store, clock, closed, .. } = &mut self.intake;
         let header = |out: &mut Vec<u8>| {
-            if let Some(EventTime { watermark, closed, is_derived, .. }) = event_time {
+            if let Clock::EventTime { watermark, .. } = clock {
                 write_signed(out, *closed);
-                write_varint(out, (*is_derived).into());
                 watermark.write(out);
             }
         };
@@ -321,11 +227,11 @@ impl Running {
 
     fn restore_entry(&mut self, key: &[u8], state: &[u8]) -> Option<bool> {
         self.is_restored = true;
-        let Intake { store, event_time, .. } = &mut self.intake;
+        let Intake { store, clock, closed, .. } = &mut self.intake;
         match store.restore(key, state)? {
             Restored::Header(mut rest) => {
-                if let Some(EventTime { watermark, closed, is_derived, .. }) = event_time {
-                    (*closed, *is_derived) = (signed(&mut rest)?, varint(&mut rest)? != 0);
+                if let Clock::EventTime { watermark, .. } = clock {
+                    *closed = signed(&mut rest)?;
                     watermark.restore(rest)?;
                 }
             }
@@ -378,28 +284,36 @@ impl Node for Running {
             self.finish_restore();
         }
         for input in inputs {
+            let Intake { store, clock, closed, .. } = &mut self.intake;
+            store.date(if matches!(clock, Clock::Arrival) {
+                input.watermark
+            } else {
+                closed.div_euclid(1000)
+            });
             self.reader.read(input, &mut self.functions, &mut outcome.errors, |row, errors| {
                 if row.is_valid() {
                     self.intake.add(row, errors);
                 }
             })?;
             self.watermark = input.watermark;
+            self.now = if input.watermark < END { input.watermark } else { self.now };
         }
         self.is_busy = self.advance(outcome);
         self.commit(&mut outcome.changes);
-        let Intake { store, buffer, event_time, .. } = &self.intake;
-        Ok(match buffer.peek().filter(|_| event_time.is_none()) {
-            Some(Reverse((.., slot))) => self.watermark.min(millis(store.rows[*slot].origin())),
-            None if self.is_busy && self.watermark == END => i64::MIN,
-            None => self.watermark,
+        let Intake { store, clock, closed, .. } = &self.intake;
+        Ok(match (clock, self.intake.first()) {
+            (Clock::Arrival, Some((_, slot))) => self.watermark.min(millis(store.rows[slot].origin())),
+            (Clock::RowTime, _) if self.is_busy => closed.div_euclid(1000),
+            _ if self.is_busy => self.now,
+            _ => self.watermark,
         })
     }
 
     fn describe(&self) -> Vec<String> {
         let Reach { preceding, following, preceding_ms, .. } = self.reach;
-        let mut sentences = vec![match &self.intake.event_time {
-            None => format!("Computes {} in order of arrival.", self.text),
-            Some(EventTime { grace, .. }) => format!(
+        let mut sentences = vec![match &self.intake.clock {
+            Clock::Arrival | Clock::RowTime => format!("Computes {} in order of arrival.", self.text),
+            Clock::EventTime { grace, .. } => format!(
                 "Computes {} in order of event time. Holds a row until the watermark is {} past its time.",
                 self.text,
                 duration(*grace)
@@ -412,7 +326,7 @@ impl Node for Running {
             (None, rows) => format!("Keeps {rows} rows for each partition."),
         });
         sentences.extend((following > 0).then(|| "A row waits for its following rows.".to_owned()));
-        sentences.push(describe_ttl(self.intake.ttl));
+        sentences.extend(self.intake.store.rows.is_stored().then(|| describe_ttl(self.intake.ttl)));
         sentences
     }
 
@@ -439,12 +353,12 @@ impl Node for Running {
     }
 
     fn wait_ms(&self) -> Option<u64> {
-        let Intake { store, buffer, event_time, ttl, .. } = &self.intake;
+        let Intake { store, clock, ttl, .. } = &self.intake;
         let expiry = ttl.zip(store.earliest()).map(|(ttl, earliest)| earliest.saturating_add(ttl));
-        let due = match event_time {
-            None => expiry?,
-            Some(EventTime { watermark, grace, .. }) => {
-                let release = buffer.peek().map(|Reverse((time, ..))| time.div_euclid(1000) + 1);
+        let due = match clock {
+            Clock::Arrival | Clock::RowTime => expiry?,
+            Clock::EventTime { watermark, grace } => {
+                let release = self.intake.first().map(|(time, _)| time.div_euclid(1000) + 1);
                 let bound = release.into_iter().chain(expiry).min()?;
                 watermark.reaches(bound.saturating_add(*grace), self.watermark.max(0))?
             }
@@ -453,9 +367,9 @@ impl Node for Running {
     }
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
-        let Some(EventTime { watermark, is_derived, .. }) = &mut self.intake.event_time else { return };
-        let all = [ShardProgress { shard: 0, has_backlog: shards.iter().any(|shard| shard.has_backlog) }];
-        watermark.observe(if *is_derived { &all } else { shards });
+        if let Clock::EventTime { watermark, .. } = &mut self.intake.clock {
+            watermark.observe(shards);
+        }
     }
 
     fn held_bytes(&self) -> usize {
@@ -463,9 +377,15 @@ impl Node for Running {
     }
 
     fn memory_advice(&self) -> String {
-        let sooner = match self.intake.event_time {
-            Some(_) => ", emit rows sooner using WITH (GRACE = …, IDLE_TIMEOUT = …)",
-            None => "",
+        let sooner = match self.intake.clock {
+            Clock::RowTime => {
+                return format!(
+                    "add a WHERE condition, or give {} fewer partitions or a shorter frame",
+                    self.text
+                );
+            }
+            Clock::EventTime { .. } => ", emit rows sooner using WITH (GRACE = …, IDLE_TIMEOUT = …)",
+            Clock::Arrival => "",
         };
         format!("expire the partitions of {} using WITH (TTL = …){sooner}, or use a shorter frame", self.text)
     }

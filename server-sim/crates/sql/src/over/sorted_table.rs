@@ -1,6 +1,6 @@
 //! The sorted partitions of the updating operator. The table applies changes of the input, and withdraws the rows that it removes.
 
-use super::ranks::Retention;
+use super::ranks::Top;
 use super::reader::Incoming;
 use super::row::{Stage, millis};
 use super::slot_index::SlotIndex;
@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 pub(super) type Key = SmallVec<[u8; 32]>;
 
 #[derive(Debug, Default)]
-pub(super) struct Members {
+pub(super) struct PartitionRows {
     pub(super) sorted: SortedRows,
     /// The number of its rows that are in the output.
     pub(super) shown: u32,
@@ -33,12 +33,11 @@ pub(super) struct Change {
 
 #[derive(Debug)]
 pub(super) struct SortedTable {
-    pub(super) store: Store<Members>,
+    pub(super) store: Store<PartitionRows>,
     /// The rows that an updating input can still change.
     ids: SlotIndex,
     pub(super) has_updating_input: bool,
-    /// Set for a Top-N whose functions read a bounded number of following rows.
-    pub(super) retention: Option<Retention>,
+    pub(super) top: Option<Top>,
     /// Whether an output id is the partition key and the row number. Otherwise it is the row's arrival number.
     has_rank_ids: bool,
     pub(super) ttl: Option<i64>,
@@ -56,19 +55,14 @@ fn rank_id(partition_key: &[u8], row_number: u64) -> Key {
 }
 
 impl SortedTable {
-    pub(super) fn new(
-        plan: &OverPlan,
-        retention: Option<Retention>,
-        has_rank_ids: bool,
-        is_local: bool,
-    ) -> Self {
+    pub(super) fn new(plan: &OverPlan, top: Option<Top>, has_rank_ids: bool, is_local: bool) -> Self {
         let ttl = plan.options.ttl;
         let journal = if ttl.is_some() { Journal::RowsAndPartitions } else { Journal::Rows };
         SortedTable {
             store: Store::new(journal, ttl.is_some()),
             ids: SlotIndex::default(),
             has_updating_input: plan.has_updating_input,
-            retention,
+            top,
             has_rank_ids,
             ttl,
             changes: Vec::new(),
@@ -91,9 +85,9 @@ impl SortedTable {
     }
 
     fn mark(&mut self, partition: u32) {
-        let members = &mut self.store.partitions[partition].state;
-        if !std::mem::replace(&mut members.is_changed, true) {
-            self.changes.push(Change { partition, shown_before: members.shown });
+        let state = &mut self.store.partitions[partition].state;
+        if !std::mem::replace(&mut state.is_changed, true) {
+            self.changes.push(Change { partition, shown_before: state.shown });
         }
     }
 
@@ -115,9 +109,9 @@ impl SortedTable {
 
     fn unlink(&mut self, slot: u32) {
         let partition = self.mark_row(slot);
-        let members = &mut self.store.partitions[partition].state;
-        members.sorted.remove(&self.store.rows, slot);
-        members.shown -= u32::from(self.store.rows[slot].is_shown);
+        let state = &mut self.store.partitions[partition].state;
+        state.sorted.remove(&self.store.rows, slot);
+        state.shown -= u32::from(self.store.rows[slot].is_shown);
     }
 
     /// Takes a row that no partition counts out of the output. With rank ids, another row replaces it or its rank is deleted later.
@@ -163,17 +157,17 @@ impl SortedTable {
             return self.replace(slot, row, partition);
         }
         row.number(self.store.arrivals);
-        let retention = self.retention.filter(|_| !self.has_updating_input);
+        let top = self.top.filter(|_| !self.has_updating_input);
         let sorted = &self.store.partitions[partition].state.sorted;
-        if retention.is_some_and(|retention| retention.rejects(&self.store.rows, sorted, &row.sort_key)) {
+        if top.is_some_and(|top| top.rejects(&self.store.rows, sorted, &row.sort_key)) {
             return;
         }
-        let capacity = retention.and_then(Retention::capacity);
+        let capacity = top.and_then(Top::capacity);
         // The new row reuses the slot and the buffer of the row that it displaces.
         capacity
             .into_iter()
             .for_each(|capacity| self.truncate(partition, capacity.saturating_sub(1), output));
-        let slot = self.store.add_row(Stage::Member, &row.parts(), partition);
+        let slot = self.store.add_row(Stage::Joined, &row.parts(), partition);
         if self.has_updating_input {
             self.ids.insert(row.id, slot);
         }
@@ -190,7 +184,7 @@ impl SortedTable {
         if self.store.rows[slot].is_shown && !self.has_rank_ids {
             self.replaced.push(slot);
         }
-        self.store.replace_row(slot, Stage::Member, &row.parts(), partition);
+        self.store.replace_row(slot, Stage::Joined, &row.parts(), partition);
         self.link(slot);
     }
 
@@ -213,7 +207,7 @@ impl SortedTable {
         let Some(slot) = self.find(id) else { return };
         self.ids.remove(id, slot);
         self.store.set_stage(slot, Stage::Settled);
-        if self.retention.is_some_and(|retention| retention.following == 0) {
+        if self.top.is_some() {
             let partition = self.store.rows[slot].partition;
             self.store.partitions[partition].state.settled += 1;
             self.mark(partition);
@@ -245,15 +239,15 @@ impl SortedTable {
 
     /// Withdraws the rows after the first `count`, which are all in the output.
     pub(super) fn hide_beyond(&mut self, partition: u32, count: usize, output: &mut Output) {
-        let Members { sorted, shown, .. } = &mut self.store.partitions[partition].state;
+        let PartitionRows { sorted, shown, .. } = &mut self.store.partitions[partition].state;
         let surplus = std::mem::replace(shown, count as u32) as usize - count;
         if surplus > 0 {
             let displaced = sorted.iter().skip(count).filter(|slot| self.store.rows[*slot].is_shown);
             let displaced: SmallVec<[u32; 8]> = displaced.take(surplus).collect();
             displaced.into_iter().for_each(|slot| self.withdraw(slot, output));
         }
-        if let Some(retention) = self.retention.filter(|_| !self.has_updating_input) {
-            self.truncate(partition, count.saturating_add(retention.following), output);
+        if !self.has_updating_input {
+            self.truncate(partition, count, output);
         }
     }
 
@@ -266,22 +260,22 @@ impl SortedTable {
 
     /// Ends the step for a changed partition.
     pub(super) fn finish(&mut self, partition: u32) {
-        let Members { sorted, settled, .. } = &self.store.partitions[partition].state;
+        let PartitionRows { sorted, settled, .. } = &self.store.partitions[partition].state;
         // A search for needless rows reads the whole partition, so it waits for a proportional number of settled rows.
         if *settled as usize > sorted.len() / 4 {
             self.drop_settled(partition);
         }
-        let members = &mut self.store.partitions[partition].state;
-        members.is_changed = false;
-        if members.sorted.len() == 0 {
+        let state = &mut self.store.partitions[partition].state;
+        state.is_changed = false;
+        if state.sorted.len() == 0 {
             self.store.remove_partition(partition);
         }
     }
 
     /// Drops the settled rows that other settled rows keep out of a Top-N for good.
     fn drop_settled(&mut self, partition: u32) {
-        let (Some(Retention { top, .. }), rows) = (self.retention, &self.store.rows) else { return };
-        let Members { sorted, settled: count, .. } = &mut self.store.partitions[partition].state;
+        let (Some(top), rows) = (self.top, &self.store.rows) else { return };
+        let PartitionRows { sorted, settled: count, .. } = &mut self.store.partitions[partition].state;
         let settled: Vec<u32> = sorted.iter().filter(|slot| rows[*slot].is(Stage::Settled)).collect();
         let needless = &settled[top.count(rows, settled.iter().copied())..];
         needless.iter().for_each(|slot| sorted.remove(rows, *slot));
@@ -299,10 +293,10 @@ impl SortedTable {
                 let (partition, _) = self.store.assign(slot, time);
                 self.store.refresh(partition, time);
                 self.mark(partition);
-                let (row, members) = (&self.store.rows[slot], &mut self.store.partitions[partition].state);
-                members.sorted.insert(&self.store.rows, slot);
+                let (row, state) = (&self.store.rows[slot], &mut self.store.partitions[partition].state);
+                state.sorted.insert(&self.store.rows, slot);
                 if row.is(Stage::Settled) {
-                    members.settled += 1;
+                    state.settled += 1;
                 } else if self.has_updating_input {
                     self.ids.insert(row.id(), slot);
                 }

@@ -2,7 +2,7 @@
 //!
 //! | Key | State |
 //! | --- | --- |
-//! | `0` | The format version, the number of arrivals, and the operator's own data. |
+//! | `0` | The format version, whether partitions have times, the number of arrivals, and the operator's own data. |
 //! | `1`, the index of a function, a page key | A page of a running aggregate. |
 //! | `2`, a slot | A partition: its length-prefixed key, its time, its serial number, and the operator's own data. |
 //! | `3`, a slot | A [row](super::row). |
@@ -68,6 +68,8 @@ pub(super) struct Store<T> {
     index: SlotIndex,
     /// The partitions by time, if the operator completes or expires them.
     queue: Option<BTreeSet<(i64, u64, u32)>>,
+    /// Whether the restored partitions have no times, because the statement had no `TTL` before.
+    is_undated: bool,
     /// Counts the rows and partitions that were added.
     pub(super) arrivals: u64,
     /// The stored header. It is empty before the first step.
@@ -88,6 +90,7 @@ impl<T: Default> Store<T> {
             partitions: Slab::new((journal == Journal::RowsAndPartitions).then_some(PARTITION)),
             index: SlotIndex::default(),
             queue: has_queue.then(BTreeSet::new),
+            is_undated: false,
             arrivals: 0,
             header: Vec::new(),
             heap_bytes: 0,
@@ -138,6 +141,20 @@ impl<T: Default> Store<T> {
     pub(super) fn refresh(&mut self, slot: u32, time: i64) {
         if self.queue.is_some() && time > self.partitions[slot].time {
             self.partitions[slot].time = time;
+            self.partitions.touch(slot);
+        }
+    }
+
+    /// Starts the `TTL` of the partitions that were restored without times. Call this at the start of each step.
+    pub(super) fn date(&mut self, now: i64) {
+        let Some(queue) = self.queue.as_mut().filter(|_| std::mem::take(&mut self.is_undated)) else {
+            return;
+        };
+        queue.clear();
+        for slot in self.partitions.slots() {
+            let partition = &mut self.partitions[slot];
+            (partition.time, partition.queued) = (now, now);
+            queue.insert((now, partition.serial, slot));
             self.partitions.touch(slot);
         }
     }
@@ -197,7 +214,7 @@ impl<T: Default> Store<T> {
         self.rows.commit(changes, write_row, |row| self.heap_bytes -= row.heap_bytes());
         self.partitions.commit(changes, partition_writer(partition), drop);
         self.scratch.clear();
-        self.scratch.push(VERSION);
+        self.scratch.extend([VERSION, self.queue.is_some().into()]);
         write_varint(&mut self.scratch, self.arrivals);
         header(&mut self.scratch);
         if self.rows.is_stored() && self.scratch != self.header {
@@ -226,6 +243,7 @@ impl<T: Default> Store<T> {
             [HEADER] => {
                 self.header = state.to_vec();
                 state = state.strip_prefix(&[VERSION])?;
+                self.is_undated = varint(&mut state)? == 0 && self.queue.is_some();
                 self.arrivals = varint(&mut state)?;
                 Restored::Header(state)
             }

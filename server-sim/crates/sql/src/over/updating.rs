@@ -5,7 +5,7 @@
 
 use super::frame::Rows;
 use super::functions::Functions;
-use super::ranks::{Ranking, Ranks, Retention, Top};
+use super::ranks::{Ranking, Ranks, Top};
 use super::reach::Reach;
 use super::reader::{Reader, Timing};
 use super::sorted_table::{Change, SortedTable};
@@ -32,9 +32,9 @@ pub(super) struct Updating {
     functions: Functions,
     table: SortedTable,
     reach: Reach,
-    top: Option<Top>,
     is_restored: bool,
     is_busy: bool,
+    /// The watermark of the previous step. A row that is emitted again gets at least this time.
     watermark: i64,
     /// The rows that are being evaluated.
     slots: VecDeque<u32>,
@@ -45,8 +45,6 @@ pub(super) struct Updating {
 impl Updating {
     pub(super) fn new(plan: &OverPlan) -> Updating {
         let (reach, top) = (Reach::of(plan), Top::of(plan));
-        let retention =
-            top.zip(reach.bounded_following()).map(|(top, following)| Retention { top, following });
         // The only row of a partition always has the same rank, so its successor can replace it.
         let has_rank_ids =
             top.is_some_and(|top| top.ranking == Ranking::RowNumber && (plan.is_rank_used || top.limit == 1));
@@ -54,9 +52,8 @@ impl Updating {
         Updating {
             reader: Reader::new(plan, timing),
             functions: Functions::new(plan, true, !reach.is_local()),
-            table: SortedTable::new(plan, retention, has_rank_ids, reach.is_local()),
+            table: SortedTable::new(plan, top, has_rank_ids, reach.is_local()),
             reach,
-            top,
             is_restored: false,
             is_busy: false,
             watermark: i64::MIN,
@@ -85,16 +82,15 @@ impl Updating {
         }
         self.functions.write_ranks(ranks, &mut self.added);
         let id = self.table.output_id(slot, ranks.row_number);
-        self.table.store.rows[slot].emit(Some(&id), 0, &self.added, &mut outcome.rows);
+        self.table.store.rows[slot].emit(Some(&id), self.watermark, &self.added, &mut outcome.rows);
     }
 
     /// Evaluates a partition from its first row, up to the limit of a Top-N.
     fn evaluate_partition(&mut self, change: Change, outcome: &mut Outcome) -> Result<(), SqlError> {
         let (store, partition) = (&self.table.store, change.partition);
         let sorted = &store.partitions[partition].state.sorted;
-        let count = self.top.map_or(sorted.len(), |top| top.count(&store.rows, sorted.iter()));
-        let needed = self.reach.bounded_following().map_or(sorted.len(), |rows| count.saturating_add(rows));
-        if needed > MAX_RECOMPUTED_ROWS && self.table.retention.is_none() && !self.reach.is_local() {
+        let count = self.table.top.map_or(sorted.len(), |top| top.count(&store.rows, sorted.iter()));
+        if count > MAX_RECOMPUTED_ROWS && self.table.top.is_none() && !self.reach.is_local() {
             return Err(refused(&format!(
                 "{} is computed again after every change, and a partition has more than {MAX_RECOMPUTED_ROWS} rows: \
                  limit a rank with QUALIFY, use a frame such as ROWS 9 PRECEDING, or use smaller partitions",
@@ -102,7 +98,7 @@ impl Updating {
             )));
         }
         self.slots.clear();
-        self.slots.extend(sorted.iter().take(needed));
+        self.slots.extend(sorted.iter().take(count));
         self.functions.reset(partition);
         let mut ranks = Ranks::default();
         for number in 0..count as u64 {
@@ -162,7 +158,9 @@ impl Node for Updating {
             self.evaluate(&mut Outcome::default())?;
             self.is_restored = false;
         }
+        let mut watermark = self.watermark;
         for input in inputs {
+            self.table.store.date(input.watermark);
             input.deleted.iter().for_each(|id| self.table.delete(id, &mut outcome.rows));
             self.reader.read(input, &mut self.functions, &mut outcome.errors, |row, _| {
                 match row.is_valid() {
@@ -171,18 +169,19 @@ impl Node for Updating {
                 }
             })?;
             input.settled.iter().for_each(|id| self.table.settle(id));
-            self.watermark = input.watermark;
+            watermark = input.watermark;
         }
-        self.is_busy = self.table.expire(self.watermark, &mut outcome.rows);
+        self.is_busy = self.table.expire(watermark, &mut outcome.rows);
         self.evaluate(outcome)?;
         self.table.store.commit(&mut outcome.changes, |_| {}, |_, _, _| {});
-        Ok(self.watermark)
+        self.watermark = watermark;
+        Ok(watermark)
     }
 
     fn describe(&self) -> Vec<String> {
-        let kept = match self.table.retention.filter(|_| !self.table.has_updating_input) {
-            Some(retention) => {
-                format!("Keeps the rows of each partition up to rank {}.", retention.top.limit)
+        let kept = match self.table.top.filter(|_| !self.table.has_updating_input) {
+            Some(top) => {
+                format!("Keeps the rows of each partition up to rank {}.", top.limit)
             }
             None => "Keeps all rows in order.".to_owned(),
         };
@@ -212,7 +211,7 @@ impl Node for Updating {
     }
 
     fn max_step_rows(&self) -> usize {
-        let per_row = match self.top {
+        let per_row = match self.table.top {
             Some(top) => top.limit.min(MAX_RESULTS_PER_ROW),
             None => self.reach.preceding.saturating_add(self.reach.following).min(MAX_RESULTS_PER_ROW),
         };

@@ -169,3 +169,6 @@ impl Node for Unnest {
         self.work.queue.held_bytes() + self.work.expander.held_bytes()
     }
 }
+
+#[cfg(test)]
+mod tests;
