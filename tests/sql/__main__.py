@@ -8,18 +8,21 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import Callable, Iterator
 
 import duckdb
 import everyday
+import joins
+import nexmark
+import tutorial
 from generated import Round
 from reference import Reference
-from server import Server, started
+from server import Refused, Server, started
 
 SUITE = "sql-duckdb"
 WORKERS = 2
-BINARY = Path(os.environ.get("HSTREAM_SERVER_BINARY", Path(__file__).parents[2] / "target/debug/hstream-server"))
+#: A round of joins takes as long as the other generated queries of several seeds.
+SEEDS_PER_JOIN_ROUND = 4
 
 
 def seeds() -> range:
@@ -40,8 +43,14 @@ class Outcome:
 
 def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None]]]:
     """Yields the group and the name of each test, and a function that returns its problem."""
+    yield "nexmark", "nexmark", lambda *_: nexmark.check()
+    yield "tutorial", "the upstream tutorial", lambda server, _: tutorial.check(server)
+    for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:
+        yield "joins", f"generated joins (HSTREAM_TEST_SEED={seed})", lambda *_, seed=seed: joins.check(seed)
     for case in everyday.cases():
-        yield case.file, case.name, partial(everyday.check, case)
+        yield case.file, case.name, partial(everyday.check, case, everyday.FILES[case.file])
+        if case.also_runs_stored:
+            yield "stored", f"stored {case.name}", partial(everyday.check, case, everyday.read_stored)
     yield "share", "the documented share", lambda *_: everyday.check_documented_share()
     for seed in seeds():
         for query in (Round.projection, Round.filter, Round.grouping, Round.view_read):
@@ -53,7 +62,7 @@ def run_worker(selection: list[str], worker: int) -> list[Outcome]:
     """Runs this worker's part of the selected tests on a server of its own."""
     selected = [test for test in tests() if not selection or any(part in test[1] for part in selection)]
     outcomes, reference = [], Reference()
-    with started(BINARY) as server:
+    with started() as server:
         everyday.load_tables(server, reference)
         for group, name, test in selected[worker::WORKERS]:
             began = time.monotonic()
@@ -61,6 +70,8 @@ def run_worker(selection: list[str], worker: int) -> list[Outcome]:
                 problem = test(server, reference)
             except duckdb.Error as error:
                 problem = f"DuckDB cannot run it: {error}"
+            except (Refused, RuntimeError, TimeoutError) as error:
+                problem = f"{type(error).__name__}: {error}"
             outcomes.append(Outcome(group, time.monotonic() - began, problem is None))
             if problem is not None:
                 print(f"FAILED {name}\n    {problem}", flush=True)

@@ -23,6 +23,8 @@ FILES: dict[str, Callable[[Server, str], Answer]] = {
     "windows": Server.through_view,
     "view-reads": Server.read,
     "relational": Server.read,
+    "relational-streams": Server.through_stream,
+    "relational-views": Server.through_view,
 }
 
 
@@ -44,6 +46,11 @@ class Case:
     @property
     def works_unchanged(self) -> bool:
         return self.refused is None and self.differs is None
+
+    @property
+    def also_runs_stored(self) -> bool:
+        """Whether this is a continuous query, which must have the same result over the stored records."""
+        return self.refused is None and FILES[self.file] is not Server.read
 
 
 def cases() -> Iterator[Case]:
@@ -76,21 +83,29 @@ def is_listed(entry: str | None) -> bool:
     return f"\n| {entry} |" in DIFFERENCES.read_text(encoding="utf-8")
 
 
-def check(case: Case, server: Server, reference: Reference) -> str | None:
+def read_stored(server: Server, select: str) -> Answer:
+    return server.read(select.removesuffix(" EMIT CHANGES"))
+
+
+def outside_parentheses(sql: str) -> str:
+    shorter = re.sub(r"\([^()]*\)", "", sql)
+    return sql if shorter == sql else outside_parentheses(shorter)
+
+
+def check(case: Case, run: Callable[[Server, str], Answer], server: Server, reference: Reference) -> str | None:
     """Returns the problem with a case, if it has one."""
     expected = reference.query(case.duckdb or case.sql)
     if not case.works_unchanged and not is_listed(case.differs or case.listed):
         return f"{DIFFERENCES.name} has no row for {case.differs or case.listed!r}"
     try:
-        answer = FILES[case.file](server, case.sql)
+        answer = run(server, case.sql)
     except Refused as refusal:
         # The message quotes the statement below its first line, and the quotation must not count.
         reason = str(refusal).splitlines()[0]
         return None if case.refused is not None and case.refused in reason else f"refused: {reason}"
     if case.refused is not None:
         return "the server no longer refuses this statement"
-    # An ORDER BY within parentheses belongs to an aggregate.
-    ordered = "ORDER BY" in re.sub(r"\([^()]*\)", "", case.sql)
+    ordered = "ORDER BY" in outside_parentheses(case.sql)
     mismatch = expected.mismatch(answer.rows, ordered)
     if case.differs is None:
         return "; ".join(filter(None, [mismatch, *answer.failures])) or None
@@ -102,7 +117,7 @@ def check(case: Case, server: Server, reference: Reference) -> str | None:
 
 
 def share() -> str:
-    counted = [case for case in cases() if case.file != "relational"]
+    counted = list(cases())
     unchanged = sum(case.works_unchanged for case in counted)
     refused = sum(case.refused is not None for case in counted)
     return (

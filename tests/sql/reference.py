@@ -61,9 +61,12 @@ class Expected:
 
     def mismatch(self, rows: list[Row], ordered: bool) -> str | None:
         """Describes the first difference from the rows of the server."""
-        if len(rows) != len(self.rows):
-            return f"expected {len(self.rows)} rows, got {len(rows)}: {rows[:5]}"
         remaining = [self._values(row) for row in rows]
+        if len(rows) != len(self.rows):
+            missing = [row for row in self.rows if not any(same(row, actual) for actual in remaining)]
+            extra = [actual for actual in remaining if not any(same(row, actual) for row in self.rows)]
+            examples = f"missing {missing[:3]}, unexpected {extra[:3]}"
+            return f"expected {len(self.rows)} rows of {self.columns}, got {len(rows)}: {examples}"
         for expected in self.rows:
             candidates = remaining[:1] if ordered else remaining
             index = next((i for i, actual in enumerate(candidates) if same(expected, actual)), None)

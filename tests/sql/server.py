@@ -5,10 +5,11 @@ from __future__ import annotations
 import http.client
 import itertools
 import json
+import os
 import re
 import subprocess
 import time
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,6 +18,8 @@ from typing import Any, Callable, Iterator, TypeVar
 Row = dict[str, Any]
 T = TypeVar("T")
 
+ROOT = Path(__file__).parents[2]
+BINARY = Path(os.environ.get("HSTREAM_SERVER_BINARY", ROOT / "target/debug/hstream-server"))
 TIMEOUT_SECONDS = 60
 MAX_RECORDS = 10_000
 
@@ -63,75 +66,19 @@ def without_labels(value: Any) -> Any:
 
 
 class Server:
-    def __init__(self, port: int) -> None:
-        self._connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_SECONDS)
-        self._row_counts: dict[str, int] = {}
+    """A server process with its data in a folder."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
         self._names = (f"result_{number}" for number in itertools.count())
+        self._process: subprocess.Popen[bytes] | None = None
 
-    def request(self, path: str, body: Any = None) -> Any:
-        self._connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body))
-        response = self._connection.getresponse()
-        content = json.load(response)
-        if response.status in (400, 404, 501):
-            raise Refused(content["message"])
-        if response.status >= 300:
-            raise RuntimeError(f"{path} {body}: status {response.status}: {content}")
-        return content
-
-    def execute(self, sql: str) -> list[Row]:
-        return self.request("/v1/sql", {"sql": sql})
-
-    def load(self, stream: str, rows: list[Row]) -> None:
-        self.execute(f"CREATE STREAM {stream}")
-        self.request(f"/v1/streams/{stream}/records", [{"data": row} for row in rows])
-        self._row_counts[stream] = len(rows)
-
-    def read(self, select: str) -> Answer:
-        """Runs a SELECT that needs no query: over a view, or without FROM."""
-        return Answer(self.execute(select), [])
-
-    def through_view(self, select: str) -> Answer:
-        """Creates a view from a SELECT over a loaded stream, and reads it."""
-        name = next(self._names)
-        self.execute(f"CREATE VIEW {name} AS {select} WITH (START = EARLIEST)")
-        rows = self.execute(f"SELECT * FROM {name}")
-        _, failures = self._await_query(name)
-        self.execute(f"DROP VIEW {name}")
-        return Answer(rows, failures)
-
-    def through_stream(self, select: str) -> Answer:
-        """Creates a result stream from a SELECT over a loaded stream, and reads it."""
-        name = next(self._names)
-        self.execute(f"CREATE STREAM {name} AS {select} WITH (START = EARLIEST)")
-        columns, failures = self._await_query(name)
-        self.execute(f"TERMINATE QUERY {name}")
-        records = self.request(f"/v1/streams/{name}/records?limit={MAX_RECORDS}")["records"]
-        rows = [without_labels(record["data"]) for record in records]
-        # The fields of a record have no order.
-        return Answer(
-            [{**{column: row[column] for column in columns if column in row}, **row} for row in rows], failures
-        )
-
-    def _await_query(self, name: str) -> tuple[list[str], list[str]]:
-        """Waits until a query has read its source. Returns its column names and its errors."""
-
-        def finished() -> Row | None:
-            description = self.execute(f"DESCRIBE QUERY {name}")[0]["description"]
-            query = description["settings"]
-            return description if query["rowsRead"] == self._row_counts[query["sources"][0]] else None
-
-        description = poll(f"the query {name}", finished)
-        columns = [column["name"] for column in description["columns"]]
-        return columns, [dropped["why"] for dropped in description["settings"]["rowsDropped"]]
-
-
-@contextmanager
-def started(binary: Path) -> Iterator[Server]:
-    with TemporaryDirectory(prefix="hstream-sql-") as folder:
-        log = Path(folder, "log")
+    def start(self) -> None:
+        log = self._folder / "log"
         ports = ["--bind-address", "127.0.0.1", "--port", "0", "--internal-port", "0", "--http-port", "0"]
         with log.open("w") as output:
-            process = subprocess.Popen([binary, *ports, "--no-sync", "--data-dir", f"{folder}/data"], stderr=output)
+            command = [BINARY, *ports, "--no-sync", "--data-dir", self._folder / "data"]
+            process = self._process = subprocess.Popen(command, stderr=output)
 
         def http_port() -> int | None:
             text = log.read_text(errors="replace")
@@ -140,8 +87,99 @@ def started(binary: Path) -> Iterator[Server]:
             address = re.search(r"http://127\.0\.0\.1:(\d+)/", text)
             return int(address[1]) if address and "Cluster is ready!" in text else None
 
+        self._port = poll("the server to start", http_port)
+
+    def kill(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+
+    @contextmanager
+    def _response(self, path: str, body: Any) -> Iterator[http.client.HTTPResponse]:
+        with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=TIMEOUT_SECONDS)) as connection:
+            connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body))
+            response = connection.getresponse()
+            if response.status in (400, 404, 501):
+                raise Refused(json.load(response)["message"])
+            if response.status >= 300:
+                raise RuntimeError(f"{path} {body}: status {response.status}: {response.read().decode()}")
+            yield response
+
+    def request(self, path: str, body: Any = None) -> Any:
+        with self._response(path, body) as response:
+            return json.load(response)
+
+    def execute(self, sql: str) -> list[Row]:
+        return self.request("/v1/sql", {"sql": sql})
+
+    @contextmanager
+    def push(self, select: str) -> Iterator[Iterator[Row]]:
+        """Runs a push query. It sees every record that is appended inside the block."""
+        with self._response("/v1/sql", {"sql": select}) as response:
+            yield (json.loads(line) for line in response if line.strip())
+
+    def load(self, stream: str, rows: list[Row]) -> None:
+        self.execute(f"CREATE STREAM {stream}")
+        self.request(f"/v1/streams/{stream}/records", [{"data": row} for row in rows])
+
+    def records(self, stream: str) -> list[Row]:
+        return self.request(f"/v1/streams/{stream}/records?limit={MAX_RECORDS}")["records"]
+
+    def rows(self, stream: str) -> list[Row]:
+        return [without_labels(record["data"]) for record in self.records(stream)]
+
+    def describe_query(self, name: str) -> Row:
+        return self.execute(f"DESCRIBE QUERY {name}")[0]["description"]
+
+    def read(self, select: str) -> Answer:
+        """Runs a SELECT that ends by itself: over stored records or views, or without FROM."""
+        with self._response("/v1/sql", {"sql": select}) as response:
+            warnings = json.loads(response.getheader("hstream-warnings", "[]"))
+            return Answer(json.load(response), [warning["message"] for warning in warnings])
+
+    def through_view(self, select: str) -> Answer:
+        """Creates a view from a SELECT over loaded streams, and reads it."""
+        name = next(self._names)
+        self.execute(f"CREATE VIEW {name} AS {select} WITH (START = EARLIEST)")
+        rows = self.execute(f"SELECT * FROM {name}")
+        _, failures = self._await_query(name)
+        self.execute(f"DROP VIEW {name}")
+        return Answer(rows, failures)
+
+    def through_stream(self, select: str) -> Answer:
+        """Creates a result stream from a SELECT over loaded streams, and reads it."""
+        name = next(self._names)
+        self.execute(f"CREATE STREAM {name} AS {select} WITH (START = EARLIEST)")
+        columns, failures = self._await_query(name)
+        self.execute(f"TERMINATE QUERY {name}")
+        rows = self.rows(name)
+        # The fields of a record have no order.
+        return Answer(
+            [{**{column: row[column] for column in columns if column in row}, **row} for row in rows], failures
+        )
+
+    def _await_query(self, name: str) -> tuple[list[str], list[str]]:
+        """Waits until a query has read its sources. Returns its column names and its errors."""
+
+        def finished() -> Row | None:
+            description = self.describe_query(name)
+            query = description["settings"]
+            if query["status"] == "TASK_ABORTED":
+                raise RuntimeError(f"the query {name} was aborted: {query['trouble']}")
+            has_started = query["rowsRead"] > 0 or query["type"] == "CreateViewAs"
+            return description if has_started and query["rowsBehind"] == 0 else None
+
+        description = poll(f"the query {name}", finished)
+        columns = [column["name"] for column in description["columns"]]
+        return columns, [dropped["why"] for dropped in description["settings"]["rowsDropped"]]
+
+
+@contextmanager
+def started() -> Iterator[Server]:
+    with TemporaryDirectory(prefix="hstream-sql-") as folder:
+        server = Server(Path(folder))
         try:
-            yield Server(poll("the server to start", http_port))
+            server.start()
+            yield server
         finally:
-            process.kill()
-            process.wait()
+            server.kill()

@@ -109,10 +109,10 @@ SELECT plan, LISTAGG(name, '|') AS names FROM users GROUP BY plan;
 -- listed: `ROLLUP`, `CUBE`, `GROUPING SETS`
 SELECT country, status, sum(amount) AS revenue FROM orders GROUP BY ROLLUP (country, status);
 -- refused: ORDER BY is not supported in a continuous query
--- listed: `ORDER BY` or `DISTINCT ON` over a stream
+-- listed: `ORDER BY` or `DISTINCT ON` in a continuous query
 SELECT status, count(*) AS n FROM orders GROUP BY status ORDER BY n DESC;
 -- refused: ORDER BY is not supported in a continuous query
--- listed: `ORDER BY` or `DISTINCT ON` over a stream
+-- listed: `ORDER BY` or `DISTINCT ON` in a continuous query
 SELECT customer_id, sum(amount) AS spent FROM orders GROUP BY customer_id ORDER BY spent DESC NULLS LAST LIMIT 3;
 
 -- Mixed

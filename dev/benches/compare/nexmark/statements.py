@@ -177,7 +177,7 @@ QUERIES: List[Query] = [
         f"""SELECT {BID}, nth
         FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY auction ORDER BY price DESC{{ties}}) AS nth FROM bid) b
         WHERE nth <= 10""",
-        key="auction, ts, extra",
+        key="auction, nth",
         withdraws=True,
     ),
     Query(
