@@ -367,9 +367,11 @@ impl Node for Running {
     }
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
-        if let Clock::EventTime { watermark, .. } = &mut self.intake.clock {
-            watermark.observe(shards);
-        }
+        self.event_watermark().into_iter().for_each(|watermark| watermark.observe(shards));
+    }
+
+    fn event_watermark(&mut self) -> Option<&mut Watermark> {
+        if let Clock::EventTime { watermark, .. } = &mut self.intake.clock { Some(watermark) } else { None }
     }
 
     fn held_bytes(&self) -> usize {
