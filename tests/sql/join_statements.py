@@ -19,7 +19,8 @@ DISORDER_SECONDS = 3
 VIEWS = {
     "totals": "SELECT k, min(id) AS id, sum(v) AS v FROM {0} GROUP BY k",
     "evens": "SELECT k, min(id) AS id, sum(v) AS v FROM {0} GROUP BY k HAVING sum(v) % 2 = 0",
-    "newest": "SELECT k, coalesce(k, 9) AS id, v FROM {0} s QUALIFY row_number() OVER (PARTITION BY k ORDER BY s.id DESC) = 1",
+    "newest": "SELECT k, coalesce(k, 9) AS id, v FROM {0} s "
+    "QUALIFY row_number() OVER (PARTITION BY k ORDER BY s.id DESC) = 1",
 }
 VIEW_SOURCE = "c"
 RESIDUALS = ("", "", " AND x.v <= y.v", " AND x.v + y.v <> 7", " AND x.v > 2", " AND y.v % 2 = 0")
