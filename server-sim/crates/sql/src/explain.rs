@@ -96,7 +96,7 @@ mod tests {
         );
         assert_eq!(
             explained("SELECT line, MAX(delay) AS top FROM rides GROUP BY line HAVING COUNT(*) > 2"),
-            "Reads each record of rides.\nGroups the rows by line, and computes MAX(delay), COUNT(*).\nKeeps the groups where COUNT(*) > 2 is TRUE.\nEmits line, top for each group that has changed. The key is the GROUP BY values."
+            "Reads each record of rides.\nGroups the rows by line, and computes MAX(delay), COUNT(*).\nKeeps every group, unless TTL is set.\nKeeps the groups where COUNT(*) > 2 is TRUE.\nEmits line, top for each group that has changed. The key is the GROUP BY values."
         );
         assert_eq!(
             explained("CREATE STREAM b AS SELECT *, a AS @key FROM s"),

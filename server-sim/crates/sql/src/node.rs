@@ -79,6 +79,9 @@ pub(crate) trait Node: Send {
         None
     }
 
+    /// Notes that a later join holds results until this operator's watermark reaches `time`.
+    fn await_watermark(&mut self, _time: i64) {}
+
     /// The largest number of source records for the next step.
     fn max_step_rows(&self) -> usize {
         usize::MAX

@@ -99,6 +99,8 @@ pub(crate) struct Watermark {
     grace: i64,
     /// See [`Watermark::hold`].
     ceiling: i64,
+    /// See [`Watermark::set_awaited`].
+    awaited: i64,
 }
 
 impl Watermark {
@@ -116,12 +118,22 @@ impl Watermark {
             fallback: None,
             grace,
             ceiling: i64::MAX,
+            awaited: NEVER,
         }
     }
 
     /// Keeps rows from this event time on from being late, until the next call. An earlier operator has yet to emit them.
     pub(crate) fn hold(&mut self, time: i64) {
         self.ceiling = time.saturating_add(self.grace).saturating_sub(1);
+    }
+
+    /// Notes that a join waits until the watermark reaches this time. A flush then also closes the empty windows up to it.
+    pub(crate) fn set_awaited(&mut self, time: i64) {
+        self.awaited = time;
+    }
+
+    pub(crate) fn awaited(&self) -> i64 {
+        self.awaited
     }
 
     /// Sets the source shards.
@@ -237,8 +249,13 @@ impl Watermark {
             }
         }
         let limit = if has_old_rows { limit.min(filtered_limit) } else { limit };
+        // A source that has never had a row must not block the live results of another source for ever.
+        let blocks_live_rows =
+            self.newest == NEVER && self.awaited > self.resumed.saturating_sub(self.max_live_lag);
         let time = match (slowest, self.fallback) {
-            (None, _) if self.is_explicit => return Some(Level { time: limit, is_flush: true }),
+            (None, _) if self.is_explicit || blocks_live_rows => {
+                return Some(Level { time: limit, is_flush: true });
+            }
             (None, Some((from, lag))) if self.newest == NEVER && now >= from => now.saturating_sub(lag),
             (slowest, _) => slowest?,
         };

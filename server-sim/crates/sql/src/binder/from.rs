@@ -1,9 +1,9 @@
 //! Binds `FROM`: its tables, the conditions of joins, and the subqueries that become joins.
 
-use super::query::Resolved;
-use super::scope::{Binder, Bound};
-use super::select::Purpose;
-use super::tables::{Scope, Visible};
+use super::bound::Bound;
+use super::purpose::Purpose;
+use super::scope::Binder;
+use super::visible::{Resolved, Scope, Visible};
 use crate::blocks::{Join, Rows, Table};
 use crate::expression::{Comparison, Expression, Operation};
 use crate::node_plans::JoinKind;
@@ -184,6 +184,9 @@ impl Binder<'_> {
             conditions = self.condition(on.tokens.start, &on.expr)?.expression.conjuncts();
             conditions
                 .iter()
+                .try_for_each(|condition| self.check_sides_differ(on.tokens.start, condition))?;
+            conditions
+                .iter()
                 .try_for_each(|condition| self.merge_equated(at, condition, join.kind, table))?;
         }
         let text = match &join.on {
@@ -197,6 +200,21 @@ impl Binder<'_> {
             text,
             within_ms: join.within.as_ref().map(within).transpose()?,
         })
+    }
+
+    /// Refuses `k = k`. A plain name is the column of the view that has it, so every pair of rows would match.
+    fn check_sides_differ(&self, at: usize, condition: &Expression) -> Result<(), SqlError> {
+        let Expression::Call { operation: Operation::Compare(Comparison::Equal), arguments, .. } = condition
+        else {
+            return Ok(());
+        };
+        match &arguments[..] {
+            [Expression::Column(left), Expression::Column(right)] if left == right => {
+                let name = self.columns[*left].name();
+                Err(self.bind_error(at, &format!("ON compares {name} with itself: name both tables")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Lets the unqualified `k` stand for both sides of `a.k = b.k`, as after `USING`.
@@ -275,7 +293,8 @@ impl Binder<'_> {
         }
         (self.scope.preferred, self.qualifiers) = (None, outer);
         let kind = if test.is_negated { JoinKind::Anti } else { JoinKind::Semi };
-        let text = self.source.text(&inner.tokens).to_owned();
+        let filter = inner.filter.as_ref().filter(|_| written.is_some() && test.value.is_none());
+        let text = self.source.text(filter.map_or(&inner.tokens, |filter| &filter.tokens)).to_owned();
         let visible = &mut self.scope.tables[table];
         visible.qualifiers.clear();
         visible.table.join = Some(Join { kind, conditions, text, within_ms: None });

@@ -75,7 +75,10 @@ impl Clock {
             Closing::EventTime(watermark) => {
                 watermark.start(now);
                 match watermark.at(now) {
-                    Some(Level { time, is_flush: true }) => windows.flush(table, time),
+                    Some(Level { time, is_flush: true }) => {
+                        windows.flush(table, time);
+                        windows.advance(time.min(watermark.awaited()));
+                    }
                     Some(Level { time, .. }) => windows.advance(time),
                     None => {}
                 }
@@ -84,9 +87,13 @@ impl Clock {
         }
     }
 
-    /// Returns the append time at which the next group expires if no rows arrive.
+    /// Returns the append time at which the next group expires, or an awaited window closes, if no rows arrive.
     pub(super) fn due(&self, windows: &Windows, now: i64) -> Option<i64> {
-        let next = windows.next()?;
+        let awaited = match &self.closing {
+            Closing::EventTime(watermark) => Some(watermark.awaited()).filter(|time| *time > windows.closed),
+            Closing::AppendTime | Closing::Never => None,
+        };
+        let next = windows.next().into_iter().chain(awaited).min()?;
         match &self.closing {
             Closing::AppendTime => Some(next),
             _ if next <= windows.closed => Some(0),

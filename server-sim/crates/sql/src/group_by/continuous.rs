@@ -14,7 +14,7 @@ use crate::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::node_plans::{GroupSettings, Role};
 use crate::plan::Select;
 use crate::watermark::Watermark;
-use crate::window::duration;
+use crate::window::{Span, duration};
 use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError};
 use hstream_query::part_of;
 
@@ -47,8 +47,6 @@ impl ContinuousGroups {
         let mut description = describe_groups(grouping);
         if !settings.is_per_window {
             description.extend(describe_time(grouping, is_view));
-            let is_unbounded = !is_windowed && grouping.ttl.is_none() && !grouping.by.is_empty();
-            description.extend(is_unbounded.then(|| "Keeps every group, unless TTL is set.".to_owned()));
         } else if is_view {
             let keep = grouping.keep.unwrap_or(KEEP_MS);
             description.push(format!("Evicts a group {} after its last change.", duration(keep)));
@@ -215,6 +213,11 @@ impl Node for ContinuousGroups {
 
     fn event_watermark(&mut self) -> Option<&mut Watermark> {
         self.groups.clock.watermark()
+    }
+
+    fn await_watermark(&mut self, time: i64) {
+        let closing = self.groups.windows.end(Span::at(time.saturating_sub(1)));
+        self.groups.clock.watermark().into_iter().for_each(|watermark| watermark.set_awaited(closing));
     }
 
     fn max_step_rows(&self) -> usize {

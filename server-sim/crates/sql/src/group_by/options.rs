@@ -45,8 +45,11 @@ pub(super) fn describe_having(grouping: &Grouping) -> Option<String> {
 /// Describes when windows close and groups expire, in whole sentences.
 pub(super) fn describe_time(grouping: &Grouping, is_view: bool) -> Vec<String> {
     if grouping.window.is_none() {
-        let ttl = grouping.ttl.map(|ttl| format!("Removes a group {} after its last record.", duration(ttl)));
-        return ttl.into_iter().collect();
+        return match grouping.ttl {
+            Some(ttl) => vec![format!("Removes a group {} after its last record.", duration(ttl))],
+            None if grouping.by.is_empty() => Vec::new(),
+            None => vec!["Keeps every group, unless TTL is set.".to_owned()],
+        };
     }
     let keep = duration(grouping.keep.unwrap_or(KEEP_MS));
     if accepts_any_order(grouping, is_view) {

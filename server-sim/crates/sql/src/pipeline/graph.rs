@@ -25,6 +25,8 @@ pub(crate) struct Pipeline {
     watermarks: Vec<Option<i64>>,
     /// The size of each stage's output in the current step.
     produced: Vec<usize>,
+    /// For each stage, the watermark that a join of windowed results needs from it.
+    awaited: Vec<i64>,
     /// The stage of each state prefix.
     prefixes: HashMap<Vec<u8>, usize>,
     /// The source of each known shard.
@@ -47,7 +49,8 @@ impl Pipeline {
             }
         }
         let (watermarks, produced) = (vec![None; stages.len()], vec![0; stages.len()]);
-        Pipeline { watermarks, produced, stages, prefixes, shards, is_behind: true }
+        let awaited = vec![i64::MIN; stages.len()];
+        Pipeline { watermarks, produced, awaited, stages, prefixes, shards, is_behind: true }
     }
 
     fn nodes(&self) -> impl Iterator<Item = &dyn Node> {
@@ -83,9 +86,10 @@ impl Pipeline {
         let (mut pass, mut flows, mut scanned) = (Pass::default(), Vec::<Flow>::new(), Vec::new());
         // The lowest event time that each stage, or a stage before it, has yet to emit.
         let mut withheld = vec![END; self.stages.len()];
+        let mut waiting_joins = Vec::new();
         self.is_behind = false;
         for (index, stage) in self.stages.iter_mut().enumerate() {
-            let Operation { node, inputs, prefix, .. } = match stage {
+            let Operation { node, inputs, prefix, joins_windows, .. } = match stage {
                 Stage::Operation(operation) => operation,
                 Stage::Scan(scan) => {
                     self.watermarks[index] = Some(watermark_of(scan.source));
@@ -105,6 +109,10 @@ impl Pipeline {
             let is_idle = |input: &Input<'_>| {
                 input.batches.is_empty() && input.deleted.is_empty() && input.settled.is_empty()
             };
+            // After a restart, the join may have stored rows.
+            if *joins_windows && (self.watermarks[index].is_none() || !inputs.iter().all(is_idle)) {
+                waiting_joins.extend(inputs.iter().map(|input| (index, input.watermark)).max());
+            }
             let mut outcome = Outcome { rows: Output::after(self.produced[index]), ..Outcome::default() };
             if index < busy && self.watermarks[index].is_some() && inputs.iter().all(is_idle) {
                 self.is_behind = true;
@@ -118,9 +126,28 @@ impl Pipeline {
             scanned.push(None);
             flows.push(outcome.rows.finish());
         }
+        waiting_joins.into_iter().for_each(|(join, time)| self.await_inputs(join, time));
         pass.errors.iter_mut().for_each(|error| error.place = error.place.filter(|(shard, ..)| *shard != 0));
         pass.rows = flows.pop().unwrap_or_default();
         Ok(pass)
+    }
+
+    /// Asks the windowed subqueries before a stage for a watermark of `time`, so that an idle source does not block a join.
+    fn await_inputs(&mut self, stage: usize, time: i64) {
+        let mut rest = self.stages[stage].operation().map(|join| join.inputs.clone()).unwrap_or_default();
+        while let Some(index) = rest.pop() {
+            let Stage::Operation(Operation { node, inputs, .. }) = &mut self.stages[index] else { continue };
+            if self.awaited[index].max(self.watermarks[index].unwrap_or(i64::MIN)) >= time {
+                continue;
+            }
+            self.awaited[index] = time;
+            if node.event_watermark().is_some() {
+                node.await_watermark(time);
+                self.is_behind = true;
+            } else {
+                rest.extend(&*inputs);
+            }
+        }
     }
 
     /// Whether [`Pipeline::run`] has work without new rows. This holds before the first pass.

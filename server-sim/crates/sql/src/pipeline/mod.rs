@@ -13,3 +13,6 @@ pub(crate) use stage::{Clocks, Operation, SourceScan, Stage};
 pub(crate) use union::Union;
 pub(crate) use values::Values;
 pub(crate) use view_copy::ViewCopy;
+
+#[cfg(test)]
+mod tests;

@@ -54,6 +54,8 @@ pub(crate) struct Operation {
     /// The prefix of its state keys. `None` if it has no state.
     pub(crate) prefix: Option<Vec<u8>>,
     pub(crate) clocks: Clocks,
+    /// Whether it joins windowed results on their window.
+    pub(crate) joins_windows: bool,
 }
 
 pub(crate) enum Stage {

@@ -97,7 +97,8 @@ impl Builder<'_> {
         let prefix = self.next_slot.map_or(Ok(self.prefix.clone()), |slot| self.prefix_of(slot))?;
         self.next_slot = self.next_slot.map(|slot| slot + 1);
         let stages = inputs.iter().map(|input| input.stage).collect();
-        let operation = Operation { node, inputs: stages, prefix: Some(prefix), clocks };
+        let operation =
+            Operation { node, inputs: stages, prefix: Some(prefix), clocks, joins_windows: false };
         Ok(Edge { stage: self.push(Stage::Operation(operation))?, ..Edge::merged(inputs) })
     }
 
@@ -123,6 +124,7 @@ impl Builder<'_> {
             inputs: vec![input.stage],
             prefix: None,
             clocks: Clocks::default(),
+            joins_windows: false,
         };
         Ok(Edge { stage: self.push(Stage::Operation(operation))?, windows, ..input.clone() })
     }

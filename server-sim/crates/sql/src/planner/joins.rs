@@ -7,7 +7,7 @@ use crate::blocks::{Block, FIRST_CALL, Join, Rows, Table};
 use crate::expression::{Comparison, Expression, Operation};
 use crate::node::Mode;
 use crate::node_plans::{JoinKind, JoinPlan, JoinSide, ProjectionPlan, Star, UnnestPlan};
-use crate::pipeline::Clocks;
+use crate::pipeline::{Clocks, Stage};
 use crate::plan::Item;
 use crate::record::{Column, hidden_field};
 use crate::results::refused;
@@ -260,6 +260,10 @@ impl Builder<'_> {
                     self.graph.ordered.extend(&edge.sources);
                 }
                 if !has_event_time && width == 0 {
+                    if let Some(Stage::Operation(operation)) = self.graph.stages.last_mut() {
+                        operation.joins_windows =
+                            is_continuous && edges.iter().all(|edge| !edge.windows.is_empty());
+                    }
                     let is_kept = [
                         !matches!(kind, JoinKind::Right | JoinKind::Full),
                         matches!(kind, JoinKind::Inner | JoinKind::Right),

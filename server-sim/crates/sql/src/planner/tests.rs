@@ -374,3 +374,23 @@ fn explain_numbers_the_operators_and_says_what_bounds_their_state() {
     assert!(lines[4].starts_with("5. From 2 and 4: ") && lines[4].contains("1 hour"), "{plan}");
     assert!(explain("SELECT a.x FROM a JOIN b USING (k)").contains("runs only over stored records"));
 }
+
+#[test]
+fn a_join_condition_that_compares_a_column_with_itself_is_refused() {
+    for on in ["id = id", "id = u.id"] {
+        let text =
+            format!("SELECT * FROM orders JOIN (SELECT id FROM users GROUP BY id) u ON {on} EMIT CHANGES");
+        assert_eq!(refusal(&text), "ON compares u.id with itself: name both tables");
+    }
+}
+
+#[test]
+fn a_plan_names_all_window_functions_and_the_condition_of_exists() {
+    let text = "SELECT LAG(o.id) OVER w AS a, COUNT(*) OVER w AS b FROM orders o
+        WHERE NOT EXISTS (SELECT 1 FROM users u WHERE u.at BETWEEN o.at AND o.at + INTERVAL 2 DAY)
+        WINDOW w AS (ORDER BY @time) EMIT CHANGES";
+    let plan = Sql.explain(&parse(text).unwrap()).unwrap();
+    for part in ["Computes LAG(o.id), COUNT(*) in", "of o and u on u.at BETWEEN", "is 2 days 1 minute past"] {
+        assert!(plan.contains(part), "{part}: {plan}");
+    }
+}

@@ -77,6 +77,7 @@ impl Builder<'_> {
                 plans.iter_mut().find(|plan| (&plan.partition, &plan.order) == (&partition, &order))
             {
                 plan.functions.push(function);
+                plan.text = format!("{}, {text}", plan.text);
                 continue;
             }
             plans.push(OverPlan {

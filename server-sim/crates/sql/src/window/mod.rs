@@ -231,6 +231,9 @@ pub(crate) fn duration(ms: i64) -> String {
     let units = [(DAY_MS, "day"), (HOUR_MS, "hour"), (60_000, "minute"), (1000, "second")];
     match units.into_iter().find(|(each, _)| ms % each == 0) {
         _ if ms == 0 => counted(0, "second"),
+        _ if ms > DAY_MS && ms % HOUR_MS != 0 => {
+            format!("{} {}", duration(ms - ms % DAY_MS), duration(ms % DAY_MS))
+        }
         Some((each, unit)) => counted(ms / each, unit),
         None => counted(ms, "millisecond"),
     }
