@@ -13,6 +13,7 @@ from typing import Callable, Iterator
 import duckdb
 import everyday
 import joins
+import manual
 import nexmark
 import tutorial
 from generated import Round
@@ -45,6 +46,8 @@ def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None
     """Yields the group and the name of each test, and a function that returns its problem."""
     yield "nexmark", "nexmark", lambda *_: nexmark.check()
     yield "tutorial", "the upstream tutorial", lambda server, _: tutorial.check(server)
+    for page in manual.pages():
+        yield "manual", f"the manual page {page.name}", lambda *_, page=page: manual.check(page)
     for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:
         yield "joins", f"generated joins (HSTREAM_TEST_SEED={seed})", lambda *_, seed=seed: joins.check(seed)
     for case in everyday.cases():
