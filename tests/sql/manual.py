@@ -79,7 +79,8 @@ def run(server: Server, statement: str) -> list[str]:
             if re.search(rf"\b{stream}\b", statement):
                 server.request(f"/v1/streams/{stream}/records", {"data": record})
 
-    if created := re.match(r"CREATE (?:STREAM|VIEW) (\w+) AS", statement):
+    created = re.match(r"CREATE (?:STREAM|VIEW) (\w+) AS", statement)
+    if created:
         server.execute(statement)
         append()
         return poll(f"the query {created[1]}", lambda: errors(server, created[1]))
