@@ -10,6 +10,11 @@ use bytes::Bytes;
 /// In the expressions of a block, the column with this index plus `n` is the value of [`Block::calls`]`[n]`.
 pub(crate) const FIRST_CALL: usize = 1 << 24;
 
+/// Whether an expression has a call with `OVER`.
+pub(crate) fn has_call(expression: &Expression) -> bool {
+    expression.columns().iter().any(|column| *column >= FIRST_CALL)
+}
+
 pub(crate) const VIEW_NEEDS_GROUPS: &str =
     "a view needs a GROUP BY or a Top-N; CREATE STREAM … AS keeps every row";
 

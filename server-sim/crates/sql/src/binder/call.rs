@@ -1,7 +1,8 @@
 //! Binds calls of scalar functions and aggregates.
 
-use super::scope::{Aliases, Binder, Bound};
-use super::{identity, over};
+use super::bound::Bound;
+use super::identity;
+use super::scope::{Aliases, Binder};
 use crate::expression::{Expression, Operation};
 use crate::plan::{Aggregate, SortKey, WINDOW};
 use crate::record::Column;
@@ -32,6 +33,10 @@ const WITH_UNIT: [&str; 7] =
     ["TIMESTAMPADD", "TIMESTAMPDIFF", "DATEADD", "DATEDIFF", "DATE_DIFF", "DATE_PART", "DATE_TRUNC"];
 /// The parameters of `MAKE_INTERVAL`.
 const INTERVAL_PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
+/// The functions that exist only with `OVER`.
+pub(super) const WINDOW_FUNCTIONS: [&str; 5] = ["ROW_NUMBER", "RANK", "DENSE_RANK", "LAG", "LEAD"];
+pub(super) const UNSUPPORTED_WINDOW_FUNCTIONS: [&str; 4] =
+    ["PERCENT_RANK", "CUME_DIST", "NTILE", "NTH_VALUE"];
 const SET_RETURNING: [&str; 5] =
     ["UNNEST", "EXPLODE", "GENERATE_SERIES", "JSONB_ARRAY_ELEMENTS", "JSONB_EACH"];
 
@@ -69,7 +74,7 @@ impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
         let (at, name) = (self.at, name_of(function));
         if function.over.is_some()
-            || over::FUNCTIONS.iter().chain(&over::UNSUPPORTED).any(|known| *known == name)
+            || WINDOW_FUNCTIONS.iter().chain(&UNSUPPORTED_WINDOW_FUNCTIONS).any(|known| *known == name)
         {
             return self.window_call(&name, function);
         }

@@ -1,7 +1,8 @@
 //! Binds operators and the special forms of standard SQL.
 
+use super::bound::Bound;
 use super::lists::{all_patterns, listed};
-use super::scope::{Binder, Bound};
+use super::scope::Binder;
 use crate::expression::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
 use crate::functions::{self, Function};
 use crate::syntax::{SUBQUERIES, ast::Located, position, subquery};

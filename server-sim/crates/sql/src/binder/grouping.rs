@@ -1,10 +1,10 @@
 //! Binds `GROUP BY`, and rewrites expressions over rows as expressions over groups.
 
+use super::bound::Bound;
 use super::identity;
-use super::over::has_call;
-use super::scope::{Binder, Bound};
+use super::scope::Binder;
 use super::window::Windowed;
-use crate::blocks::FIRST_CALL;
+use crate::blocks::{FIRST_CALL, has_call};
 use crate::expression::{Expression, Operation};
 use crate::plan::{GroupKey, Grouping, Item, WINDOW};
 use crate::record::Column;

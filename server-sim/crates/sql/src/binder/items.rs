@@ -1,7 +1,8 @@
 //! Binds the select list, and names its columns.
 
+use super::bound::Bound;
 use super::grouping::Selected;
-use super::scope::{Binder, Bound};
+use super::scope::Binder;
 use crate::expression::Expression;
 use crate::plan::{Item, Select};
 use crate::record::Column;

@@ -1,7 +1,8 @@
 //! Binds comparisons with several values: row values such as `(a, b)`, and `ANY` or `ALL` with a list.
 
+use super::bound::Bound;
 use super::call::{name_of, plain_arguments};
-use super::scope::{Binder, Bound};
+use super::scope::Binder;
 use crate::expression::{Comparison, Operation};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::Expr;

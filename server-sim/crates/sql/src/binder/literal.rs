@@ -1,6 +1,7 @@
 //! Binds constants, intervals and type names.
 
-use super::scope::{Binder, Bound};
+use super::bound::Bound;
+use super::scope::Binder;
 use crate::expression::{Arithmetic, Expression, Operation};
 use crate::functions::cast::{Modifier, Target};
 use crate::interval::Interval;

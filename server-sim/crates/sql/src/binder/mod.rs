@@ -3,6 +3,7 @@
 //! A statement has the meaning of its dialect. The first dialect lacks the later syntax and the type checks, and keeps a few
 //! readings that the standard dialect corrects. `docs/decisions/0050-sql-parser.md` lists them.
 
+mod bound;
 mod call;
 mod expression;
 mod from;
@@ -14,20 +15,22 @@ mod literal;
 mod options;
 mod order;
 mod over;
+mod purpose;
 mod query;
 mod scope;
 mod select;
 mod statement;
 mod tables;
+mod visible;
 mod window;
 
 use crate::blocks::Blocks;
 use crate::plan::Select;
 use crate::syntax::{ast::Setting, with_cursor};
 use hstream_query::engine::{Command, Context, Dialect, Query, Source, SqlError};
+pub(crate) use purpose::Purpose;
 pub(crate) use query::MAX_SOURCES;
 use scope::Binder;
-pub(crate) use select::Purpose;
 
 /// Parses and binds one statement.
 pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {

@@ -1,8 +1,9 @@
 //! Binds `ORDER BY` and `DISTINCT ON`.
 
+use super::bound::Bound;
 use super::call::sort_key;
 use super::grouping::{Selected, contains, ordinal};
-use super::scope::{Aliases, Binder, Bound};
+use super::scope::{Aliases, Binder};
 use crate::expression::Expression;
 use crate::plan::{GroupKey, Item, SortKey};
 use crate::syntax::ast;

@@ -1,9 +1,10 @@
 //! Binds calls with `OVER`.
 
-use super::call::{plain_arguments, sort_key};
-use super::scope::{Binder, Bound};
+use super::bound::Bound;
+use super::call::{UNSUPPORTED_WINDOW_FUNCTIONS, WINDOW_FUNCTIONS, plain_arguments, sort_key};
+use super::scope::Binder;
 use crate::aggregates;
-use crate::blocks::{FIRST_CALL, WindowCall};
+use crate::blocks::{FIRST_CALL, WindowCall, has_call};
 use crate::expression::Expression;
 use crate::node_plans::{Frame, OverFunction};
 use crate::typing::Types;
@@ -11,23 +12,15 @@ use crate::value::{Type, Value};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{self, Expr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType};
 
-/// The functions that exist only with `OVER`.
-pub(super) const FUNCTIONS: [&str; 5] = ["ROW_NUMBER", "RANK", "DENSE_RANK", "LAG", "LEAD"];
-pub(super) const UNSUPPORTED: [&str; 4] = ["PERCENT_RANK", "CUME_DIST", "NTILE", "NTH_VALUE"];
 const MAX_CALLS: usize = 32;
 /// Maximum distance in `LAG`, `LEAD` and `ROWS`.
 const MAX_OFFSET_ROWS: i64 = 1_000_000;
-
-/// Whether an expression has a call with `OVER`.
-pub(super) fn has_call(expression: &Expression) -> bool {
-    expression.columns().iter().any(|column| *column >= FIRST_CALL)
-}
 
 impl Binder<'_> {
     pub(super) fn window_call(&mut self, name: &str, function: &ast::Function) -> Result<Bound, SqlError> {
         let at = self.at;
         self.needs_standard(at, "OVER")?;
-        if UNSUPPORTED.contains(&name) {
+        if UNSUPPORTED_WINDOW_FUNCTIONS.contains(&name) {
             return Err(self.error(
                 at,
                 &format!("{name} is not supported: use ROW_NUMBER, RANK and COUNT(*) with OVER"),
@@ -60,7 +53,7 @@ impl Binder<'_> {
             ("LAG" | "LEAD", _) => {
                 return Err(self.error(at, &format!("{name} takes (value [, rows [, default]])")));
             }
-            _ if FUNCTIONS.contains(&name) => {
+            _ if WINDOW_FUNCTIONS.contains(&name) => {
                 return Err(self.error(at, &format!("{name} takes no arguments")));
             }
             _ if aggregates::names().any(|known| known == name) => {

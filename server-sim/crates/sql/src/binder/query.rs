@@ -1,7 +1,8 @@
 //! Binds a whole query: the queries of `WITH`, subqueries and `UNION`, each to a block.
 
+use super::purpose::Purpose;
 use super::scope::Binder;
-use super::select::Purpose;
+use super::visible::{Named, Resolved};
 use crate::blocks::{Block, Blocks, Rows};
 use crate::plan::Item;
 use crate::record;
@@ -12,16 +13,6 @@ use hstream_query::engine::{Options, SqlError};
 pub(crate) const MAX_SOURCES: usize = 16;
 /// Maximum number of subqueries in a statement.
 const MAX_SUBQUERIES: usize = 64;
-
-/// The rows of a table, and its columns if they do not depend on the records.
-pub(super) type Resolved = (Rows, Option<Vec<String>>);
-
-/// A query of `WITH`.
-#[derive(Debug)]
-pub(super) struct Named {
-    name: String,
-    resolved: Resolved,
-}
 
 impl Binder<'_> {
     pub(super) fn query(

@@ -1,7 +1,7 @@
 //! The binder's state: the columns, aliases, aggregates and parameters of a statement.
 
-use super::query::Named;
-use super::tables::Scope;
+use super::bound::Bound;
+use super::visible::{Named, Scope};
 use crate::blocks::Block;
 use crate::expression::{Expression, MAX_LEVELS, Operation};
 use crate::plan::Aggregate;
@@ -33,24 +33,6 @@ const MIN_MISSPELT_CHARS: usize = 4;
 /// The type labels of parameter values, without their `$`.
 const LABELS: [&str; 8] =
     ["numberLong", "numberDouble", "numberDecimal", "date", "time", "timestamp", "interval", "binary"];
-
-/// An expression and the types that its values can have.
-#[derive(Debug, Clone)]
-pub(super) struct Bound {
-    pub(super) expression: Expression,
-    pub(super) types: Types,
-}
-
-impl Bound {
-    pub(super) fn constant(value: Value<'static>) -> Bound {
-        let types = if value == Value::Null { Types::ANY } else { Types::of(value.kind()) };
-        Bound { expression: Expression::Constant(value), types }
-    }
-
-    pub(super) fn text(text: impl Into<String>) -> Bound {
-        Bound::constant(Value::text(text.into()))
-    }
-}
 
 /// The meaning of a result column's name in the current clause.
 #[derive(Debug, Default)]

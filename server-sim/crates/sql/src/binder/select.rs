@@ -1,14 +1,15 @@
 //! Binds a `SELECT` to its plan.
 
+use super::bound::Bound;
 use super::from::conjuncts;
 use super::grouping::{Selected, add_window_bounds, contains, has_aggregate};
 use super::items::without_repeats;
 use super::options::Configurable;
-use super::over::has_call;
-use super::scope::{Aliases, Binder, Bound};
-use super::tables::Visible;
+use super::purpose::Purpose;
+use super::scope::{Aliases, Binder};
+use super::visible::Visible;
 use super::window::Windowed;
-use crate::blocks::{Block, Rows, WindowCall, names};
+use crate::blocks::{Block, Rows, WindowCall, has_call, names};
 use crate::expression::{Expression, Operation};
 use crate::node_plans::TimeOptions;
 use crate::plan::{Grouping, Item, Select, WINDOW};
@@ -18,17 +19,6 @@ use crate::value::Value;
 use crate::window::Window;
 use hstream_query::engine::{Options, Query, SqlError};
 use std::collections::HashMap;
-
-/// What a `SELECT` is used for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// It runs continuously, and emits results.
-    Stream,
-    /// It runs continuously, and maintains a view.
-    View,
-    /// It runs once.
-    Read,
-}
 
 /// A condition and its text.
 type Condition = Option<(Expression, String)>;

@@ -1,8 +1,8 @@
 //! Binds statements to the commands of the engine interface.
 
 use super::options::Configurable;
+use super::purpose::Purpose;
 use super::scope::Binder;
-use super::select::Purpose;
 use crate::blocks::VIEW_NEEDS_GROUPS;
 use crate::record;
 use crate::syntax::ast::{self, Create, Located, Setting};

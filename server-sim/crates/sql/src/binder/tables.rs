@@ -1,54 +1,13 @@
-//! The tables of the current `SELECT`, and the resolution of column names among them.
+//! Resolves column names among the tables of the current `SELECT`.
 
-use super::scope::{Binder, Bound};
-use crate::blocks::{Table, WindowCall};
+use super::bound::Bound;
+use super::scope::Binder;
+use super::visible::{Scope, Visible};
+use crate::blocks::{Rows, Table};
 use crate::expression::{Expression, Operation};
 use crate::record::Column;
 use crate::suggest::nearest;
 use hstream_query::engine::SqlError;
-use sqlparser::ast::WindowSpec;
-use std::collections::HashMap;
-
-/// A table, and how expressions can refer to it.
-#[derive(Debug)]
-pub(super) struct Visible {
-    pub(super) table: Table,
-    pub(super) qualifiers: Vec<String>,
-    /// Whether `*` includes it. Unqualified names can refer to an `UNNEST` in any case.
-    pub(super) is_listed: bool,
-}
-
-impl Visible {
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.table.columns.iter().flatten().any(|column| column == name)
-    }
-}
-
-/// The state of the binder that belongs to one `SELECT`.
-#[derive(Debug, Default)]
-pub(super) struct Scope {
-    pub(super) tables: Vec<Visible>,
-    /// Whether there are several tables, once all are added.
-    pub(super) is_joined: bool,
-    /// The table that unqualified names refer to first: the one in a window function or in `EXISTS`.
-    pub(super) preferred: Option<usize>,
-    /// The names that a join equates, with the value that stands for both sides.
-    pub(super) merged: HashMap<String, Bound>,
-    /// See [`Block::shared`](crate::blocks::Block::shared).
-    pub(super) shared: Vec<String>,
-    /// See [`Block::owners`](crate::blocks::Block::owners).
-    pub(super) owners: HashMap<usize, (usize, Column)>,
-    /// The first position of each column that no table has. It may still turn out to be an alias or a window bound.
-    pub(super) unknown: HashMap<usize, usize>,
-    pub(super) starred: Vec<usize>,
-    /// The table of each subquery that gives a value, by its position.
-    pub(super) scalars: HashMap<usize, usize>,
-    pub(super) has_group_by: bool,
-    /// See [`Block::keep`](crate::blocks::Block::keep).
-    pub(super) keep: Option<i64>,
-    pub(super) named_windows: Vec<(String, WindowSpec)>,
-    pub(super) calls: Vec<WindowCall>,
-}
 
 impl Binder<'_> {
     /// Returns the table that a qualifier names. The latest wins, so a table in `EXISTS` hides an outer one.
@@ -97,7 +56,7 @@ impl Binder<'_> {
         if let Some(bound) = merged.get(name) {
             return Ok(bound.clone());
         }
-        let is_unnest = |table: &Visible| matches!(table.table.rows, crate::blocks::Rows::Unnest(..));
+        let is_unnest = |table: &Visible| matches!(table.table.rows, Rows::Unnest(..));
         let those = |test: &dyn Fn(&Visible) -> bool| -> Vec<usize> {
             let is_wanted = |table: &Visible| (table.is_listed || is_unnest(table)) && test(table);
             (0..tables.len()).filter(|index| is_wanted(&tables[*index])).collect()

@@ -1,8 +1,9 @@
 //! Binds the time window of a query.
 
+use super::bound::Bound;
 use super::call::{name_of, plain_arguments};
 use super::identity;
-use super::scope::{Binder, Bound};
+use super::scope::Binder;
 use crate::expression::Expression;
 use crate::interval::Interval;
 use crate::plan::{GroupKey, WINDOW};

@@ -8,7 +8,7 @@ mod values;
 mod view_copy;
 
 pub(crate) use continuous::{Continuous, Schedule};
-pub(crate) use graph::{Pass, Pipeline};
+pub(crate) use graph::Pipeline;
 pub(crate) use stage::{Clocks, Operation, SourceScan, Stage};
 pub(crate) use union::Union;
 pub(crate) use values::Values;

@@ -16,9 +16,6 @@ use crate::{functions, join, unnest};
 use hstream_query::engine::SqlError;
 use std::collections::BTreeSet;
 
-/// The hidden field that an `UNNEST` reads and then drops, so that the array is not copied for each element.
-const ARRAY: &str = "unnest";
-
 fn kind_of(table: &Table) -> JoinKind {
     table.join.as_ref().map_or(JoinKind::Inner, |join| join.kind)
 }
@@ -175,7 +172,7 @@ pub(super) fn qualifying(block: &mut Block, table: usize, filter: Vec<Expression
     let (filter, array) = (Expression::all(filter).map(&mut own), array.map(own));
     let alias = &block.tables[table].alias;
     plan.filter = filter.map(|condition| (condition, format!("the condition on {alias}")));
-    plan.items.extend(array.map(|array| Item::Member(hidden_field(ARRAY), array)));
+    plan.items.extend(array.map(|array| Item::Member(hidden_field(unnest::ARRAY_FIELD), array)));
     if block.starred.contains(&table) {
         plan.items.push(Item::All);
         plan.star = Star { qualifier: format!("{alias}."), ..Star::default() };
@@ -296,7 +293,7 @@ impl Builder<'_> {
         let mut columns = block.select.columns.clone();
         let is_projected = table == 1 && !matches!(block.tables[0].rows, Rows::Unnest(..));
         let array = if is_projected { Expression::Column(columns.len()) } else { array.clone() };
-        columns.push(Column::Hidden(ARRAY.to_owned()));
+        columns.push(Column::Hidden(unnest::ARRAY_FIELD.to_owned()));
         let mut fields = names.iter().map(|name| format!("{alias}.{name}"));
         let plan = UnnestPlan {
             columns,
