@@ -152,7 +152,7 @@ async fn statements_are_taken_as_tools_send_them_and_refusals_name_the_place() {
     for (path, body, status, code, said) in [
         ("/v1/sql", "SELECT line FRM rides EMIT CHANGES;", 400, 402, "<line 1, column "),
         ("/v1/sql", "SELECT line FROM none EMIT CHANGES;", 404, 200, "none"),
-        ("/v1/sql", "SELECT line FROM rides;", 400, 400, "EMIT CHANGES"),
+        ("/v1/sql", "SELECT line FROM none;", 404, 400, "no stream or view named none"),
         ("/v1/sql", "DROP STREAM none;", 404, 200, "none"),
         ("/v1/queries", r#"{"sql": "DROP STREAM rides;"}"#, 400, 400, "CREATE STREAM … AS SELECT"),
         ("/v1/queries", r#"{"sql": "CREATE STREAM"}"#, 400, 402, "<line 1, column "),
@@ -163,6 +163,7 @@ async fn statements_are_taken_as_tools_send_them_and_refusals_name_the_place() {
         assert_eq!((found, &problem["code"]), (status, &json!(code)), "{body}: {message}");
         assert!(message.contains(said), "{body}: {message}");
     }
+    assert_eq!(server.sql("SELECT COUNT(*) AS n FROM rides;").await, json!([{"n": 5}]));
     let streams = server.sql("SHOW STREAMS;").await;
     assert_eq!(
         (&streams[0]["streams"][0]["streamName"], &streams[0]["streams"][1]),

@@ -88,7 +88,10 @@ impl Selection {
                 {
                     // A caller that may see the name learns that it is missing, as it would for a view.
                     let right = if node.can_see(&name) { Right::Describe } else { Right::Read };
-                    Named::Stream(node.stream(right, &name)?.streams.find(&name).await?.ok_or(missing)?)
+                    let stream = node.stream(right, &name)?.streams.find(&name).await?;
+                    // Earlier releases return this class for any unknown source.
+                    let text = format!("there is no stream or view named {name}");
+                    Named::Stream(stream.ok_or_else(|| ServerError::new(Class::ViewNotFound, text))?)
                 }
                 view => Named::View(view?),
             };
