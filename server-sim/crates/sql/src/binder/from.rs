@@ -290,6 +290,7 @@ impl Binder<'_> {
         }
         if let (Some(_), Some(filter)) = (written, &inner.filter) {
             conditions.extend(self.condition(filter.tokens.start, &filter.expr)?.expression.conjuncts());
+            self.check_correlation(filter, &conditions, table)?;
         }
         (self.scope.preferred, self.qualifiers) = (None, outer);
         let kind = if test.is_negated { JoinKind::Anti } else { JoinKind::Semi };
@@ -299,6 +300,35 @@ impl Binder<'_> {
         visible.qualifiers.clear();
         visible.table.join = Some(Join { kind, conditions, text, within_ms: None });
         Ok(())
+    }
+
+    /// Refuses `EXISTS (… WHERE u.id = customer)` over a stream. The plain name would be a field of that stream, although the
+    /// subquery then has no link to the outer row.
+    fn check_correlation(
+        &self,
+        filter: &Located,
+        conditions: &[Expression],
+        table: usize,
+    ) -> Result<(), SqlError> {
+        let is_inner =
+            |column: usize| self.scope.owners.get(&column).is_some_and(|(owner, _)| *owner == table);
+        let is_stream = self.scope.tables[table].table.columns.is_none();
+        if !is_stream || !conditions.iter().flat_map(Expression::columns).all(is_inner) {
+            return Ok(());
+        }
+        let plain = conjuncts(&filter.expr).into_iter().find_map(|condition| match condition {
+            Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => match (&**left, &**right) {
+                (Expr::Identifier(_) | Expr::CompoundIdentifier(_), Expr::Identifier(name))
+                | (Expr::Identifier(name), Expr::CompoundIdentifier(_)) => Some(name),
+                _ => None,
+            },
+            _ => None,
+        });
+        plain.map_or(Ok(()), |name| {
+            let message =
+                format!("streams have no schema, so this subquery must name the table of {}", name.value);
+            Err(self.bind_error(self.position_of(name), &message))
+        })
     }
 
     /// Adds a subquery that gives a value as a left join with its one row.

@@ -330,6 +330,7 @@ fn queries_that_cannot_run_say_what_to_change() {
         ("SELECT ROW_NUMBER() FROM s", "needs OVER"),
         ("SELECT a FROM s WHERE a NOT IN (SELECT a FROM t)", "use NOT EXISTS"),
         ("SELECT a FROM s WHERE b OR a IN (SELECT a FROM t)", "only in WHERE, combined with AND"),
+        ("SELECT a FROM s WHERE EXISTS (SELECT 1 FROM t WHERE t.id = owner)", "must name the table of owner"),
         ("SELECT (SELECT a FROM t) FROM s", "must have one row"),
         ("SELECT (SELECT MAX(a) FROM t WHERE t.k = s.k) FROM s", "can refer to s: use a join"),
         ("SELECT op FROM s EMIT CHANGES WITH (CHANGE_COLUMN = op)", "which the select list has already"),
