@@ -16,23 +16,21 @@ mod blocks;
 mod changes;
 mod evaluator;
 mod event_time;
-mod flow;
 mod explain;
 mod expression;
 mod finite;
+mod flow;
 mod functions;
 mod group_by;
 mod grouped;
 mod interval;
 mod join;
-mod materialize;
-mod over;
-mod sort;
-mod unnest;
 mod limit;
+mod materialize;
 mod node;
 mod node_plans;
 mod number;
+mod over;
 mod pipeline;
 mod plan;
 mod planner;
@@ -41,6 +39,7 @@ mod record;
 mod results;
 mod scan;
 mod select_list;
+mod sort;
 mod sort_key;
 mod state_codec;
 mod stored;
@@ -51,6 +50,7 @@ mod syntax;
 mod testing;
 mod time;
 mod typing;
+mod unnest;
 mod value;
 mod watermark;
 mod window;
@@ -58,7 +58,8 @@ mod window;
 use binder::Purpose;
 use group_by::GroupBy;
 use hstream_query::engine::{
-    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError, Statement,
+    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
+    Statement,
 };
 use limit::Limit;
 use pipeline::Continuous;
@@ -121,13 +122,16 @@ impl Engine for Sql {
     }
 
     fn is_pipeline(&self, query: &Query, context: &Context) -> bool {
-        binder::blocks(query, context, Purpose::Stream).is_ok_and(|blocks| planner::is_pipeline(&blocks, context))
+        binder::blocks(query, context, Purpose::Stream)
+            .is_ok_and(|blocks| planner::is_pipeline(&blocks, context))
     }
 
     fn is_view_read(&self, select: &Query, context: &Context) -> bool {
-        let has_window = |select: &Select| select.grouping.as_ref().is_some_and(|grouping| grouping.window.is_some());
+        let has_window =
+            |select: &Select| select.grouping.as_ref().is_some_and(|grouping| grouping.window.is_some());
         let blocks = binder::blocks(select, context, Purpose::Read);
-        select.sources.len() == 1 && blocks.is_ok_and(|blocks| blocks.is_simple() && !has_window(&blocks.root.select))
+        select.sources.len() == 1
+            && blocks.is_ok_and(|blocks| blocks.is_simple() && !has_window(&blocks.root.select))
     }
 
     fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
@@ -141,7 +145,11 @@ impl Engine for Sql {
     fn keeps_groups(&self, old: (&Query, &Context), new: (&Query, &Context)) -> bool {
         if self.is_pipeline(old.0, old.1) || self.is_pipeline(new.0, new.1) {
             let form = |(query, context): (&Query, &Context)| {
-                Some((binder::canonical_text(query, context).ok()?, context.dialect, context.parameters.clone()))
+                Some((
+                    binder::canonical_text(query, context).ok()?,
+                    context.dialect,
+                    context.parameters.clone(),
+                ))
             };
             return form(old).is_some() && form(old) == form(new);
         }
