@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// Entries above this size are compressed.
 const MAX_UNCOMPRESSED_BYTES: usize = 4096;
+/// Entries are soon trimmed, so speed matters more than size. The default level took up to two fifths of a query's time.
+const ZSTD_LEVEL: i32 = -5;
 /// Maximum size of an entry's content.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
 /// Entries below this size may be merged with their successor.
@@ -316,7 +318,7 @@ fn pack(entry: &Entry) -> Result<(Bytes, bool), Failure> {
             "one step produced {bytes} bytes; the limit is {MAX_ENTRY_BYTES}"
         )));
     }
-    Ok((compress(CompressionType::Zstd, None, content).map_err(damaged)?, true))
+    Ok((compress(CompressionType::Zstd, Some(ZSTD_LEVEL), content).map_err(damaged)?, true))
 }
 
 fn unpack(pieces: Vec<Bytes>, compressed: bool) -> Result<Entry, Failure> {

@@ -110,6 +110,10 @@ impl Output {
         self.bytes.len() - id.len()..self.bytes.len()
     }
 
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
     /// The size of the rows so far.
     pub(crate) fn bytes(&self) -> usize {
         self.earlier_bytes + self.bytes.len() + self.rows.len() * size_of::<Rows<'_>>()

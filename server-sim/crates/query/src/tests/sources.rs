@@ -9,11 +9,14 @@ use tokio::time::Instant;
 
 const COPY: ShardId = 6;
 
-/// Records the rows and the watermark of each step. The second source leads.
+/// The rows and the watermark of a step.
+type SeenStep = (Vec<String>, u64);
+
+/// Records each step. The second source leads.
 #[derive(Clone)]
 struct Ordered {
     max_rows: usize,
-    steps: Arc<Mutex<Vec<(Vec<String>, u64)>>>,
+    steps: Arc<Mutex<Vec<SeenStep>>>,
 }
 
 impl Ordered {

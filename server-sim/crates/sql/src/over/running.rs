@@ -128,8 +128,9 @@ impl Running {
         let (slot, needed) =
             (slots[(number - *first) as usize], ranks.row_number.saturating_sub(self.reach.preceding));
         while *first < needed
-            && let Some(oldest) = slots.pop_front_if(|oldest| !is_in_range(&store.rows[*oldest]))
+            && let Some(oldest) = slots.front().copied().filter(|oldest| !is_in_range(&store.rows[*oldest]))
         {
+            slots.pop_front();
             store.rows.release(oldest);
             *first += 1;
         }

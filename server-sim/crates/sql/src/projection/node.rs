@@ -164,10 +164,7 @@ impl Shape {
         if self.encoding == Encoding::Labelled {
             return write_member(out, name, &record::read_member(name, value).map_err(|why| (NO_ROW, why))?);
         }
-        struct_codec::nested(out, 1, |out| {
-            struct_codec::text(out, 1, name);
-            struct_codec::nested(out, 2, |out| out.extend_from_slice(value));
-        });
+        struct_codec::copy_member(out, name, value);
         Ok(())
     }
 }
@@ -185,6 +182,10 @@ impl Node for Projection {
             return Ok(input.watermark);
         }
         self.scan.refresh_now();
+        // Rows are about as large as their input. Untouched capacity uses no physical memory.
+        let input_bytes: usize =
+            input.batches.iter().flat_map(|batch| batch.records).map(|record| record.len()).sum();
+        output.reserve(input_bytes + input_bytes / 2);
         let shape = &self.shape;
         let wanted = shape.star.is_none().then(|| self.scan.named());
         let records =

@@ -12,5 +12,5 @@ pub(crate) use decode::{read, read_into};
 pub(crate) use encode::{write_member, write_object_of_text, write_wanted};
 pub(crate) use field_index::{FieldIndex, Name};
 pub(crate) use wire::{
-    Field, entries, entry, field, member, members, nested, sized, text, varint, write_varint,
+    Field, copy_member, entries, entry, field, member, members, nested, sized, text, varint, write_varint,
 };

@@ -166,3 +166,16 @@ proptest! {
         let _ = write_object(&bytes, 0, &mut String::new());
     }
 }
+
+#[test]
+fn a_copied_member_has_the_encoding_of_a_nested_one() {
+    for length in [0, 1, 120, 127, 128, 16_383, 16_384, 70_000] {
+        let (value, mut copied, mut nested) = (vec![7; length], Vec::new(), Vec::new());
+        super::copy_member(&mut copied, "name", &value);
+        super::nested(&mut nested, 1, |out| {
+            super::text(out, 1, "name");
+            super::nested(out, 2, |out| out.extend_from_slice(&value));
+        });
+        assert_eq!(copied, nested, "{length}");
+    }
+}

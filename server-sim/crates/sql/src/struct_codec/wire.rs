@@ -168,6 +168,16 @@ fn put_long_length(out: &mut Vec<u8>, at: usize, length: usize) {
     out.pop();
 }
 
+/// Writes a field of a Struct whose value is encoded already. Its length is known, so long values are not moved.
+#[inline]
+pub(crate) fn copy_member(out: &mut Vec<u8>, name: &str, value: &[u8]) {
+    let field_len = |content: usize| 2 + (content | 1).ilog2() as usize / 7 + content;
+    out.push(1 << 3 | BYTES as u8);
+    write_varint(out, (field_len(name.len()) + field_len(value.len())) as u64);
+    text(out, 1, name);
+    bytes(out, 2, value);
+}
+
 /// Writes a string field.
 #[inline(always)]
 pub(crate) fn text(out: &mut Vec<u8>, number: u8, text: &str) {

@@ -22,8 +22,10 @@ const QUERIES: [&str; 7] = [
     "SELECT DISTINCT k, x FROM s",
 ];
 
-/// Steps of changes by id. `None` deletes the row.
-fn changes() -> impl Strategy<Value = Vec<(std::collections::BTreeMap<u8, Option<(u8, i8, u8)>>, bool)>> {
+/// The changes of one step by id. `None` deletes the row.
+type RowChanges = std::collections::BTreeMap<u8, Option<(u8, i8, u8)>>;
+
+fn changes() -> impl Strategy<Value = Vec<(RowChanges, bool)>> {
     let step = |kept: f64| {
         btree_map(0..120u8, proptest::option::weighted(kept, (0..2u8, -20..20i8, 0..6u8)), 0..100)
     };
