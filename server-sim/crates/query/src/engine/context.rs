@@ -1,0 +1,73 @@
+//! The dialect, parameters and sources with which a statement is read.
+
+use super::statement::Query;
+use hstream_store::{Lsn, ShardId};
+
+/// A version of the query language and of its stored state. A query keeps the dialect in which it was created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Dialect(pub u32);
+
+impl Dialect {
+    /// The dialect of release `bcdba41e`. Its queries store only state that this release can read.
+    pub const FIRST: Dialect = Dialect(1);
+    /// Adds standard SQL, and state format 2.
+    pub const STANDARD: Dialect = Dialect(2);
+}
+
+/// The settings that give a statement its meaning.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Context {
+    /// The dialect of the statement.
+    pub dialect: Dialect,
+    /// The parameter values as JSON: an array for `$1` and `?`, or an object for `$name` and `:name`. Values may have type
+    /// labels such as `$timestamp`. Empty if there are none.
+    pub parameters: String,
+    /// The meaning of each name in [`Query::sources`]. If this is empty, each is a stream with the same index. Parsing ignores it.
+    pub sources: Vec<Source>,
+    /// Counts the replacements that discarded the query's state. It is part of the [state keys](crate::state_prefix).
+    pub generation: u16,
+}
+
+/// A stream or a view that a query reads.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Source {
+    /// A stream.
+    Stream {
+        /// The value of [`Rows::source`](super::Rows::source) for its records. A query and its views use the same value for the same stream.
+        index: usize,
+        /// For each shard, the LSN and the batch index of the first record to process. The operator skips earlier records.
+        start: Vec<(ShardId, Lsn, u32)>,
+    },
+    /// A view that a continuous query maintains its own copy of.
+    ///
+    /// The copy begins with the view's state entries. Their keys get the [prefix](crate::state_prefix) whose slot is the index
+    /// of this source.
+    View {
+        /// The query of the view.
+        query: Query,
+        /// Its context. The streams start at the positions that belong to the copied state.
+        context: Context,
+    },
+    /// The rows of a view, which a [`FiniteQuery`](super::FiniteQuery) receives as records.
+    ViewRows {
+        /// The value of [`Rows::source`](super::Rows::source) for these records.
+        index: usize,
+        /// The columns of the view.
+        columns: Vec<String>,
+    },
+}
+
+impl Context {
+    /// Creates a context without parameters.
+    pub fn new(dialect: Dialect) -> Context {
+        Context { dialect, parameters: String::new(), sources: Vec::new(), generation: 0 }
+    }
+
+    /// Sets [`Context::parameters`].
+    #[must_use]
+    pub fn with_parameters(self, parameters: impl Into<String>) -> Context {
+        Context { parameters: parameters.into(), ..self }
+    }
+}

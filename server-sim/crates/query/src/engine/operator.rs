@@ -1,0 +1,106 @@
+//! The interface of a continuous query.
+
+use super::context::Context;
+use super::error::SqlError;
+use super::row_set::{EncodedRows, RowSet};
+use super::statement::Query;
+use super::step::{Rows, ShardProgress, Step};
+use bytes::Bytes;
+use std::time::Duration;
+
+/// A running query.
+///
+/// An operator is deterministic: it has no access to storage or wall time, so the same rows and watermarks give the same results.
+pub trait Operator: Send {
+    /// Restores a state entry from an earlier [`Step`] of this query, or of a statement that it replaced.
+    ///
+    /// Entries arrive in key order. Returns `false` if the entry is obsolete, in which case the caller deletes it.
+    ///
+    /// # Errors
+    /// The entry cannot be decoded.
+    fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError>;
+
+    /// Processes rows and returns the results and state changes. A failing row is reported and does not affect other rows.
+    ///
+    /// `watermark_ms` is in milliseconds since the Unix epoch and never decreases, even across runs. The operator has received
+    /// all rows appended before it, counting those in this call, apart from occasional late rows.
+    ///
+    /// # Errors
+    /// The query cannot continue.
+    fn step(&mut self, rows: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError>;
+
+    /// Returns the watermark at which the operator needs a step even without rows, for example to close a window.
+    fn due_ms(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the minimum interval between steps. Larger steps produce fewer intermediate results.
+    fn pace(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Evaluates `SELECT … FROM view` on the current state. Each row is an encoded `google.protobuf.Struct`.
+    ///
+    /// # Errors
+    /// The operator is not a view, or cannot answer this query.
+    fn select(&self, _select: &Query) -> Result<Vec<Bytes>, SqlError> {
+        Err(SqlError {
+            class: "Codegen",
+            at: None,
+            text: "only a view can be read without EMIT CHANGES".to_owned(),
+        })
+    }
+
+    /// Like [`Operator::select`], with a dialect and parameters, for results of any size.
+    ///
+    /// # Errors
+    /// As [`Operator::select`]. The snapshot would take more than `max_bytes`.
+    fn snapshot(
+        &self,
+        select: &Query,
+        _context: &Context,
+        max_bytes: usize,
+    ) -> Result<Box<dyn RowSet>, SqlError> {
+        EncodedRows::boxed(self.select(select)?, max_bytes)
+    }
+
+    /// Tells the operator about its source shards. The runtime calls this before each step.
+    fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
+
+    /// Returns the largest number of rows for the next step. An operator lowers it if one row causes many results.
+    ///
+    /// The runtime then splits its input, also within a stored batch.
+    fn max_step_rows(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Returns whether the operator has work left from earlier rows, or from its restored state. The runtime then calls
+    /// [`Operator::step`] without rows, and journals each outcome, until this is `false`.
+    fn is_busy(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the operator needs the batches of all its shards in order of append time.
+    ///
+    /// A shard without unread records delays no other. All stored batches of the same millisecond belong to one step, unless
+    /// that exceeds the size of a step. Among those, the sources that [`Operator::leading_sources`] names come first.
+    fn needs_time_order(&self) -> bool {
+        false
+    }
+
+    /// Returns the values of [`Rows::source`] that fill the lookup tables of joins.
+    fn leading_sources(&self) -> Vec<usize> {
+        Vec::new()
+    }
+
+    /// Returns whether the query has reached its `LIMIT` and will emit no more results.
+    fn is_finished(&self) -> bool {
+        false
+    }
+
+    /// Visits every state entry whose key [belongs](crate::part_of) to the given one of the [`PARTS`](crate::PARTS) parts.
+    fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
+
+    /// Returns the approximate memory used by the state, in bytes.
+    fn held_bytes(&self) -> usize;
+}

@@ -1,0 +1,70 @@
+//! The result of a read from a view.
+
+use super::error::SqlError;
+use bytes::Bytes;
+use prost::Message as _;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// The finite result of a `SELECT`. It is a compact snapshot, and encodes rows only when they are taken.
+pub trait RowSet: Send + fmt::Debug {
+    /// Returns the column names in order.
+    fn columns(&self) -> &[String];
+
+    /// Takes the next rows, up to about `max_bytes` and at least one. Each is an encoded `google.protobuf.Struct`. The vector is
+    /// empty at the end.
+    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes>;
+
+    /// Returns the rows for which an expression of this `SELECT` failed, as the reason, their number and the last message.
+    fn failures(&self) -> Vec<(&'static str, u64, String)>;
+
+    /// Returns the memory that the snapshot uses, in bytes.
+    fn held_bytes(&self) -> usize;
+}
+
+/// The snapshot of an operator that implements only [`Operator::select`](super::Operator::select).
+#[derive(Debug)]
+pub(super) struct EncodedRows {
+    columns: Vec<String>,
+    rows: std::vec::IntoIter<Bytes>,
+    bytes: usize,
+}
+
+impl EncodedRows {
+    pub(super) fn boxed(rows: Vec<Bytes>, max_bytes: usize) -> Result<Box<dyn RowSet>, SqlError> {
+        let bytes = rows.iter().map(Bytes::len).sum();
+        if bytes > max_bytes {
+            let text =
+                format!("the result has {bytes} bytes, and the limit is {max_bytes}; select fewer rows");
+            return Err(SqlError { class: "Codegen", at: None, text });
+        }
+        let decoded = rows.iter().filter_map(|row| prost_types::Struct::decode(row.clone()).ok());
+        let columns: BTreeSet<String> = decoded.flat_map(|row| row.fields.into_keys()).collect();
+        Ok(Box::new(EncodedRows { columns: columns.into_iter().collect(), rows: rows.into_iter(), bytes }))
+    }
+}
+
+impl RowSet for EncodedRows {
+    fn columns(&self) -> &[String] {
+        &self.columns
+    }
+
+    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        while (page.is_empty() || bytes < max_bytes)
+            && let Some(row) = self.rows.next()
+        {
+            bytes += row.len();
+            page.push(row);
+        }
+        page
+    }
+
+    fn failures(&self) -> Vec<(&'static str, u64, String)> {
+        Vec::new()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.bytes
+    }
+}
