@@ -5,11 +5,14 @@ use std::ptr;
 
 use bytes::Bytes;
 use hstreamdb::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId, bindings::RecordLocation};
-use napi::bindgen_prelude::{BigInt, BigUint64ArraySlice, Env, Result, ToNapiValue, Uint32ArraySlice};
+use napi::bindgen_prelude::{
+    BigInt, BigUint64ArraySlice, Env, Float64ArraySlice, Result, ToNapiValue, Uint32ArraySlice,
+};
 use napi::{check_status, sys};
 use napi_derive::napi;
 
 use crate::errors::{invalid_argument, to_json};
+use crate::objects::{Objects, ObjectsBuilder};
 
 /// Numbers that are copied into an engine-owned typed array. An external array would need a finaliser, which costs more
 /// than copying a few numbers.
@@ -21,21 +24,21 @@ impl<N> From<Vec<N>> for Numbers<N> {
     }
 }
 
-impl ToNapiValue for Numbers<u32> {
-    unsafe fn to_napi_value(env: sys::napi_env, numbers: Self) -> Result<sys::napi_value> {
-        let array = Uint32ArraySlice::copy_from(&Env::from_raw(env), numbers.0)?;
-        // SAFETY: the caller passes this thread's environment.
-        unsafe { ToNapiValue::to_napi_value(env, array) }
-    }
+macro_rules! typed_array {
+    ($number:ty, $array:ident) => {
+        impl ToNapiValue for Numbers<$number> {
+            unsafe fn to_napi_value(env: sys::napi_env, numbers: Self) -> Result<sys::napi_value> {
+                let array = $array::copy_from(&Env::from_raw(env), numbers.0)?;
+                // SAFETY: the caller passes this thread's environment.
+                unsafe { ToNapiValue::to_napi_value(env, array) }
+            }
+        }
+    };
 }
 
-impl ToNapiValue for Numbers<u64> {
-    unsafe fn to_napi_value(env: sys::napi_env, numbers: Self) -> Result<sys::napi_value> {
-        let array = BigUint64ArraySlice::copy_from(&Env::from_raw(env), numbers.0)?;
-        // SAFETY: the caller passes this thread's environment.
-        unsafe { ToNapiValue::to_napi_value(env, array) }
-    }
-}
+typed_array!(u32, Uint32ArraySlice);
+typed_array!(u64, BigUint64ArraySlice);
+typed_array!(f64, Float64ArraySlice);
 
 /// Bytes that are copied into an engine-owned Buffer. The engine collects young Buffers early under memory pressure,
 /// but lets external ones accumulate until a full collection.
@@ -58,26 +61,8 @@ impl ToNapiValue for Content {
     }
 }
 
-/// Concatenated strings and the end offset of each.
-#[napi(object, object_from_js = false)]
-pub struct ReceivedColumn {
-    pub bytes: Content,
-    pub ends: Numbers<u32>,
-}
-
-impl ReceivedColumn {
-    fn of(texts: &[String]) -> Self {
-        let mut end = 0;
-        let ends = texts.iter().map(|text| {
-            end += text.len();
-            offset(end)
-        });
-        ReceivedColumn { ends: ends.collect::<Vec<_>>().into(), bytes: Content(texts.concat().into()) }
-    }
-}
-
 /// Converts an offset. It cannot saturate in practice, because the client's receive limit is far below 4 GiB.
-fn offset(at: usize) -> u32 {
+pub fn offset(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
@@ -96,8 +81,8 @@ pub struct Batch {
     pub keys: Option<Numbers<u32>>,
     /// JSON: for every record a list of `[name, value]`; absent when no record has any.
     pub attributes: Option<String>,
-    /// The JSON text of every HRecord, empty for raw records; absent if all records are raw.
-    pub json: Option<ReceivedColumn>,
+    /// The HRecords; absent if all records are raw.
+    pub objects: Option<Objects>,
     /// The decoding error as JSON. If it is set, only the ids are valid.
     pub error: Option<String>,
 }
@@ -106,7 +91,7 @@ impl Batch {
     /// Decodes a batch. Runs on a runtime thread, so that decompression does not block JavaScript. A batch that cannot
     /// be decoded keeps its ids, so that it can be acknowledged.
     pub fn decode(batch: &ReceivedBatch) -> Batch {
-        let decoded = Parts::of_batch(batch).and_then(|parts| Ok((parts, json_of(batch)?)));
+        let decoded = Parts::of_batch(batch).and_then(|parts| Ok((parts, objects_of(batch)?)));
         let is_redelivered = batch.is_redelivered();
         Batch {
             is_redelivered,
@@ -120,11 +105,11 @@ impl Batch {
         let attributes = (!record.attributes.is_empty())
             .then(|| serde_json::to_string(&[&record.attributes]).ok())
             .flatten();
-        let json = match record.kind {
-            PayloadKind::HRecord => record.to_json().map(|text| Some(vec![text])),
-            _ => Ok(None),
-        };
-        let decoded = json.map(|json| (Parts { attributes, ..parts }, json));
+        let objects = (record.kind == PayloadKind::HRecord).then(|| {
+            let mut objects = ObjectsBuilder::with_capacity(1);
+            objects.push(&record.payload, || record.to_json()).map(|()| objects.finish())
+        });
+        let decoded = objects.transpose().map(|objects| (Parts { attributes, ..parts }, objects));
         Batch::new(&[record.id], record.id.shard_id, record.publish_time_ms, decoded)
     }
 
@@ -132,10 +117,10 @@ impl Batch {
         ids: &[RecordId],
         shard_id: u64,
         publish_time_ms: i64,
-        decoded: hstreamdb::Result<(Parts, Option<Vec<String>>)>,
+        decoded: hstreamdb::Result<(Parts, Option<Objects>)>,
     ) -> Batch {
-        let (parts, json, error) = match decoded {
-            Ok((parts, json)) => (parts, json, None),
+        let (parts, objects, error) = match decoded {
+            Ok((parts, objects)) => (parts, objects, None),
             Err(error) => (Parts::default(), None, Some(to_json(&error))),
         };
         Batch {
@@ -147,7 +132,7 @@ impl Batch {
             payloads: parts.payloads.into(),
             keys: parts.keys.map(Numbers::from),
             attributes: parts.attributes,
-            json: json.map(|texts| ReceivedColumn::of(&texts)),
+            objects,
             error,
         }
     }
@@ -211,15 +196,21 @@ fn offsets(ranges: impl Iterator<Item = Range<usize>>) -> Vec<u32> {
     ranges.flat_map(|range| [offset(range.start), offset(range.end)]).collect()
 }
 
-fn json_of(batch: &ReceivedBatch) -> hstreamdb::Result<Option<Vec<String>>> {
-    if batch.content()?.records().iter().all(|record| record.kind() != PayloadKind::HRecord) {
+fn objects_of(batch: &ReceivedBatch) -> hstreamdb::Result<Option<Objects>> {
+    let content = batch.content()?;
+    if content.records().iter().all(|record| record.kind() == PayloadKind::Raw) {
         return Ok(None);
     }
-    let text = |record: &ReceivedRecord| match record.kind {
-        PayloadKind::HRecord => record.to_json(),
-        _ => Ok(String::new()),
-    };
-    batch.decoded()?.iter().map(text).collect::<hstreamdb::Result<_>>().map(Some)
+    let mut objects = ObjectsBuilder::with_capacity(batch.len());
+    for (index, record) in content.records().iter().enumerate() {
+        if record.kind() == PayloadKind::Raw {
+            objects.push_raw();
+        } else {
+            let to_json = || batch.decoded()?.get(index).map_or(Ok(String::new()), ReceivedRecord::to_json);
+            objects.push(content.bytes().get(record.payload()).unwrap_or_default(), to_json)?;
+        }
+    }
+    Ok(Some(objects.finish()))
 }
 
 /// Three numbers per id.

@@ -1,7 +1,7 @@
 //! The memory layout of records appended from JavaScript, and their outcomes.
 
 use hstreamdb::{AppendOutcome, PayloadKind, Record, bindings::RecordView};
-use napi::bindgen_prelude::{Buffer, Result, Uint32Array};
+use napi::bindgen_prelude::{Buffer, Result, Uint8Array, Uint32Array};
 use napi_derive::napi;
 
 use crate::batch::Numbers;
@@ -31,16 +31,17 @@ impl Column {
 pub struct Records {
     pub payloads: Column,
     pub keys: Column,
+    /// For every record, 1 if it is an HRecord and 0 if it is raw.
+    pub kinds: Uint8Array,
     pub extras: Vec<RecordExtra>,
 }
 
-/// The parts of a record other than a raw payload and a key.
+/// The parts of a record other than its kind, an encoded payload and a key.
 #[napi(object, object_to_js = false)]
 pub struct RecordExtra {
     pub index: u32,
-    /// The payload is an HRecord: JSON text of an object, unless it is encoded already.
-    pub hrecord: bool,
-    pub is_encoded: bool,
+    /// The payload is the JSON text of an HRecord.
+    pub is_json: bool,
     pub attributes: Vec<Vec<String>>,
     /// Why JavaScript could not convert the record.
     pub refusal: Option<String>,
@@ -58,21 +59,21 @@ impl Records {
     /// Passes borrowed views of the valid records to `take`. Returns its result and the invalid records, in ascending
     /// order.
     pub fn show<T>(self, take: impl FnOnce(&[RecordView<'_>]) -> T) -> Result<(T, Vec<InvalidRecord>)> {
-        let Records { payloads, keys, extras } = self;
-        if payloads.ends.len() != keys.ends.len() {
-            return Err(invalid_argument("as many keys as payloads are needed"));
+        let Records { payloads, keys, kinds, extras } = self;
+        if payloads.ends.len() != keys.ends.len() || payloads.ends.len() != kinds.len() {
+            return Err(invalid_argument("as many keys and kinds as payloads are needed"));
         }
-        let plain = |(payload, key): (Result<_>, Result<_>)| {
+        let mut views: Vec<RecordView<'_>> = Vec::with_capacity(kinds.len());
+        for ((payload, key), kind) in payloads.items().zip(keys.items()).zip(kinds.iter()) {
             let key = std::str::from_utf8(key?).map_err(|_| invalid_argument("a key is not UTF-8"))?;
-            Ok(RecordView::raw(key, payload?))
-        };
-        let mut views: Vec<RecordView<'_>> =
-            payloads.items().zip(keys.items()).map(plain).collect::<Result<_>>()?;
+            let kind = if *kind == 0 { PayloadKind::Raw } else { PayloadKind::HRecord };
+            views.push(RecordView { kind, ..RecordView::raw(key, payload?) });
+        }
         let make = |extra: RecordExtra| {
             let index = extra.index;
             let view = views.get(index as usize);
             let view = view.ok_or_else(|| invalid_argument("attributes belong to no record"))?;
-            Ok((index, record(view.key, view.payload, extra)))
+            Ok((index, record(view, extra)))
         };
         let made: Vec<(u32, Result<Record>)> = extras.into_iter().map(make).collect::<Result<_>>()?;
         let mut invalid: Vec<InvalidRecord> = Vec::new();
@@ -96,15 +97,14 @@ impl Records {
     }
 }
 
-fn record(key: &str, payload: &[u8], extra: RecordExtra) -> Result<Record> {
+fn record(&RecordView { key, payload, kind, .. }: &RecordView<'_>, extra: RecordExtra) -> Result<Record> {
     if let Some(refusal) = extra.refusal {
         return Err(invalid_argument(refusal));
     }
-    let record = if extra.hrecord && !extra.is_encoded {
+    let record = if extra.is_json {
         let text = std::str::from_utf8(payload).map_err(|_| invalid_argument("an HRecord is JSON text"))?;
         Record::hrecord_json_of_doubles(text).map_err(|error| to_napi(&error))?
     } else {
-        let kind = if extra.hrecord { PayloadKind::HRecord } else { PayloadKind::Raw };
         Record { kind, ..Record::raw(bytes::Bytes::copy_from_slice(payload)) }
     };
     extra.attributes.into_iter().try_fold(record.with_key(key), |record, attribute| {

@@ -150,7 +150,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async append(stream: string, payload: Payload | Fields, options: DirectOptions = {}): Promise<RecordId> {
     const { key, attributes, ...rest } = options
     checkOptions({ key, attributes })
-    const [outcome] = await this.#write(stream, [ready(payload, { key, attributes })], rest)
+    const [outcome] = await this.#write(stream, [ready(payload, key, attributes)], rest)
     return idOf(outcome!)
   }
 

@@ -7,6 +7,13 @@ export interface NativeColumn {
   ends: Uint32Array
 }
 
+/** The decoded HRecords of a batch. `src/objects.rs` describes the layout. */
+export interface NativeObjects {
+  starts: Uint32Array
+  values: Float64Array
+  tables: string
+}
+
 export interface NativeBatch {
   /** Three numbers per record. */
   ids: BigUint64Array
@@ -19,7 +26,7 @@ export interface NativeBatch {
   /** Start and end offset of every key in `content`. */
   keys?: Uint32Array
   attributes?: string
-  json?: NativeColumn
+  objects?: NativeObjects
   /** Why the batch cannot be decoded, as JSON. */
   error?: string
 }
@@ -27,7 +34,9 @@ export interface NativeBatch {
 export interface NativeRecords {
   payloads: NativeColumn
   keys: NativeColumn
-  extras: { index: number; hrecord: boolean; isEncoded: boolean; attributes: string[][]; refusal: string | undefined }[]
+  /** 1 for an HRecord, 0 for a raw record. */
+  kinds: Uint8Array
+  extras: { index: number; isJson: boolean; attributes: string[][]; refusal: string | undefined }[]
 }
 
 export interface InvalidRecord {

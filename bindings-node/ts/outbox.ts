@@ -3,6 +3,8 @@ import { InvalidArgumentError } from './errors.js'
 import { hrecordJson } from './fields.js'
 import type { NativeColumn, NativeRecords } from './native.js'
 import { isReceived } from './record.js'
+import { encodeStruct } from './struct-encoder.js'
+import { MAX_BYTES_PER_UNIT, writeUtf8 } from './utf8.js'
 import { checkUnicode, describe, isBytes, isPlain, refuse, textPairs } from './values.js'
 
 /** A record's payload. Bytes are stored unchanged, a string as UTF-8, and a plain object as an HRecord. */
@@ -57,13 +59,13 @@ class Column {
 
   push(item: Uint8Array | string): void {
     if (typeof item !== 'string') {
-      this.#reserve(item.byteLength)
+      const { length } = item
+      this.#reserve(length)
       this.#bytes.set(item, this.#length)
-      this.#length += item.byteLength
+      this.#length += length
     } else if (item !== '') {
-      // No UTF-16 unit takes more than three bytes of UTF-8.
-      this.#reserve(item.length * 3)
-      this.#length += this.#bytes.write(item, this.#length, 'utf8')
+      this.#reserve(item.length * MAX_BYTES_PER_UNIT)
+      this.#length = writeUtf8(this.#bytes, this.#length, item)
     }
     if (this.#items === this.#ends.length) {
       const longer = new Uint32Array(2 * this.#items)
@@ -96,6 +98,7 @@ class Column {
 export class Outbox {
   #payloads = new Column()
   #keys = new Column()
+  #kinds = new Uint8Array(64)
   #extras: NativeRecords['extras'] = []
   #length = 0
 
@@ -108,19 +111,26 @@ export class Outbox {
   }
 
   push(record: Ready): void {
-    const { hrecord, attributes, refusal } = record
-    if (hrecord || attributes.length > 0 || refusal !== undefined) {
-      const isEncoded = typeof record.payload !== 'string'
-      this.#extras.push({ index: this.#length, hrecord, isEncoded, attributes, refusal })
+    const { payload, hrecord, attributes, refusal } = record
+    const isJson = hrecord && typeof payload === 'string'
+    if (isJson || attributes.length > 0 || refusal !== undefined) {
+      this.#extras.push({ index: this.#length, isJson, attributes, refusal })
     }
-    this.#payloads.push(record.payload)
+    if (this.#length === this.#kinds.length) {
+      const longer = new Uint8Array(2 * this.#length)
+      longer.set(this.#kinds)
+      this.#kinds = longer
+    }
+    this.#kinds[this.#length] = hrecord ? 1 : 0
+    this.#payloads.push(payload)
     this.#keys.push(record.key)
     this.#length += 1
   }
 
   /** Returns the records and empties the outbox. */
   take(): NativeRecords {
-    const records = { payloads: this.#payloads.take(), keys: this.#keys.take(), extras: this.#extras }
+    const kinds = this.#kinds.subarray(0, this.#length)
+    const records = { payloads: this.#payloads.take(), keys: this.#keys.take(), kinds, extras: this.#extras }
     this.#extras = []
     this.#length = 0
     return records
@@ -129,7 +139,7 @@ export class Outbox {
 
 /** A validated record. */
 export interface Ready {
-  /** For an HRecord: JSON text, or the encoded bytes of a received record. */
+  /** For an HRecord: its encoded bytes, or JSON text for the core to encode. */
   payload: Uint8Array | string
   key: string
   hrecord: boolean
@@ -141,22 +151,24 @@ export interface Ready {
 const NO_ATTRIBUTES: string[][] = []
 
 /** Validates a record's types and text. The core checks the rest. */
-export function ready(payload: Payload | Fields, options: AppendOptions = {}): Ready {
-  const received = isReceived(payload) ? payload : undefined
-  const key = (options.key === undefined ? received?.key : options.key) ?? ''
+export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'], givenAttributes?: Attributes): Ready {
+  const isRaw = typeof payload === 'string' || isBytes(payload)
+  const received = !isRaw && isReceived(payload) ? payload : undefined
+  const key = (givenKey === undefined ? received?.key : givenKey) ?? ''
   if (typeof key !== 'string') throw refuse(`a key is a string, not ${describe(key)}`)
-  if (typeof payload !== 'string' && !isBytes(payload) && !received && !isPlain(payload)) {
+  if (!isRaw && !received && !isPlain(payload)) {
     throw refuse(`a payload is a string, a Uint8Array, a plain object or a received record, not ${describe(payload)}`)
   }
-  const given = options.attributes === undefined ? received?.attributes : options.attributes
+  const given = givenAttributes === undefined ? received?.attributes : givenAttributes
   try {
-    checkUnicode(key, 'the key')
+    if (key !== '') checkUnicode(key, 'the key')
     const attributes = given === undefined || given === null ? NO_ATTRIBUTES : textPairs(given)
     if (typeof payload === 'string')
       return { payload: checkUnicode(payload, 'the payload'), key, hrecord: false, attributes }
-    if (isBytes(payload)) return { payload, key, hrecord: false, attributes }
+    if (isRaw) return { payload, key, hrecord: false, attributes }
     if (received) return { payload: received.payload, key, hrecord: received.type === 'hrecord', attributes }
-    return { payload: hrecordJson(payload), key, hrecord: true, attributes }
+    const encoded = encodeStruct(payload as Record<string, unknown>)
+    return { payload: encoded ?? hrecordJson(payload), key, hrecord: true, attributes }
   } catch (error) {
     if (!(error instanceof InvalidArgumentError)) throw error
     return { payload: '', key: '', hrecord: false, attributes: NO_ATTRIBUTES, refusal: error.message }
@@ -171,8 +183,8 @@ export function checkOptions(options: AppendOptions | undefined): void {
   if (typeof options !== 'object' || options === null) {
     throw refuse(`options are an object such as { key: 'k' }, not ${describe(options)}`)
   }
-  for (const name of Object.keys(options)) {
-    if (!OPTIONS.includes(name)) {
+  for (const name in options) {
+    if (name !== 'key' && !OPTIONS.includes(name) && Object.hasOwn(options, name)) {
       throw refuse(`unknown option "${name}"; the options of a record are ${OPTIONS.join(', ')}`)
     }
   }
@@ -189,7 +201,7 @@ export function readyMany(
   }
   const list = [...payloads]
   if (keys === undefined || keys === null || typeof keys === 'string')
-    return list.map((payload) => ready(payload, { key: keys }))
+    return list.map((payload) => ready(payload, keys))
   if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
-  return list.map((payload, index) => ready(payload, { key: keys[index] ?? null }))
+  return list.map((payload, index) => ready(payload, keys[index] ?? null))
 }

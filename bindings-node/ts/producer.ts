@@ -27,6 +27,8 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 /** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
 
+const ignore = () => undefined
+
 /** The outcome of a producer's records, returned by `close`. */
 export interface CloseReport {
   /** Records stored. */
@@ -84,14 +86,16 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
    * rejects with `OverloadedError`. With `whenFull: 'fail'` it rejects instead of queueing.
    */
   append(payload: Payload | Fields, options?: AppendOptions): Promise<RecordId> {
-    return this.#watched(() => {
+    try {
       checkOptions(options)
-      const record = ready(payload, options)
+      const record = ready(payload, options?.key, options?.attributes)
       if (options?.signal !== undefined || options?.timeoutMs !== undefined)
-        return this.#pushRevocable([record], options).then(([one]) => idOf(one!))
+        return this.#watched(this.#pushRevocable([record], options).then(([one]) => idOf(one!)))
       this.#push(record)
-      return this.#pendingAppends.one()
-    })
+      return this.#watched(this.#pendingAppends.one())
+    } catch (error) {
+      return this.#watched(Promise.reject(error))
+    }
   }
 
   /**
@@ -107,12 +111,13 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     keys?: string | null | readonly (string | null)[],
     options?: CallOptions,
   ): Promise<RecordId[]> {
-    return this.#watched(async () => {
+    const append = async () => {
       const records = readyMany(payloads, keys)
       if (records.length === 0) return []
       const isRevocable = options?.signal !== undefined || options?.timeoutMs !== undefined
       return storedIds(await (isRevocable ? this.#pushRevocable(records, options) : this.#pushMany(records)))
-    })
+    }
+    return this.#watched(append())
   }
 
   /**
@@ -171,15 +176,9 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
     await this.close()
   }
 
-  /** Turns exceptions into rejections. With an `error` listener, it marks the promise as handled. */
-  #watched<T>(append: () => Promise<T>): Promise<T> {
-    let appended: Promise<T>
-    try {
-      appended = append()
-    } catch (error) {
-      appended = Promise.reject(error)
-    }
-    if (this.listenerCount('error') > 0) appended.catch(() => undefined)
+  /** With an `error` listener, marks the promise as handled. */
+  #watched<T>(appended: Promise<T>): Promise<T> {
+    if (this.listenerCount('error') > 0) appended.catch(ignore)
     return appended
   }
 
@@ -187,9 +186,12 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
   #push(record: Ready): void {
     if (this.#outbox.isFull) this.#handOver()
     this.#outbox.push(record)
-    if (this.#isScheduled) return
+    if (!this.#isScheduled) this.#schedule()
+  }
+
+  /** Submits the outbox later, so that the appends of one turn of the event loop share a native call. */
+  #schedule(): void {
     this.#isScheduled = true
-    // Deferred, so that the appends of one turn of the event loop share a native call.
     void Promise.resolve().then(() => {
       this.#isScheduled = false
       this.#handOver()
@@ -210,7 +212,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
       count += 1
     }
     parts.push(crossing.many(count))
-    return parts.length === 1 ? parts[0]! : (await Promise.all(parts)).flat()
+    return parts.length === 1 ? parts[0]! : ([] as Outcome[]).concat(...(await Promise.all(parts)))
   }
 
   /** Submits the records in their own native call, so that they can be withdrawn separately. */

@@ -3,7 +3,8 @@ import { isUtf8 } from 'node:buffer'
 import { inspect, type InspectOptions } from 'node:util'
 
 import { CodecError, InvalidArgumentError, fromJson, native } from './errors.js'
-import { binding, type NativeBatch, type NativeColumn } from './native.js'
+import { binding, type NativeBatch } from './native.js'
+import { BatchObjects } from './objects.js'
 import type { Row } from './resources.js'
 import { rowsOf, type RowOptions } from './row-values.js'
 
@@ -48,20 +49,15 @@ const LOW = new Uint8Array(Uint32Array.of(1).buffer)[0] === 1 ? 0 : 1
 export function idsOf(column: BigUint64Array): RecordId[] {
   // Reading a bigint allocates. Most ids repeat the previous shard and batch, which 32-bit halves show without that.
   const halves = new Uint32Array(column.buffer, column.byteOffset, 2 * column.length)
-  const isNext = (at: number) =>
-    halves[at] === halves[at - 6] &&
-    halves[at + 1] === halves[at - 5] &&
-    halves[at + 2] === halves[at - 4] &&
-    halves[at + 3] === halves[at - 3]
-  const ids: RecordId[] = []
-  for (let offset = 0; offset < column.length; offset += 3) {
-    const before = ids.at(-1)
-    const index = halves[2 * offset + 4 + LOW]!
-    const id =
-      before !== undefined && isNext(2 * offset)
-        ? new RecordId(before.shardId, before.batchId, index)
-        : new RecordId(column[offset]!, column[offset + 1]!, index)
-    ids.push(id)
+  const ids = new Array<RecordId>(column.length / 3)
+  let shardId = 0n
+  let batchId = 0n
+  for (let index = 0, at = 0; index < ids.length; index += 1, at += 6) {
+    if (index === 0 || halves[at] !== halves[at - 6] || halves[at + 1] !== halves[at - 5]) shardId = column[3 * index]!
+    if (index === 0 || halves[at + 2] !== halves[at - 4] || halves[at + 3] !== halves[at - 3]) {
+      batchId = column[3 * index + 1]!
+    }
+    ids[index] = new RecordId(shardId, batchId, halves[at + 4 + LOW]!)
   }
   return ids
 }
@@ -110,30 +106,49 @@ type Attributes = ReadonlyArray<readonly [string, string]>
 
 const NO_ATTRIBUTES: Attributes = Object.freeze([])
 
-class BatchRecord implements ReceivedRecord {
-  readonly type: 'raw' | 'hrecord'
-  #json: Buffer | undefined
-  #acker: Acker | undefined
+/** The constructor behind `Buffer.subarray`, which is twice as fast without that method's argument checks. */
+const BufferView = Reflect.get(Buffer, Symbol.species) as new (
+  of: ArrayBufferLike,
+  start: number,
+  length: number,
+) => Buffer
 
-  constructor(
-    readonly id: RecordId,
-    readonly key: string,
-    readonly payload: Buffer,
-    readonly attributes: Attributes,
-    json: Buffer | undefined,
-    acker: Acker | undefined,
-  ) {
-    this.#json = json
-    this.#acker = acker
-    this.type = json === undefined ? 'raw' : 'hrecord'
+/** The part of its batch that a record needs. */
+interface Origin {
+  objects: BatchObjects | undefined
+  acker: Acker | undefined
+}
+
+class BatchRecord implements ReceivedRecord {
+  // Only declared: a field definition would store each property twice.
+  declare readonly id: RecordId
+  declare readonly key: string
+  declare readonly payload: Buffer
+  declare readonly attributes: Attributes
+  declare readonly type: 'raw' | 'hrecord'
+  /** An own property, so that it survives destructuring and `{...record}`. */
+  declare readonly json: () => unknown
+  #origin: Origin
+  #index: number
+
+  constructor(id: RecordId, key: string, payload: Buffer, attributes: Attributes, origin: Origin, index: number) {
+    this.#origin = origin
+    this.#index = index
+    this.id = id
+    this.key = key
+    this.payload = payload
+    this.attributes = attributes
+    this.type = origin.objects?.has(index) ? 'hrecord' : 'raw'
+    this.json = BatchRecord.#json.bind(this)
   }
 
-  /** An own property, so that it survives destructuring and `{...record}`. */
-  readonly json = (): unknown => {
-    if (this.#json === undefined && !isUtf8(this.payload)) {
+  static #json = function json(this: BatchRecord): unknown {
+    const { objects } = this.#origin
+    if (objects?.has(this.#index)) return objects.create(this.#index)
+    if (!isUtf8(this.payload)) {
       throw new CodecError(`the payload of record ${this.id} is not UTF-8, so it is not JSON`, { kind: 'codec' })
     }
-    return JSON.parse((this.#json ?? this.payload).toString())
+    return JSON.parse(this.payload.toString())
   }
 
   row(options?: RowOptions): Row {
@@ -141,7 +156,7 @@ class BatchRecord implements ReceivedRecord {
   }
 
   ack(): void {
-    acknowledge(this.#acker, idColumn([this.id]))
+    acknowledge(this.#origin.acker, idColumn([this.id]))
   }
 }
 
@@ -163,10 +178,6 @@ function acknowledge(acker: Acker | undefined, ids: BigUint64Array): void {
     throw new InvalidArgumentError('records from a reader cannot be acknowledged', { kind: 'invalid_argument' })
   }
   acker(ids)
-}
-
-function itemAt({ bytes, ends }: NativeColumn, index: number): Buffer {
-  return bytes.subarray(index === 0 ? 0 : ends[index - 1]!, ends[index]!)
 }
 
 /** An iterable batch of records that were stored together in one shard. */
@@ -220,20 +231,25 @@ export class ReceivedBatch implements Iterable<ReceivedRecord> {
   }
 
   #decode(): ReceivedRecord[] {
-    const { ids, content, payloads, keys, attributes, json, error } = this.#native
+    const { ids, content, payloads, keys, attributes, objects, error } = this.#native
     if (error !== undefined) throw fromJson(error)
     const lists: [string, string][][] | undefined = attributes === undefined ? undefined : JSON.parse(attributes)
-    return idsOf(ids).map((id, index) => {
-      const text = json && itemAt(json, index)
-      return new BatchRecord(
-        id,
+    const origin = { objects: objects && new BatchObjects(objects), acker: this.#acker }
+    const { buffer, byteOffset } = content
+    const recordIds = idsOf(ids)
+    const records = new Array<ReceivedRecord>(recordIds.length)
+    for (let index = 0; index < records.length; index += 1) {
+      const start = payloads[2 * index]!
+      records[index] = new BatchRecord(
+        recordIds[index]!,
         keys === undefined ? '' : content.toString('utf8', keys[2 * index], keys[2 * index + 1]),
-        content.subarray(payloads[2 * index], payloads[2 * index + 1]),
+        new BufferView(buffer, byteOffset + start, payloads[2 * index + 1]! - start),
         lists === undefined ? NO_ATTRIBUTES : withTraceContext(lists[index]!),
-        text?.length === 0 ? undefined : text,
-        this.#acker,
+        origin,
+        index,
       )
-    })
+    }
+    return records
   }
 
   [Symbol.iterator](): Iterator<ReceivedRecord> {

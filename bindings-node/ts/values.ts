@@ -11,13 +11,13 @@ import { HStreamError, InvalidArgumentError, fromJson } from './errors.js'
 import { RecordId } from './record.js'
 import { withJsonForBigInts, withJsonForMap } from './to-json.js'
 
-export const isBytes = (value: unknown): value is Uint8Array => types.isUint8Array(value)
+export const isBytes: (value: unknown) => value is Uint8Array = types.isUint8Array
 
 /** Whether a value is an object literal or an object without a prototype. */
 export function isPlain(value: unknown): value is Record<string, unknown> {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false
   const prototype: unknown = Object.getPrototypeOf(value)
-  return prototype === null || Object.getPrototypeOf(prototype) === null
+  return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null
 }
 
 /** An instance whose content `JSON.stringify` does not see, such as a promise or an `ArrayBuffer`. */
