@@ -155,7 +155,8 @@ impl RecordBatch {
         self.push_view(record.view());
     }
 
-    fn push_view(&mut self, view: RecordView<'_>) {
+    /// Adds a copy of a borrowed record.
+    pub fn push_view(&mut self, view: RecordView<'_>) {
         if !view.attributes.is_empty() {
             self.attribute_bytes += view.attributes.iter().map(|(n, v)| n.len() + v.len()).sum::<usize>();
             self.attributes.push((self.ends.len(), view.attributes.to_vec()));
