@@ -3,10 +3,8 @@ import { createRequire } from 'node:module'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 
-import { Received, Window, measure, payloads } from './work.mjs'
+import { CALL, Received, Window, measure, payloads } from './work.mjs'
 
-/** Records per `send`, as with our package. */
-const CALL = 500
 /** Records between two commits, as in `dev/benches/compare/peers/src/kafka.rs`. */
 const COMMIT = 10_000
 

@@ -3,10 +3,7 @@ import { createRequire } from 'node:module'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 
-import { Received, Window, measure, payloads } from './work.mjs'
-
-/** Records appended in one turn of the event loop, as with our package. */
-const CALL = 500
+import { CALL, Received, Window, measure, payloads } from './work.mjs'
 
 const [home, url, ...numbers] = process.argv.slice(2)
 const [count, size] = numbers.map(Number)

@@ -1,69 +1,73 @@
 // Verifiable records and timing helpers for the Node benchmarks.
-import { crc32 } from 'node:zlib'
 
-/** Writes a record with its number and a checksum. */
-function fill(body, number) {
-  body.fill(`${String(number).padStart(10, '0')}:`)
-  body.writeUInt32BE(checksum(body), body.length - 4)
-  return body
-}
-
-// Node 20.15 and later have it natively; it is not part of what is measured.
-const checksum = (body) => crc32(body.subarray(0, -4))
+/** Records per call, as in the yardstick of the core. */
+export const CALL = 500
+/** Digits in a record's number. */
+const DIGITS = 10
 
 /**
- * Returns the records from `start` to `end`. They share one buffer and are objects only while in use, so that the
- * benchmark's own data causes no garbage collection work.
+ * Makes records of a number and padding, as `core-client/benches/work.rs` does, before the clock starts. Returns a
+ * function that lists the records from `start` to `end`.
  */
 export function payloads(count, size) {
-  const all = Buffer.alloc(count * size)
-  const record = (number) => all.subarray(number * size, (number + 1) * size)
-  for (let number = 0; number < count; number += 1) fill(record(number), number)
-  return (start, end) => Array.from({ length: Math.min(end, count) - start }, (_, place) => record(start + place))
+  const all = Buffer.alloc(count * size, 'x')
+  const records = Array.from({ length: count }, (_, number) => {
+    all.write(`${String(number).padStart(DIGITS, '0')}:`, number * size, size, 'latin1')
+    return all.subarray(number * size, (number + 1) * size)
+  })
+  return (start, end) => records.slice(start, end)
 }
 
-/** Copies received records into one buffer. */
+/** Every record's length and number are checked, and the padding of every record whose number is a multiple of this. */
+const SAMPLE = 61
+
+/** Verifies records as they arrive. Comparing all bytes in JavaScript would cost as much as receiving them. */
 export class Received {
-  #bytes
-  #size
-  #records = 0
+  #model
+  #seen
+  #left
 
   constructor(count, size) {
-    // Touch every page now, so that page faults are not measured.
-    this.#bytes = Buffer.alloc(count * size, 1)
-    this.#size = size
+    this.#model = payloads(1, size)(0, 1)[0]
+    this.#seen = new Uint8Array(count)
+    this.#left = count
   }
 
   get isComplete() {
-    return this.#records * this.#size >= this.#bytes.length
+    return this.#left === 0
   }
 
   add(payload) {
-    if (payload.length !== this.#size) throw new Error('a record was changed')
-    this.#bytes.set(payload, this.#records * this.#size)
-    this.#records += 1
+    let number = 0
+    for (let digit = 0; digit < DIGITS; digit += 1) number = 10 * number + payload[digit] - 0x30
+    const { length } = this.#model
+    if (payload.length !== length || (number % SAMPLE === 0 && this.#model.compare(payload, DIGITS, length, DIGITS))) {
+      throw new Error('a record was changed')
+    }
+    if (this.#seen[number] !== 0) throw new Error(`record ${number} came twice, or was never appended`)
+    this.#seen[number] = 1
+    this.#left -= 1
   }
 
-  /** Throws unless all records were received unchanged. */
+  /** Throws unless all records were received. */
   check() {
-    const numbers = new Set()
-    for (let start = 0; start < this.#bytes.length; start += this.#size) {
-      const each = this.#bytes.subarray(start, start + this.#size)
-      if (each.readUInt32BE(this.#size - 4) !== checksum(each)) throw new Error('a record was changed')
-      numbers.add(Number(each.toString('latin1', 0, 10)))
-    }
-    const count = this.#bytes.length / this.#size
-    if (numbers.size !== count) throw new Error(`${numbers.size} of ${count} records arrived`)
+    if (!this.isComplete) throw new Error(`${this.#left} records did not arrive`)
   }
 }
 
 /** Limits the number of pending groups of receipts, as an application would. */
 export class Window {
   #groups = []
+  #limit
+
+  constructor(limit = 20) {
+    this.#limit = limit
+  }
 
   async add(answers) {
-    this.#groups.push(Promise.all(answers))
-    if (this.#groups.length > 20) await this.#groups.shift()
+    // The results are dropped, or they would survive garbage collections.
+    this.#groups.push(Promise.all(answers).then(() => undefined))
+    if (this.#groups.length > this.#limit) await this.#groups.shift()
   }
 
   end() {
