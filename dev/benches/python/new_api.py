@@ -1,11 +1,15 @@
 """Runs the workload with the new API. Usage: new_api.py port records size [singles]"""
 
 import asyncio
+import collections
 import sys
 import uuid
 
 import hstreamdb
 from work import Clock, Received, payload, report
+
+#: Calls in flight. Without a limit, the program would keep the ids of all records.
+WINDOW = 100
 
 
 async def main(port, count, size, singles=500):
@@ -16,7 +20,12 @@ async def main(port, count, size, singles=500):
         await client.create_subscription("sub-" + stream, stream, offset="earliest")
         with Clock(count) as buffered:
             async with client.producer(stream) as producer:
-                await asyncio.gather(*[producer.append_many(records[at : at + 500]) for at in range(0, count, 500)])
+                calls = collections.deque()
+                for at in range(0, count, 500):
+                    calls.append(producer.append_many(records[at : at + 500]))
+                    if len(calls) > WINDOW:
+                        await calls.popleft()
+                await asyncio.gather(*calls)
 
         received = Received(records)
         with Clock(count) as consume:

@@ -1,5 +1,6 @@
 """Verifiable records and timing helpers for the Python benchmarks."""
 
+import gc
 import json
 import time
 import zlib
@@ -16,17 +17,21 @@ class Received:
     """Compares received records with the sent ones, in order. It keeps none, which would distort the timing."""
 
     def __init__(self, records):
-        self.records, self.count = records, 0
+        # One buffer is much faster to compare than the scattered objects.
+        self.sent, self.total = b"".join(records), len(records)
+        self.count = self.offset = 0
 
     @property
     def is_complete(self):
-        return self.count == len(self.records)
+        return self.count == self.total
 
     def add(self, payloads):
-        expected = self.records[self.count : self.count + len(payloads)]
-        if payloads != expected:
-            raise SystemExit("records were lost or changed behind the first %d" % self.count)
-        self.count += len(payloads)
+        content, count = b"".join(payloads), self.count + len(payloads)
+        end = self.offset + len(content)
+        # All records have the same size.
+        if not self.sent.startswith(content, self.offset) or end * self.total != count * len(self.sent):
+            raise SystemExit("records were lost or changed after the first %d" % self.count)
+        self.count, self.offset = count, end
 
 
 class Clock:
@@ -36,6 +41,8 @@ class Clock:
         self.count = count
 
     def __enter__(self):
+        # Otherwise each full garbage collection would scan the prepared records.
+        gc.freeze()
         self.began, self.cpu = time.perf_counter(), time.process_time()
         return self
 
