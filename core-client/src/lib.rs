@@ -2,6 +2,8 @@
 #![warn(missing_docs)]
 
 mod admin;
+#[cfg(test)]
+mod allocations;
 pub mod bindings;
 mod calls;
 mod cancel_safe;

@@ -38,6 +38,7 @@ impl Batch {
     pub fn open(
         shard_id: u64,
         encoder: BatchEncoder,
+        waiters: Waiters,
         permit: Permit,
         generation: Arc<Generation>,
         observer: Option<Observer>,
@@ -48,7 +49,7 @@ impl Batch {
             records: 0,
             bytes: 0,
             opened: Instant::now(),
-            waiters: Waiters::default(),
+            waiters,
             permit,
             observer,
             generation,

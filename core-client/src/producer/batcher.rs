@@ -7,13 +7,14 @@ use super::{
     flow::Permit,
     lookup::Fetched,
     observer::Observer,
-    outcome::Call,
+    outcome::{Call, Waiters},
+    receipt::Receipt,
     settings::{Compression, ProducerSettings},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
     record::{
-        RecordBatch, RecordId, RecordView, Records,
+        RecordBatch, RecordView, Records,
         codec::{BatchEncoder, RecordLayout},
     },
     routing::ShardMap,
@@ -25,10 +26,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{
-    sync::{Notify, oneshot},
-    time::Instant,
-};
+use tokio::{sync::Notify, time::Instant};
 
 /// The unsent batches of one shard.
 #[derive(Debug)]
@@ -39,6 +37,8 @@ struct ShardQueue {
     generations: Generations,
     /// Length of the previous batch, used to preallocate the next buffer.
     last_batch_len: usize,
+    /// Number of waiters of the previous batch, used likewise.
+    last_batch_waiters: usize,
     wake: Arc<Notify>,
     /// Whether a pipeline serves it.
     served: bool,
@@ -146,14 +146,13 @@ impl Intake {
         view: &RecordView<'_>,
         layout: RecordLayout,
         permit: &mut Permit,
-        sender: oneshot::Sender<Result<RecordId>>,
         started: &mut Vec<NewShardQueue>,
-    ) -> Result<()> {
+    ) -> Result<Receipt> {
         let queue_index = self.queue_of(view.key)?;
         let batch = self.push_record(queue_index, view, layout, permit, started)?;
-        batch.waiters.push_one(sender);
+        let receipt = batch.waiters.push_one();
         self.seal_if_full(queue_index);
-        Ok(())
+        Ok(receipt)
     }
 
     /// Accepts the records of a call; the first has position `offset`. A record that cannot be sent fails
@@ -168,11 +167,18 @@ impl Intake {
         started: &mut Vec<NewShardQueue>,
     ) -> Vec<(usize, Error)> {
         let mut refused = Vec::new();
-        let queues = self.shards.map.indexes_for_keys(records.views().map(|view| view.key));
+        let mut keys = records.views().map(|view| view.key);
+        // A binding posts each single append as a call of one record, which needs no list on the heap.
+        let queues: &[Option<usize>] = if records.count() == 1 {
+            &[keys.next().and_then(|key| self.shards.map.index_for_key(key))]
+        } else {
+            &self.shards.map.indexes_for_keys(keys)
+        };
+        let prefetches = queues.len() > 1 && self.queues.len() >= CACHE_PREFETCH_MIN_SHARDS;
         // Cloned in bulk: each atomic increment stalls the CPU until earlier writes complete.
         let mut handles = Vec::new();
         for (at, view) in records.views().enumerate() {
-            if at % CACHE_PREFETCH_RECORDS == 0 && self.queues.len() >= CACHE_PREFETCH_MIN_SHARDS {
+            if prefetches && at % CACHE_PREFETCH_RECORDS == 0 {
                 self.prefetch_buffers(queues.iter().skip(at).take(CACHE_PREFETCH_RECORDS));
                 handles.resize_with(CACHE_PREFETCH_RECORDS.min(queues.len() - at), || call.clone());
             }
@@ -260,10 +266,12 @@ impl Intake {
             Some(batch) => batch,
             none => {
                 let (generation, observer) = (queue_index.generations.current(), self.observer.clone());
-                let encoder = BatchEncoder::with_capacity(queue_index.last_batch_len);
+                let encoder = BatchEncoder::with_capacity(with_headroom(queue_index.last_batch_len));
+                let waiters = Waiters::with_capacity(with_headroom(queue_index.last_batch_waiters));
                 none.insert(Batch::open(
                     queue_index.shard_id,
                     encoder,
+                    waiters,
                     permit.split(0, 0),
                     generation,
                     observer,
@@ -417,6 +425,11 @@ impl Intake {
     }
 }
 
+/// Returns the capacity for a batch that follows one of this size. A slightly larger batch is then not moved.
+fn with_headroom(previous: usize) -> usize {
+    previous + previous / 8
+}
+
 fn no_shard(key: &str) -> Error {
     Error::new(ErrorKind::Routing, "append")
         .with_resource(format!("key {key:?}"))
@@ -450,6 +463,7 @@ impl ShardQueue {
             ready: VecDeque::new(),
             generations: Generations::default(),
             last_batch_len: 0,
+            last_batch_waiters: 0,
             wake: Arc::default(),
             served: false,
         }
@@ -463,6 +477,7 @@ impl ShardQueue {
     fn take_open(&mut self) -> Option<Batch> {
         let batch = self.open.take()?;
         self.last_batch_len = batch.bytes;
+        self.last_batch_waiters = batch.waiters.count();
         Some(batch)
     }
 
@@ -480,7 +495,10 @@ mod tests {
         super::{flow::FlowControl, outcome},
         *,
     };
-    use crate::record::Record;
+    use crate::{
+        allocations,
+        record::{Record, RecordId},
+    };
     use futures::poll;
     use hstreamdb_proto::{api, partition::even_range};
     use prost::Message as _;
@@ -518,6 +536,41 @@ mod tests {
             _ => None,
         })
         .collect()
+    }
+
+    #[tokio::test]
+    async fn single_appends_allocate_per_batch_and_not_per_record() {
+        let mut intake = intake(ProducerSettings::default(), 4);
+        let mut permit = FlowControl::new(1 << 30, 1 << 30).try_acquire(1 << 20, 1 << 29).unwrap();
+        let keys: Vec<String> = (0..1000).map(|number| format!("user-{number}")).collect();
+        let mut round = |payload: &[u8]| {
+            let ((), allocations) = allocations::count(|| {
+                for key in &keys {
+                    let view = RecordView::raw(key, payload);
+                    drop(intake.push(&view, RecordLayout::of(&view), &mut permit, &mut Vec::new()).unwrap());
+                }
+            });
+            (1..=4).for_each(|shard| drop(intake.drain(shard)));
+            allocations
+        };
+        round(&[0; 100]);
+        // For each shard: the buffer, the list of waiters and the shared result.
+        assert_eq!(round(&[0; 105]), 4 * 3);
+    }
+
+    #[tokio::test]
+    async fn calls_of_one_record_allocate_nothing_in_an_open_batch() {
+        let mut intake = intake(ProducerSettings::default(), 300);
+        let flow = FlowControl::new(1 << 30, 1 << 30);
+        let records = [RecordView::raw("key", b"payload")];
+        let push = |intake: &mut Intake| {
+            let (permit, call) = (flow.try_acquire(1, 10).unwrap(), Call::new(1, 0, Box::new(drop)));
+            allocations::count(|| intake.push_many("s", &records[..], 0, permit, &call, &mut Vec::new())).1
+        };
+        (0..100).for_each(|_| _ = push(&mut intake));
+        drop(intake.flush());
+        push(&mut intake);
+        assert_eq!((0..100).map(|_| push(&mut intake)).sum::<usize>(), 0);
     }
 
     #[tokio::test]

@@ -19,6 +19,7 @@ mod pipeline;
 mod post_worker;
 mod posted;
 mod posting;
+mod receipt;
 mod report;
 mod settings;
 mod shared;
@@ -30,8 +31,9 @@ pub(crate) use cluster_transport::shard_map;
 pub use direct::AppendOptions;
 pub(crate) use direct::DirectProducers;
 pub use observer::{BatchPart, BatchReport};
-pub use outcome::{AppendOutcome, Completion, ManyReceipt, Receipt};
+pub use outcome::{AppendOutcome, Completion, ManyReceipt};
 pub use posted::Posted;
+pub use receipt::Receipt;
 pub use report::{CloseReport, UnresolvedShard};
 pub use settings::{Compression, WhenFull};
 
@@ -353,21 +355,20 @@ impl Producer {
         layout: RecordLayout,
         permit: &mut Permit,
     ) -> Result<Receipt> {
-        let (sender, receipt) = outcome::receipt();
         let mut queue_indexes = Vec::new();
         let pushed = {
             let mut intake = self.shared().intake();
             if intake.is_closed() {
                 Err(closed())
             } else {
-                intake.push(view, layout, permit, sender, &mut queue_indexes)
+                intake.push(view, layout, permit, &mut queue_indexes)
             }
         };
         pipeline::start(self.shared(), queue_indexes);
         if pushed.is_ok() {
             SideEffects::begin();
         }
-        pushed.map(|()| receipt).map_err(|error| self.named(error))
+        pushed.map_err(|error| self.named(error))
     }
 
     fn hand_over(

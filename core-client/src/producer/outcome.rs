@@ -1,6 +1,10 @@
 //! Receipts and completions, which report the result of an append exactly once.
 
-use super::observer::BatchPart;
+pub(super) use super::receipt::closed;
+use super::{
+    observer::BatchPart,
+    receipt::{Receipt, ReceiptGroup},
+};
 use crate::{
     error::{Error, ErrorKind, Result},
     lock::Mutex,
@@ -48,44 +52,6 @@ impl AppendOutcome {
 /// It is called exactly once, on a runtime thread, when all records are resolved. It must not block.
 pub type Completion = Box<dyn FnOnce(AppendOutcome) + Send>;
 
-/// A future that resolves to the id of an appended record once the record is stored.
-///
-/// Dropping the receipt does not cancel the append.
-///
-/// # Examples
-/// ```
-/// # #[tokio::main]
-/// # async fn main() -> hstreamdb::Result<()> {
-/// # use hstream_server::node::{Node, NodeConfig};
-/// # let dir = tempfile::tempdir().unwrap();
-/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
-/// # let node = Node::start(config).await.unwrap();
-/// # let client = hstreamdb::Client::connect(&node.url()).await?;
-/// # client.create_stream("orders", Default::default()).await?;
-/// use hstreamdb::Record;
-///
-/// let producer = client.producer("orders").build().await?;
-/// // Queue both records before awaiting a receipt, so that they can share a batch.
-/// let first = producer.append(Record::raw("created").with_key("order-1")).await?;
-/// let second = producer.append(Record::raw("paid").with_key("order-1")).await?;
-///
-/// let (first, second) = (first.await?, second.await?);
-/// assert!(first < second);
-/// # Ok(())
-/// # }
-/// ```
-#[must_use = "the record may fail: await the receipt, or flush the producer"]
-#[derive(Debug)]
-pub struct Receipt(oneshot::Receiver<Result<RecordId>>);
-
-impl Future for Receipt {
-    type Output = Result<RecordId>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Poll::Ready(ready!(Pin::new(&mut self.0).poll(context)).unwrap_or_else(|_| Err(closed())))
-    }
-}
-
 /// A future that resolves to the outcome of an `append_many` call once all its records are resolved.
 ///
 /// Dropping the receipt does not cancel the append.
@@ -106,17 +72,6 @@ impl Future for ManyReceipt {
             errors: vec![(0..self.records, closed())],
         }))
     }
-}
-
-/// Returns the error for an operation on a closed producer.
-pub(super) fn closed() -> Error {
-    Error::new(ErrorKind::Closed, "append").with_message("the producer is closed")
-}
-
-/// Creates a receipt for one record, and its sender.
-pub(super) fn receipt() -> (oneshot::Sender<Result<RecordId>>, Receipt) {
-    let (sender, receiver) = oneshot::channel();
-    (sender, Receipt(receiver))
 }
 
 /// Creates a completion and the receipt that it resolves.
@@ -294,14 +249,14 @@ impl Positions {
 
 #[derive(Debug)]
 enum Waiter {
-    One(oneshot::Sender<Result<RecordId>>),
+    Singles(ReceiptGroup),
     Many(Arc<Call>, Positions),
 }
 
 impl Waiter {
     fn tag(&self) -> u64 {
         match self {
-            Waiter::One(_) => 0,
+            Waiter::Singles(_) => 0,
             Waiter::Many(call, _) => call.tag,
         }
     }
@@ -312,9 +267,25 @@ impl Waiter {
 pub(super) struct Waiters(Vec<Waiter>);
 
 impl Waiters {
-    /// Registers a receipt for the batch's next record.
-    pub fn push_one(&mut self, sender: oneshot::Sender<Result<RecordId>>) {
-        self.0.push(Waiter::One(sender));
+    /// Creates a list with capacity for `waiters`.
+    pub fn with_capacity(waiters: usize) -> Self {
+        Waiters(Vec::with_capacity(waiters))
+    }
+
+    /// The number of waiters. One waiter can stand for many records.
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns a receipt for the batch's next record.
+    pub fn push_one(&mut self) -> Receipt {
+        if let Some(Waiter::Singles(group)) = self.0.last_mut() {
+            return group.issue();
+        }
+        let mut group = ReceiptGroup::default();
+        let receipt = group.issue();
+        self.0.push(Waiter::Singles(group));
+        receipt
     }
 
     /// Registers the batch's next record as `position` of `call`. `handle` supplies a clone of `call` if
@@ -335,7 +306,7 @@ impl Waiters {
     pub fn touch(&self) -> usize {
         match self.0.last() {
             Some(Waiter::Many(_, positions)) => positions.len(),
-            Some(Waiter::One(_)) | None => 0,
+            Some(Waiter::Singles(_)) | None => 0,
         }
     }
 
@@ -344,7 +315,7 @@ impl Waiters {
         let mut last = None;
         for waiter in &self.0 {
             match waiter {
-                Waiter::One(_) => return None,
+                Waiter::Singles(_) => return None,
                 Waiter::Many(call, _) => last = last.max(Some(call.end?)),
             }
         }
@@ -356,7 +327,9 @@ impl Waiters {
         let mut parts = Vec::with_capacity(self.0.len());
         for waiter in &self.0 {
             match waiter {
-                Waiter::One(_) => parts.push(BatchPart { tag: 0, positions: 0..1 }),
+                Waiter::Singles(group) => {
+                    parts.extend((0..group.records()).map(|_| BatchPart { tag: 0, positions: 0..1 }));
+                }
                 Waiter::Many(call, positions) => {
                     parts.extend(positions.runs().map(|positions| BatchPart { tag: call.tag, positions }));
                 }
@@ -372,7 +345,7 @@ impl Waiters {
         let mut rest = result;
         for waiter in self.0.drain(..) {
             let count = match &waiter {
-                Waiter::One(_) => 1,
+                Waiter::Singles(group) => group.records(),
                 Waiter::Many(_, positions) => positions.len(),
             };
             let mine = match rest {
@@ -384,14 +357,7 @@ impl Waiters {
                 Err(error) => Err(error),
             };
             match waiter {
-                Waiter::One(sender) => {
-                    let result = match mine {
-                        Ok(ids) => ids.first().copied().ok_or_else(closed),
-                        Err(error) => Err(error.clone()),
-                    };
-                    // The receipt may have been dropped.
-                    let _ = sender.send(result);
-                }
+                Waiter::Singles(group) => group.resolve(mine),
                 Waiter::Many(call, positions) => call.resolve(positions, mine),
             }
         }
@@ -430,10 +396,9 @@ mod tests {
     async fn receipts_and_calls_share_a_batch() {
         let (done, many) = many_receipt(3);
         let call = Call::new(3, 7, done);
-        let (sender, one) = receipt();
         let mut waiters = Waiters::default();
         waiters.push_many(&call, 0, || call.clone());
-        waiters.push_one(sender);
+        let one = waiters.push_one();
         waiters.push_many(&call, 1, || call.clone());
         waiters.push_many(&call, 2, || call.clone());
         let parts: Vec<_> = waiters.parts().into_iter().map(|part| (part.tag, part.positions)).collect();
@@ -455,8 +420,7 @@ mod tests {
             kinds,
             [(0..1, ErrorKind::Closed), (1..2, ErrorKind::InvalidArgument), (2..3, ErrorKind::Closed)]
         );
-        let (sender, one) = receipt();
-        drop(sender);
+        let one = Waiters::default().push_one();
         assert_eq!(one.await.unwrap_err().kind(), ErrorKind::Closed);
     }
 
