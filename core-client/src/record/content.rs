@@ -94,7 +94,11 @@ impl BatchContent {
         attributes.iter().map(|[name, value]| (self.text(*name), self.text(*value)))
     }
 
+    #[inline]
     fn text(&self, part: Part) -> &str {
+        if part.start == part.end {
+            return "";
+        }
         // The UTF-8 was validated during parsing.
         self.bytes.get(part.range()).and_then(|text| std::str::from_utf8(text).ok()).unwrap_or_default()
     }
@@ -104,10 +108,13 @@ impl BatchContent {
         let record = |(id, location): (&RecordId, &RecordLocation)| ReceivedRecord {
             id: *id,
             key: self.key_of(location).to_owned(),
-            attributes: self
-                .attributes_of(location)
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect(),
+            attributes: if location.has_attributes() {
+                self.attributes_of(location)
+                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                    .collect()
+            } else {
+                Vec::new()
+            },
             publish_time_ms,
             kind: location.kind,
             payload: self.bytes.slice(location.payload()),
@@ -115,15 +122,24 @@ impl BatchContent {
         ids.iter().zip(&self.records).map(record).collect()
     }
 
-    /// Finds the records in decompressed content: an encoded `BatchHStreamRecords`.
+    /// Finds the records in decompressed content: an encoded `BatchHStreamRecords` with about `expected` records.
     ///
     /// # Errors
     /// A description of the malformed part.
-    pub(super) fn new(bytes: Bytes) -> Result<Self, String> {
+    pub(super) fn new(bytes: Bytes, expected: usize) -> Result<Self, String> {
         let end = u32::try_from(bytes.len()).map_err(|_| "it is larger than 4 GiB".to_owned())?;
-        let mut content = BatchContent { bytes: Bytes::new(), records: Vec::new(), attributes: Vec::new() };
+        // A record takes at least two bytes.
+        let records = Vec::with_capacity(expected.min(bytes.len() / 2));
+        let mut content = BatchContent { bytes: Bytes::new(), records, attributes: Vec::new() };
         let mut fields = Fields { bytes: &bytes, rest: Part { start: 0, end } };
-        while let Some((number, field)) = fields.next().map_err(|reason| format!("{reason} in the batch"))? {
+        loop {
+            while let Some(record) = fields.next_plain_record() {
+                content.records.push(record);
+            }
+            let Some((number, field)) = fields.next().map_err(|reason| format!("{reason} in the batch"))?
+            else {
+                break;
+            };
             if number == codec::BATCH_RECORDS {
                 let index = content.records.len();
                 let record = field.part().and_then(|record| content.locate(&bytes, record));
@@ -222,6 +238,45 @@ enum Field {
 }
 
 impl Fields<'_> {
+    /// Takes the next record if it has the usual form: an ASCII key, no attributes, fields in order, and less than
+    /// 16 KiB. Otherwise it consumes nothing, and the general parser reads or rejects the record.
+    #[inline]
+    fn next_plain_record(&mut self) -> Option<RecordLocation> {
+        let mut batch = Fields { ..*self };
+        let mut record = Fields { rest: batch.take_short(codec::BATCH_RECORDS)?, ..*self };
+        let mut header = Fields { rest: record.take_short(codec::RECORD_HEADER)?, ..*self };
+        let mut location = RecordLocation { kind: PayloadKind::HRecord, ..RecordLocation::default() };
+        if self.bytes.get(header.rest.range())?.starts_with(&codec::RAW_FLAG_FIELD) {
+            location.kind = PayloadKind::Raw;
+            header.rest.start += codec::RAW_FLAG_FIELD.len() as u32;
+        }
+        if let Some(key) = header.take_short(codec::HEADER_KEY) {
+            location.key = self.bytes.get(key.range())?.is_ascii().then_some(key)?;
+        }
+        location.payload = record.take_short(codec::RECORD_PAYLOAD)?;
+        if header.rest.start != header.rest.end || record.rest.start != record.rest.end {
+            return None;
+        }
+        self.rest = batch.rest;
+        Some(location)
+    }
+
+    /// Takes the next field if it has this number and a length of one or two bytes.
+    #[inline]
+    fn take_short(&mut self, number: u32) -> Option<Part> {
+        let (key, prefix, length) = match *self.bytes.get(self.rest.range())? {
+            [key, low @ 0..0x80, ..] => (key, 2, u32::from(low)),
+            [key, low, high @ 0..0x80, ..] => (key, 3, u32::from(low & 0x7f) | (u32::from(high) << 7)),
+            _ => return None,
+        };
+        let start = self.rest.start + prefix;
+        if key != codec::field_key(number, WireType::LengthDelimited) || length > self.rest.end - start {
+            return None;
+        }
+        self.rest.start = start + length;
+        Some(Part { start, end: self.rest.start })
+    }
+
     fn next(&mut self) -> Result<Option<(u32, Field)>, &'static str> {
         let mut rest = self.bytes.get(self.rest.range()).unwrap_or_default();
         if rest.is_empty() {
@@ -328,7 +383,7 @@ mod tests {
         // Unknown fields, as a later version might add.
         twice.extend([0x7a, 2, 1, 1, 0x78, 5]);
         let bytes = batch_of(&twice);
-        let content = BatchContent::new(bytes.clone().into()).unwrap();
+        let content = BatchContent::new(bytes.clone().into(), 1).unwrap();
         let attributes = [("a", "2"), ("b", "1"), ("c", "")].map(|(name, value)| (name.into(), value.into()));
         assert_eq!(found(&content), [("second".into(), b"two".to_vec(), true, attributes.to_vec())]);
         assert_eq!(Some(found(&content)), expected(&bytes));
@@ -346,8 +401,41 @@ mod tests {
         for (record, reason) in cases {
             let bytes = batch_of(record);
             assert_eq!(expected(&bytes), None);
-            let error = BatchContent::new(bytes.into()).unwrap_err();
+            let error = BatchContent::new(bytes.into(), 1).unwrap_err();
             assert_eq!(error, reason);
+        }
+    }
+
+    #[test]
+    fn the_records_of_a_batch_are_located_with_one_allocation() {
+        let bytes = Bytes::from(batch_of(&record("key", b"payload", &[])).repeat(5000));
+        let (content, allocations) = crate::allocations::count(|| BatchContent::new(bytes, 5000).unwrap());
+        assert_eq!((content.records().len(), allocations), (5000, 1));
+    }
+
+    #[test]
+    fn plain_records_are_written_and_read_as_a_protobuf_library_does_at_every_length_boundary() {
+        for length in (1..140).chain(16_360..16_400) {
+            let (key, payload) = ("k".repeat(length % 135), vec![7; length]);
+            let view = crate::record::RecordView::raw(&key, &payload);
+            let mut encoder = codec::BatchEncoder::default();
+            encoder.push(&view, codec::RecordLayout::of(&view));
+            let bytes = encoder.finish(hstreamdb_proto::api::CompressionType::None, None).unwrap().payload;
+            assert_eq!(BatchHStreamRecords::decode(bytes.clone()).unwrap().encode_to_vec(), bytes);
+            let mut fields = Fields { bytes: &bytes, rest: Part { start: 0, end: bytes.len() as u32 } };
+            assert_eq!(fields.next_plain_record().is_some(), bytes.len() < 3 + 0x4000, "{length}");
+            assert_eq!(found(&BatchContent::new(bytes, 1).unwrap()), [(key, payload, true, Vec::new())]);
+        }
+    }
+
+    #[test]
+    fn plain_records_with_any_one_byte_changed_are_read_as_a_protobuf_library_reads_them() {
+        let intact = [batch_of(&record("k", b"ab", &[])), batch_of(&record("", b"c", &[]))].concat();
+        for (at, byte) in (0..intact.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut bytes = intact.clone();
+            bytes[at] = byte;
+            let content = BatchContent::new(bytes.clone().into(), 2).ok();
+            assert_eq!(content.as_ref().map(found), expected(&bytes), "{byte} at {at}");
         }
     }
 
@@ -370,7 +458,7 @@ mod tests {
                 let at = location.index(bytes.len());
                 bytes[at] = byte;
             }
-            let content = BatchContent::new(bytes.clone().into()).ok();
+            let content = BatchContent::new(bytes.clone().into(), 1).ok();
             prop_assert_eq!(content.as_ref().map(found), expected(&bytes));
         }
     }

@@ -4,7 +4,7 @@ use super::{BatchContent, PayloadKind, RecordId, RecordView};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use hstreamdb_proto::{api, compression};
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use prost::encoding::{WireType, encode_varint, encoded_len_varint, key_len};
 
 /// Largest encoded batch that servers accept, in bytes.
 pub(crate) const MAX_BATCH_BYTES: usize = 1_048_576;
@@ -21,6 +21,8 @@ pub(super) const ENTRY_VALUE: u32 = 2;
 
 /// Flag `RAW`; `JSON` is 0, the default, which proto3 does not write.
 pub(super) const FLAG_RAW: u64 = 1;
+/// That flag as an encoded field.
+pub(super) const RAW_FLAG_FIELD: [u8; 2] = [field_key(HEADER_FLAG, WireType::Varint), FLAG_RAW as u8];
 
 /// The encoded lengths of a record's parts, computed once for both accounting and encoding.
 #[derive(Debug, Clone, Copy)]
@@ -107,8 +109,7 @@ impl BatchEncoder {
         put_length(out, BATCH_RECORDS, layout.record);
         put_length(out, RECORD_HEADER, layout.header);
         if view.kind == PayloadKind::Raw {
-            encode_key(HEADER_FLAG, WireType::Varint, out);
-            encode_varint(FLAG_RAW, out);
+            out.extend_from_slice(&RAW_FLAG_FIELD);
         }
         for (name, value) in view.attributes {
             put_length(out, HEADER_ATTRIBUTES, entry_len(name, value));
@@ -153,11 +154,25 @@ fn batched_record_len(records: u32, content: usize) -> usize {
     length
 }
 
-fn put_length(out: &mut Vec<u8>, number: u32, length: usize) {
-    encode_key(number, WireType::LengthDelimited, out);
-    encode_varint(length as u64, out);
+/// Returns the key of a field. All field numbers here are below 16, so it has one byte.
+pub(super) const fn field_key(number: u32, wire_type: WireType) -> u8 {
+    (number << 3) as u8 | wire_type as u8
 }
 
+#[inline]
+fn put_length(out: &mut Vec<u8>, number: u32, length: usize) {
+    let key = field_key(number, WireType::LengthDelimited);
+    match length {
+        0..0x80 => out.extend_from_slice(&[key, length as u8]),
+        0x80..0x4000 => out.extend_from_slice(&[key, length as u8 | 0x80, (length >> 7) as u8]),
+        _ => {
+            out.push(key);
+            encode_varint(length as u64, out);
+        }
+    }
+}
+
+#[inline]
 fn put_field(out: &mut Vec<u8>, number: u32, value: &[u8]) {
     if !value.is_empty() {
         put_length(out, number, value.len());
@@ -177,7 +192,7 @@ pub(crate) fn decode_batch(
         .map_err(|_| broken(format!("unknown compression type {}", encoded.compression_type)))?;
     let bytes =
         compression::decompress(kind, &encoded.payload, limit).map_err(|error| broken(error.to_string()))?;
-    let mut content = BatchContent::new(bytes)
+    let mut content = BatchContent::new(bytes, ids.len())
         .map_err(|reason| broken(format!("the content is not a list of records: {reason}")))?;
     let records = content.records().len();
     if records != ids.len() {
