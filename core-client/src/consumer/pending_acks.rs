@@ -7,6 +7,7 @@
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
 use crate::record::RecordId;
+use hstreamdb_proto::id_runs::Run;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Acknowledgements of one batch.
@@ -130,8 +131,16 @@ impl PendingAcks {
 
     /// Takes up to `limit` unsent acknowledgements, oldest batches of the lowest shard first, and counts them as sent.
     pub fn take_unsent(&mut self, limit: usize) -> Vec<RecordId> {
-        let mut ids = Vec::with_capacity(limit.min(self.unsent as usize));
-        while ids.len() < limit {
+        let ids = |Run { shard_id, batch_id, first, last }| {
+            (first..=last).map(move |batch_index| RecordId { shard_id, batch_id, batch_index })
+        };
+        self.take_unsent_runs(limit).into_iter().flat_map(ids).collect()
+    }
+
+    /// Like [`take_unsent`](Self::take_unsent), as runs. The cost does not depend on the length of a run.
+    pub fn take_unsent_runs(&mut self, limit: usize) -> Vec<Run> {
+        let (mut runs, mut taken) = (Vec::new(), 0);
+        while taken < limit {
             let Some(&(shard_id, batch_id)) = self.dirty.first() else { break };
             let entry = self.shards.get_mut(&shard_id).and_then(|batches| batches.get_mut(&batch_id));
             let Some(entry) = entry else {
@@ -139,20 +148,21 @@ impl PendingAcks {
                 continue;
             };
             let before = entry.ranges();
-            let room = u32::try_from(limit - ids.len()).unwrap_or(u32::MAX);
+            let room = u32::try_from(limit - taken).unwrap_or(u32::MAX);
             if let Some((start, end)) = entry.unsent.take_first(room) {
                 let moved = u64::from(end - start) + 1;
                 entry.sent.insert(start, end);
                 self.unsent -= moved;
                 self.sent += moved;
-                ids.extend((start..=end).map(|batch_index| RecordId { shard_id, batch_id, batch_index }));
+                taken += moved as usize;
+                runs.push(Run { shard_id, batch_id, first: start, last: end });
             }
             self.ranges = self.ranges + entry.ranges() - before;
             if entry.unsent.is_empty() {
                 self.dirty.pop_first();
             }
         }
-        ids
+        runs
     }
 
     /// Marks everything sent in the lost session as unsent.

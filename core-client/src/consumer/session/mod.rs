@@ -505,17 +505,17 @@ impl Session {
         directives: Vec<api::RecordId>,
     ) -> bool {
         self.acked_at = Some(Instant::now());
-        let (ids, all_up_to) = {
+        let (runs, all_up_to) = {
             let mut ack_state = self.shared.ack_state();
             let most = if self.short_ids { MAX_SHORT_IDS_PER_MESSAGE } else { MAX_IDS_PER_MESSAGE };
-            let ids = ack_state.pending_acks.take_unsent(most);
-            (ids, (ack_state.pending_acks.unsent() == 0).then(|| ack_state.pending_acks.generation()))
+            let runs = ack_state.pending_acks.take_unsent_runs(most);
+            (runs, (ack_state.pending_acks.unsent() == 0).then(|| ack_state.pending_acks.generation()))
         };
-        let mut message = ack_message(&self.shared, &ids);
-        if self.short_ids {
-            let runs = id_runs::runs(&message.ack_ids);
-            message.ack_ids.clear();
-            runs.into_iter().for_each(|run| id_runs::push(&mut message.ack_ids, run));
+        let mut message = ack_message(&self.shared, &[]);
+        runs.into_iter().for_each(|run| id_runs::push(&mut message.ack_ids, run));
+        let records = id_runs::count(&message.ack_ids);
+        if !self.short_ids {
+            message.ack_ids = id_runs::expanded(message.ack_ids);
         }
         message.ack_ids.extend(self.credit.raise(self.shared.prefetch.vacancies(0)));
         message.ack_ids.extend(directives);
@@ -524,7 +524,7 @@ impl Session {
             return false;
         }
         permit.send(message);
-        self.cluster.metrics().consumer_acks.add(ids.len() as u64);
+        self.cluster.metrics().consumer_acks.add(records as u64);
         if let Some(generation) = all_up_to {
             self.shared.publish_flushed(generation);
         }
