@@ -52,6 +52,15 @@ pub struct Rows;
 #[derive(Debug)]
 pub struct SyncRows;
 
+/// Selects the source of a query's rows and the form of their values.
+#[derive(Debug, Clone, Copy)]
+pub struct RowsOptions {
+    /// Whether rows have native values, such as `datetime`, instead of JSON values.
+    pub native: bool,
+    /// Whether the query reads stored records instead of following new ones.
+    pub stored: bool,
+}
+
 impl RowsBase {
     /// Starts the query. A blocking caller waits for the start. In both APIs, the first use raises its error.
     pub fn make(
@@ -60,8 +69,7 @@ impl RowsBase {
         caller: &Caller,
         sql: &str,
         parameters: Parameters,
-        native: bool,
-        stored: bool,
+        RowsOptions { native, stored }: RowsOptions,
     ) -> PyResult<Py<PyAny>> {
         caller.check(py)?;
         let start =

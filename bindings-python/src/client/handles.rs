@@ -2,8 +2,13 @@
 
 use super::ClientBase;
 use crate::{
-    arguments, consumer::ConsumerBase, parameters::parameters_of, polled_reader::PolledReaderBase,
-    producer::ProducerBase, reader::ReaderBase, rows::RowsBase,
+    arguments,
+    consumer::ConsumerBase,
+    parameters::parameters_of,
+    polled_reader::PolledReaderBase,
+    producer::ProducerBase,
+    reader::ReaderBase,
+    rows::{RowsBase, RowsOptions},
 };
 use hstreamdb::{ConsumerBuilder, PolledReaderBuilder, ProducerBuilder, ReaderBuilder};
 use pyo3::{prelude::*, types::PyDict};
@@ -155,7 +160,7 @@ impl ClientBase {
         native: bool,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        RowsBase::make(py, &self.core, &self.caller, sql, parameters, native, false)
+        RowsBase::make(py, &self.core, &self.caller, sql, parameters, RowsOptions { native, stored: false })
     }
 
     /// Like `query`, but reads stored data, so the rows always end.
@@ -173,6 +178,6 @@ impl ClientBase {
         native: bool,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        RowsBase::make(py, &self.core, &self.caller, sql, parameters, native, true)
+        RowsBase::make(py, &self.core, &self.caller, sql, parameters, RowsOptions { native, stored: true })
     }
 }
