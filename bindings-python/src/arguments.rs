@@ -1,13 +1,13 @@
 //! Converts Python arguments: keyword options, durations and payloads.
 
 use crate::{
-    errors, gate,
-    hrecord::{HRecord, structured},
-    position::StreamPosition,
-    record::ReceivedRecord,
-    record_id,
+    dict_encoder, errors, gate, hrecord::HRecord, position::StreamPosition, record::ReceivedRecord,
+    record_id, utf8,
 };
-use hstreamdb::{Error, ErrorKind, OptionValue, Record, RecordBatch, bindings::Value};
+use hstreamdb::{
+    Error, ErrorKind, OptionValue, PayloadKind, RecordBatch,
+    bindings::{RecordView, Value},
+};
 use pyo3::{
     exceptions::{PyTypeError, PyValueError},
     prelude::*,
@@ -170,40 +170,39 @@ fn text_pair(value: &Bound<'_, PyAny>) -> Option<(String, String)> {
     }
 }
 
-/// Adds one record to a batch. Bytes-like objects and strings are raw payloads, and a dict is a structured record. A
+/// Passes one record to `take`. Bytes-like objects and strings are raw payloads, and a dict is a structured record. A
 /// received record keeps its kind, and also its key and attributes unless they are overridden.
-fn push(
-    batch: &mut RecordBatch,
+fn with_view<R>(
     key: Option<&str>,
     payload: &Bound<'_, PyAny>,
     attributes: Option<&[(String, String)]>,
-) -> PyResult<()> {
-    if let Ok(received) = payload.cast_exact::<ReceivedRecord>() {
-        let mut record = received.get().to_record();
-        record.key = key.map_or(record.key, str::to_owned);
-        record.attributes = attributes.map_or(record.attributes, <[_]>::to_vec);
-        batch.push_record(&record);
-        return Ok(());
-    }
-    let (key, attributes) = (key.unwrap_or_default(), attributes.unwrap_or_default());
-    let mut raw = |bytes: &[u8]| {
-        if attributes.is_empty() {
-            batch.push(key, bytes);
-        } else {
-            let record = Record::raw(bytes.to_vec()).with_key(key);
-            batch.push_record(&with_attributes(record, attributes));
-        }
+    take: impl FnOnce(RecordView<'_>) -> R,
+) -> PyResult<R> {
+    let raw = RecordView {
+        attributes: attributes.unwrap_or_default(),
+        ..RecordView::raw(key.unwrap_or_default(), &[])
     };
-    if let Ok(bytes) = payload.cast::<PyBytes>() {
-        raw(bytes.as_bytes());
+    let structured = RecordView { kind: PayloadKind::HRecord, ..raw };
+    // The checks for exact types come first, because they make no call into the interpreter.
+    if let Ok(bytes) = payload.cast_exact::<PyBytes>() {
+        Ok(take(RecordView { payload: bytes.as_bytes(), ..raw }))
+    } else if payload.is_exact_instance_of::<PyDict>() || payload.is_instance_of::<PyDict>() {
+        dict_encoder::with_payload(payload, |payload| take(RecordView { payload, ..structured }))
     } else if let Ok(text) = payload.cast::<PyString>() {
-        raw(text.to_cow()?.as_bytes());
-    } else if let Ok(bytes) = payload.cast::<PyByteArray>() {
-        raw(&bytes.to_vec());
-    } else if payload.is_instance_of::<PyDict>() {
-        batch.push_record(&with_attributes(structured(payload)?.with_key(key), attributes));
+        Ok(take(RecordView { payload: text.encode_utf8()?.as_bytes(), ..raw }))
+    } else if let Ok(received) = payload.cast_exact::<ReceivedRecord>() {
+        let own = received.get().view();
+        Ok(take(RecordView {
+            key: key.unwrap_or(own.key),
+            attributes: attributes.unwrap_or(own.attributes),
+            ..own
+        }))
     } else if let Ok(encoded) = payload.cast::<HRecord>() {
-        batch.push_record(&with_attributes(encoded.get().record().with_key(key), attributes));
+        Ok(take(RecordView { payload: encoded.get().payload(), ..structured }))
+    } else if let Ok(bytes) = payload.cast::<PyBytes>() {
+        Ok(take(RecordView { payload: bytes.as_bytes(), ..raw }))
+    } else if let Ok(bytes) = payload.cast::<PyByteArray>() {
+        Ok(take(RecordView { payload: &bytes.to_vec(), ..raw }))
     } else {
         // Any other object with the buffer protocol, such as an array.
         let view = PyMemoryView::from(payload).map_err(|_| wrong_payload(payload))?;
@@ -212,13 +211,18 @@ fn push(
             return Err(wrong_payload(payload));
         }
         let bytes = view.call_method0("tobytes")?;
-        raw(bytes.cast::<PyBytes>()?.as_bytes());
+        Ok(take(RecordView { payload: bytes.cast::<PyBytes>()?.as_bytes(), ..raw }))
     }
-    Ok(())
 }
 
-fn with_attributes(record: Record, attributes: &[(String, String)]) -> Record {
-    attributes.iter().fold(record, |record, (name, value)| record.with_attribute(name, value))
+/// Adds one record to a batch.
+fn push(
+    batch: &mut RecordBatch,
+    key: Option<&str>,
+    payload: &Bound<'_, PyAny>,
+    attributes: Option<&[(String, String)]>,
+) -> PyResult<()> {
+    with_view(key, payload, attributes, |view| batch.push_view(view))
 }
 
 fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
@@ -228,18 +232,26 @@ fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
     ))
 }
 
+/// Passes a single record to `take`, without copying it.
+pub fn with_single<R>(
+    payload: &Bound<'_, PyAny>,
+    key: Option<&Bound<'_, PyString>>,
+    attributes_of: Option<&Bound<'_, PyAny>>,
+    take: impl FnOnce(RecordView<'_>) -> PyResult<R>,
+) -> PyResult<R> {
+    let _staying = gate::stay(payload.py());
+    let attributes = attributes(attributes_of)?;
+    let key = key.map(utf8::of).transpose()?;
+    with_view(key.as_deref(), payload, attributes.as_deref(), take)?
+}
+
 /// The batch of a single record.
 pub fn single(
     payload: &Bound<'_, PyAny>,
     key: Option<&Bound<'_, PyString>>,
-    attributes_of: Option<&Bound<'_, PyAny>>,
+    attributes: Option<&Bound<'_, PyAny>>,
 ) -> PyResult<RecordBatch> {
-    let _staying = gate::stay(payload.py());
-    let attributes = attributes(attributes_of)?;
-    let mut batch = RecordBatch::with_capacity(1, 0);
-    let key = key.map(|key| key.to_cow()).transpose()?;
-    push(&mut batch, key.as_deref(), payload, attributes.as_deref())?;
-    Ok(batch)
+    with_single(payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
 }
 
 /// The keys of `append_many`: none, one for all, or one per record.
@@ -316,7 +328,7 @@ pub fn batch(
             "payloads: expected a list of payloads, got a table; hstreamdb.frames.append and hstreamdb.arrow.append take tables",
         ));
     }
-    let mut batch = RecordBatch::with_capacity(payloads.len().unwrap_or(0), 0);
+    let mut batch = RecordBatch::with_capacity(payloads.len().unwrap_or(0), expected_bytes(payloads));
     for (index, payload) in payloads.try_iter()?.enumerate() {
         let payload = payload?;
         gate::yield_to_exit(py);
@@ -330,7 +342,7 @@ pub fn batch(
         match &keys {
             Keys::One(key) => push(&mut batch, key.as_deref(), &payload, attributes)?,
             Keys::Each(keys) => match keys.get(index) {
-                Some(Some(key)) => push(&mut batch, Some(&key.to_cow()?), &payload, attributes)?,
+                Some(Some(key)) => push(&mut batch, Some(&utf8::of(key)?), &payload, attributes)?,
                 Some(None) => push(&mut batch, None, &payload, attributes)?,
                 None => return Err(count_mismatch(py, "keys", keys.len(), "fewer")),
             },
@@ -347,6 +359,14 @@ pub fn batch(
         return Err(count_mismatch(py, "attributes", each.len(), "more"));
     }
     Ok(batch)
+}
+
+/// Estimates the size of a list of `bytes` from its first item, so that the batch's buffer rarely grows.
+fn expected_bytes(payloads: &Bound<'_, PyAny>) -> usize {
+    const MAX_RESERVED_BYTES: usize = 1 << 20;
+    let Ok(list) = payloads.cast_exact::<PyList>() else { return 0 };
+    let first = list.iter().next().and_then(|first| first.cast_into::<PyBytes>().ok());
+    first.map_or(0, |first| first.as_bytes().len().saturating_mul(list.len()).min(MAX_RESERVED_BYTES))
 }
 
 fn count_mismatch(py: Python<'_>, what: &str, given: usize, comparison: &str) -> PyErr {

@@ -1,8 +1,9 @@
 //! `ReceivedBatch`: a lazily decoded batch, with access by column or by record.
 
 use crate::{
+    dict_decoder::DictDecoder,
     errors, gate,
-    record::{Keys, ReceivedRecord, attributes_of, json_of, not_from_consumer},
+    record::{Keys, ReceivedRecord, attributes_of, not_from_consumer},
     record_id, row_values,
 };
 use hstreamdb::{
@@ -88,7 +89,7 @@ impl ReceivedBatch {
     fn payloads<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let content = self.content(py)?;
         let payload = |record: &RecordLocation| content.bytes().get(record.payload()).unwrap_or_default();
-        column(py, content.records().iter().map(|record| Ok(PyBytes::new(py, payload(record)))))
+        PyList::new(py, content.records().iter().map(|record| PyBytes::new(py, payload(record))))
     }
 
     /// The attributes of all records, one dict per record.
@@ -106,11 +107,16 @@ impl ReceivedBatch {
 
     /// Returns the payloads of all records: bytes for a raw record, a dict for a structured record.
     fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        let value = |record: &hstreamdb::ReceivedRecord| match record.kind {
-            PayloadKind::HRecord => json_of(py, record),
-            _ => Ok(PyBytes::new(py, &record.payload).into_any()),
+        let content = self.content(py)?;
+        let mut decoder = DictDecoder::new(py);
+        let value = |(record, id): (&RecordLocation, &hstreamdb::RecordId)| {
+            let payload = content.bytes().get(record.payload()).unwrap_or_default();
+            match record.kind() {
+                PayloadKind::HRecord => decoder.dict(*id, payload),
+                PayloadKind::Raw => Ok(PyBytes::new(py, payload).into_any()),
+            }
         };
-        column(py, self.decoded(py)?.iter().map(value))
+        column(py, content.records().iter().zip(self.inner.ids()).map(value))
     }
 
     /// Returns `ReceivedRecord.row` of every record.

@@ -4,7 +4,10 @@ use crate::{gate, lock::lock};
 use hstreamdb::bindings::{CancelToken, Runtime};
 use pyo3::prelude::*;
 use std::{
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::{Duration, Instant},
 };
 
@@ -15,11 +18,13 @@ const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct ResultSlot<T> {
     value: Mutex<Option<T>>,
     arrived: Condvar,
+    /// Set before a thread locks the slot to wait. A notification is a system call even if no thread waits.
+    is_awaited: AtomicBool,
 }
 
 impl<T> Default for ResultSlot<T> {
     fn default() -> Self {
-        ResultSlot { value: Mutex::new(None), arrived: Condvar::new() }
+        ResultSlot { value: Mutex::new(None), arrived: Condvar::new(), is_awaited: AtomicBool::new(false) }
     }
 }
 
@@ -37,11 +42,14 @@ impl<T: Send> ResultSlot<T> {
     /// Stores the value and wakes the waiting threads.
     pub fn put(&self, value: T) {
         *self.value() = Some(value);
-        self.arrived.notify_all();
+        if self.is_awaited.load(SeqCst) {
+            self.arrived.notify_all();
+        }
     }
 
     /// Waits for the value; returns `false` on timeout. Errors come from signal handlers, such as `KeyboardInterrupt`.
     pub fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<bool> {
+        self.is_awaited.store(true, SeqCst);
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         loop {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));

@@ -8,13 +8,17 @@ use hstreamdb::{
     Error, ErrorKind,
     bindings::{CancelToken, Runtime},
 };
-use pyo3::{exceptions::PyRuntimeError, prelude::*, sync::PyOnceLock, types::PyWeakrefReference};
-use std::sync::{Arc, Mutex, MutexGuard};
+use pyo3::{exceptions::PyRuntimeError, intern, prelude::*, sync::PyOnceLock, types::PyWeakrefReference};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 /// Converts a result to a Python value on the loop's thread. Dropped unused if the future was cancelled.
 type Conversion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 /// A callback to run on the loop's thread. Its exceptions propagate to the loop.
 type LoopCallback = Box<dyn FnOnce(Python<'_>) -> PyResult<()> + Send>;
+
+/// The most recently used port. It saves the look-up in the table of ports, which runs Python code. It is locked only
+/// while holding the GIL, and therefore never during a fork.
+static LAST_PORT: Mutex<Weak<Port>> = Mutex::new(Weak::new());
 
 enum Arrival {
     Result(Py<PyAny>, Conversion),
@@ -59,7 +63,7 @@ impl LoopPort {
 
 fn settle(py: Python<'_>, future: &Bound<'_, PyAny>, landing: Conversion) -> PyResult<()> {
     // The future was cancelled. Dropping the conversion returns any batch to its handle.
-    if future.call_method0("done")?.is_truthy()? {
+    if future.call_method0(intern!(py, "done"))?.is_truthy()? {
         return Ok(());
     }
     resolve(future, landing(py))
@@ -67,7 +71,7 @@ fn settle(py: Python<'_>, future: &Bound<'_, PyAny>, landing: Conversion) -> PyR
 
 fn resolve(future: &Bound<'_, PyAny>, outcome: PyResult<Py<PyAny>>) -> PyResult<()> {
     match outcome {
-        Ok(value) => future.call_method1("set_result", (value,))?,
+        Ok(value) => future.call_method1(intern!(future.py(), "set_result"), (value,))?,
         Err(error) => future.call_method1("set_exception", (error.into_value(future.py()),))?,
     };
     Ok(())
@@ -75,7 +79,7 @@ fn resolve(future: &Bound<'_, PyAny>, outcome: PyResult<Py<PyAny>>) -> PyResult<
 
 /// An asyncio future that is resolved already.
 pub fn ready(py: Python<'_>, outcome: PyResult<Py<PyAny>>) -> PyResult<Bound<'_, PyAny>> {
-    let future = Port::of_running_loop(py)?.0.call_method0("create_future")?;
+    let future = Port::of_running_loop(py)?.0.call_method0(intern!(py, "create_future"))?;
     resolve(&future, outcome)?;
     Ok(future)
 }
@@ -129,6 +133,11 @@ impl Port {
         event_loop.call_method1("call_soon_threadsafe", (LoopPort(self.clone()),)).ok().map(|_| ())
     }
 
+    fn serves(&self, event_loop: &Bound<'_, PyAny>) -> bool {
+        self.arrived.is_same_process()
+            && self.event_loop.bind(event_loop.py()).upgrade().is_some_and(|own| own.is(event_loop))
+    }
+
     /// The port of the running loop; `RuntimeError` from asyncio when none runs in this thread.
     pub fn of_running_loop<'py>(py: Python<'py>) -> PyResult<(Bound<'py, PyAny>, Arc<Port>)> {
         static RUNNING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
@@ -138,6 +147,10 @@ impl Port {
             let text = "no running event loop: call this within a coroutine, or use hstreamdb.sync, which needs none";
             PyRuntimeError::new_err(text)
         })?;
+        let last = lock(&LAST_PORT).upgrade();
+        if let Some(port) = last.filter(|port| port.serves(&event_loop)) {
+            return Ok((event_loop, port));
+        }
         let ports = PORTS
             .get_or_try_init(py, || {
                 py.import("weakref")?.call_method0("WeakKeyDictionary").map(Bound::unbind)
@@ -147,6 +160,7 @@ impl Port {
         if let Ok(port) = known.cast::<LoopPort>()
             && port.get().0.arrived.is_same_process()
         {
+            *lock(&LAST_PORT) = Arc::downgrade(&port.get().0);
             return Ok((event_loop, port.get().0.clone()));
         }
         // A closed loop may still have queued results. The first call on another loop returns them to their handles.
@@ -178,7 +192,7 @@ impl Promise {
     pub fn new(py: Python<'_>) -> PyResult<(Promise, Bound<'_, PyAny>)> {
         let _staying = gate::stay(py);
         let (event_loop, port) = Port::of_running_loop(py)?;
-        let future = event_loop.call_method0("create_future")?;
+        let future = event_loop.call_method0(intern!(py, "create_future"))?;
         Ok((Promise(Some((port, future.clone().unbind()))), future))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! This is the only difference between the handles of `hstreamdb` and `hstreamdb.sync`.
 
-use crate::{blocking, bridge, errors, gate, runtime};
+use crate::{blocking, bridge, errors, gate, process, runtime};
 use hstreamdb::bindings::Runtime;
 use pyo3::prelude::*;
 use std::sync::Arc;
@@ -11,13 +11,15 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Caller {
     runtime: Arc<Runtime>,
+    /// The process that owns the runtime.
+    process: u32,
     blocking: bool,
 }
 
 impl Caller {
     /// Creates a caller on this process's runtime.
     pub fn new(py: Python<'_>, blocking: bool) -> PyResult<Self> {
-        Ok(Caller { runtime: runtime::get(py)?, blocking })
+        Ok(Caller { runtime: runtime::get(py)?, process: process::id(), blocking })
     }
 
     /// Whether calls block the calling thread.
@@ -32,6 +34,10 @@ impl Caller {
 
     /// Fails in a forked child and while the interpreter is exiting.
     pub fn check(&self, py: Python<'_>) -> PyResult<()> {
+        // The runtime stops only after the gate has closed. Its own check makes a system call.
+        if self.process == process::id() && !gate::is_shut() {
+            return Ok(());
+        }
         runtime::check(py, &self.runtime)
     }
 

@@ -1,6 +1,7 @@
 //! Prevents a forked child from dropping the parent's core objects.
 
-use std::{mem::ManuallyDrop, ops::Deref, process};
+use crate::process;
+use std::{mem::ManuallyDrop, ops::Deref};
 
 /// A value that only the process that created it drops; a forked child leaks it.
 ///

@@ -1,14 +1,9 @@
 //! Encoding and decoding of structured records.
 
-use crate::{
-    errors,
-    fields::{self, Texts},
-    gate,
-};
-use hstreamdb::{PayloadKind, Record};
+use crate::{dict_decoder::DictDecoder, dict_encoder::with_payload};
+use hstreamdb::RecordId;
 use pyo3::{
     prelude::*,
-    sync::PyOnceLock,
     types::{PyBytes, PyDict},
 };
 use std::borrow::Cow;
@@ -25,12 +20,12 @@ use std::borrow::Cow;
 /// >>> len(HRecord(bytes(record))) == len(record)
 /// True
 #[pyclass(frozen, module = "hstreamdb")]
-pub struct HRecord(Record);
+pub struct HRecord(Vec<u8>);
 
 impl HRecord {
-    /// The core's record, without a key.
-    pub fn record(&self) -> Record {
-        self.0.clone()
+    /// The encoded fields.
+    pub fn payload(&self) -> &[u8] {
+        &self.0
     }
 }
 
@@ -40,23 +35,21 @@ impl HRecord {
     #[new]
     fn new(value: &Bound<'_, PyAny>) -> PyResult<Self> {
         if let Ok(encoded) = value.cast::<PyBytes>() {
-            let mut record = Record::raw(encoded.as_bytes().to_vec());
-            record.kind = PayloadKind::HRecord;
-            return Ok(HRecord(record));
+            return Ok(HRecord(encoded.as_bytes().to_vec()));
         }
-        structured(value.cast::<PyDict>()?.as_any()).map(HRecord)
+        with_payload(value.cast::<PyDict>()?, |payload| HRecord(payload.to_vec()))
     }
 
     fn __bytes__<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
-        PyBytes::new(py, &self.0.payload)
+        PyBytes::new(py, &self.0)
     }
 
     fn __len__(&self) -> usize {
-        self.0.payload.len()
+        self.0.len()
     }
 
     fn __repr__(&self) -> String {
-        format!("<HRecord of {} bytes>", self.0.payload.len())
+        format!("<HRecord of {} bytes>", self.0.len())
     }
 }
 
@@ -66,7 +59,7 @@ impl HRecord {
 /// represent exactly; store those as strings.
 #[pyfunction]
 pub fn hrecord_encode<'py>(py: Python<'py>, value: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyBytes>> {
-    Ok(PyBytes::new(py, &structured(value.as_any())?.payload))
+    with_payload(value, |payload| PyBytes::new(py, payload))
 }
 
 /// Decodes the result of `hrecord_encode`, or the payload of a received structured record, to a dict.
@@ -74,35 +67,11 @@ pub fn hrecord_encode<'py>(py: Python<'py>, value: &Bound<'py, PyDict>) -> PyRes
 /// Raises `CodecError` if the bytes are not a structured record.
 #[pyfunction]
 pub fn hrecord_decode<'py>(py: Python<'py>, encoded: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-    let record = hstreamdb::ReceivedRecord {
-        id: hstreamdb::RecordId { shard_id: 0, batch_id: 0, batch_index: 0 },
-        key: String::new(),
-        attributes: Vec::new(),
-        publish_time_ms: 0,
-        kind: PayloadKind::HRecord,
-        payload: encoded.to_vec().into(),
-    };
-    let text = record.to_json().map_err(|error| errors::raise(py, &error))?;
-    let _staying = gate::stay(py);
-    py.import("json")?.call_method1("loads", (text,))
+    DictDecoder::new(py).dict(RecordId { shard_id: 0, batch_id: 0, batch_index: 0 }, encoded)
 }
 
 /// Returns the canonical partition key of a number: `7.0` becomes `7`.
 #[pyfunction]
 pub fn _number_key(number: &str) -> Cow<'_, str> {
     hstreamdb::bindings::number_key(number)
-}
-
-/// The structured record of a dict.
-pub fn structured(payload: &Bound<'_, PyAny>) -> PyResult<Record> {
-    static DUMPS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let py = payload.py();
-    let _staying = gate::stay(py);
-    let dumps = DUMPS.import(py, "json", "dumps")?;
-    fields::check(payload, Texts::Skip)?;
-    let json: String = dumps.call1((payload,))?.extract()?;
-    Record::hrecord_json(&json).or_else(|error| {
-        fields::check(payload, Texts::Check)?;
-        Err(errors::raise(py, &error))
-    })
 }

@@ -15,6 +15,8 @@ use std::{ffi::c_void, mem};
 pub struct TupleFactory<'py> {
     class: Bound<'py, PyType>,
     new: ffi::newfunc,
+    /// From Python 3.14 on, a tuple caches its hash in a field that only `tuple.__new__` initialises.
+    fills_in_place: bool,
 }
 
 impl<'py> TupleFactory<'py> {
@@ -23,7 +25,28 @@ impl<'py> TupleFactory<'py> {
         if !class.is_subclass_of::<PyTuple>()? {
             return Err(pyo3::exceptions::PyTypeError::new_err("expected a class of named tuples"));
         }
-        Ok(TupleFactory { class: class.clone(), new: new_of_tuple(class.py())? })
+        static FILLS_IN_PLACE: PyOnceLock<bool> = PyOnceLock::new();
+        let py = class.py();
+        let fills_in_place = *FILLS_IN_PLACE.get_or_init(py, || py.version_info() < (3, 14));
+        Ok(TupleFactory { class: class.clone(), new: new_of_tuple(py)?, fills_in_place })
+    }
+
+    /// Like `make`, without temporary tuples.
+    pub fn make_from<const N: usize>(&self, fields: [Bound<'py, PyAny>; N]) -> PyResult<Bound<'py, PyAny>> {
+        let py = self.class.py();
+        if !self.fills_in_place {
+            return self.make(PyTuple::new(py, fields)?);
+        }
+        // SAFETY: these are the steps of `tuple.__new__` for a subclass. The new tuple has one reference and `N` empty
+        // items, so `PyTuple_SetItem` cannot fail. It takes over the reference to each field.
+        unsafe {
+            let made = ffi::PyType_GenericAlloc(self.class.as_type_ptr(), N.cast_signed());
+            let made = Bound::from_owned_ptr_or_err(py, made)?;
+            for (index, field) in (0..).zip(fields) {
+                ffi::PyTuple_SetItem(made.as_ptr(), index, field.into_ptr());
+            }
+            Ok(made)
+        }
     }
 
     /// Creates an instance. The caller must pass the right number of fields.

@@ -15,7 +15,7 @@ use crate::{
 };
 use hstreamdb::{
     CloseReport, Completion, Posted, Producer as CoreProducer, ProducerBuilder, RecordBatch,
-    bindings::append_now,
+    bindings::{RecordView, append_now, post_views},
 };
 use pyo3::{
     IntoPyObjectExt, PyTraverseError, PyVisit,
@@ -113,12 +113,12 @@ impl ProducerBase {
     fn submit<'py>(
         &self,
         py: Python<'py>,
-        batch: RecordBatch,
+        records: impl Post,
         convert: Convert,
     ) -> PyResult<Bound<'py, PyAny>> {
         let producer = self.core(py)?;
         let (answer, done) = self.answer(py, convert)?;
-        let posted = gate::detach(py, || producer.post(batch, done));
+        let posted = gate::detach(py, || records.post(&producer, done));
         match answer {
             Answer::Receipt(receipt) => {
                 let waited = receipt.wait(py, None);
@@ -138,10 +138,10 @@ impl ProducerBase {
     }
 
     /// Submits a batch and blocks for buffer space, but not for the outcome.
-    fn submit_with_receipt(&self, py: Python<'_>, batch: RecordBatch, convert: Convert) -> PyResult<Receipt> {
+    fn submit_with_receipt(&self, py: Python<'_>, records: impl Post, convert: Convert) -> PyResult<Receipt> {
         let producer = self.core(py)?;
         let (receipt, done) = receipt(&self.caller, convert);
-        let posted = gate::detach(py, || producer.post(batch, done));
+        let posted = gate::detach(py, || records.post(&producer, done));
         if posted.accepted().is_none() {
             let accepted = posted.clone();
             let waited = self.caller.call_none(py, async move {
@@ -155,6 +155,23 @@ impl ProducerBase {
             waited?;
         }
         Ok(receipt)
+    }
+}
+
+/// The records of one call: a batch, or a borrowed record that needs no batch of its own.
+trait Post: Send {
+    fn post(self, producer: &CoreProducer, done: Completion) -> Posted;
+}
+
+impl Post for RecordBatch {
+    fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
+        producer.post(self, done)
+    }
+}
+
+impl Post for RecordView<'_> {
+    fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
+        post_views(producer, &[self], done)
     }
 }
 
@@ -238,7 +255,7 @@ impl ProducerBase {
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.submit(py, arguments::single(payload, key, attributes)?, only_id)
+        arguments::with_single(payload, key, attributes, |record| self.submit(py, record, only_id))
     }
 
     /// Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
@@ -388,8 +405,10 @@ impl SyncProducer {
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
-        let batch = arguments::single(payload, key, attributes)?;
-        slf.as_super().get().submit_with_receipt(slf.py(), batch, only_id)
+        let (py, this) = (slf.py(), slf.as_super().get());
+        arguments::with_single(payload, key, attributes, |record| {
+            this.submit_with_receipt(py, record, only_id)
+        })
     }
 
     /// Like `submit`, for many records. The receipt's result is the list of their ids.

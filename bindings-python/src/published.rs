@@ -2,15 +2,14 @@
 
 use crate::{
     batch::ReceivedBatch,
-    gate,
+    dict_decoder::DictDecoder,
     named_tuple::{TupleFactory, untrack},
     record, record_id,
 };
 use hstreamdb::PayloadKind;
 use pyo3::{
     prelude::*,
-    sync::PyOnceLock,
-    types::{PyBytes, PyDict, PyFloat, PyList, PyType},
+    types::{PyBytes, PyList, PyType},
 };
 
 /// Converts a batch to a list of `record(id, header(time, key, attributes), payload)` in one call.
@@ -30,6 +29,7 @@ pub fn _published_records<'py>(
         (TupleFactory::new(record)?, TupleFactory::new(header)?, record_id::TupleFactory::new(py)?);
     let mut keys = record::Keys::default();
     let all = batch.get().decoded(py)?;
+    let mut decoder = DictDecoder::new(py).with_floats_only();
     let mut made = Vec::with_capacity(all.len());
     for received in all {
         let attributes = record::attributes_of(py, received)?;
@@ -40,7 +40,7 @@ pub fn _published_records<'py>(
         untrack(&about);
         let id = ids.make(py, received.id)?;
         made.push(if received.kind == PayloadKind::HRecord {
-            record.make((id, about, with_floats(py, received)?).into_pyobject(py)?)?
+            record.make((id, about, decoder.dict(received.id, &received.payload)?).into_pyobject(py)?)?
         } else {
             let raw = record.make((id, about, PyBytes::new(py, &received.payload)).into_pyobject(py)?)?;
             untrack(&raw);
@@ -48,17 +48,4 @@ pub fn _published_records<'py>(
         });
     }
     PyList::new(py, made)
-}
-
-/// The dict of a structured record, all numbers as floats.
-fn with_floats<'py>(py: Python<'py>, record: &hstreamdb::ReceivedRecord) -> PyResult<Bound<'py, PyAny>> {
-    static DECODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let decode = DECODE.get_or_try_init(py, || {
-        let options = PyDict::new(py);
-        options.set_item("parse_int", py.get_type::<PyFloat>())?;
-        let decoder = py.import("json")?.getattr("JSONDecoder")?.call((), Some(&options))?;
-        decoder.getattr("decode").map(Bound::unbind)
-    })?;
-    let _staying = gate::stay(py);
-    decode.bind(py).call1((record::json_text(py, record)?,))
 }

@@ -39,13 +39,16 @@ impl Receipt {
         if !self.done() {
             // In a forked child the outcome would never arrive.
             self.caller.check(py)?;
+            if !self.outcome.wait(py, timeout)? {
+                return Err(PyTimeoutError::new_err("the append is not resolved yet"));
+            }
         }
-        if !self.outcome.wait(py, timeout)? {
-            return Err(PyTimeoutError::new_err("the append is not resolved yet"));
-        }
-        let outcome = self.outcome.value().clone();
         let _staying = gate::stay(py);
-        Ok(self.result.get_or_init(py, || (self.convert)(py, outcome.unwrap_or_default())))
+        Ok(self.result.get_or_init(py, || {
+            // The empty outcome stays in the slot, where it marks the append as done.
+            let outcome = self.outcome.value().as_mut().map(std::mem::take);
+            (self.convert)(py, outcome.unwrap_or_default())
+        }))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The `ReceivedRecord` class and conversions of received records.
 
-use crate::{errors, gate, record_id, row_values};
-use hstreamdb::{Acker, PayloadKind};
+use crate::{dict_decoder::DictDecoder, errors, gate, record_id, row_values};
+use hstreamdb::{Acker, PayloadKind, bindings::RecordView};
 use pyo3::{
     exceptions::PyValueError,
     prelude::*,
@@ -26,8 +26,9 @@ impl ReceivedRecord {
     }
 
     /// The same payload, kind, key and attributes, for another append.
-    pub fn to_record(&self) -> hstreamdb::Record {
-        self.inner.clone().into()
+    pub fn view(&self) -> RecordView<'_> {
+        let hstreamdb::ReceivedRecord { key, payload, kind, attributes, .. } = &self.inner;
+        RecordView { key, payload, kind: *kind, attributes }
     }
 }
 
@@ -51,7 +52,7 @@ impl ReceivedRecord {
     /// Raises `CodecError` if a structured record is malformed.
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         match self.inner.kind {
-            PayloadKind::HRecord => json_of(py, &self.inner),
+            PayloadKind::HRecord => DictDecoder::new(py).dict(self.inner.id, &self.inner.payload),
             _ => Ok(self.payload(py).into_any()),
         }
     }
@@ -85,7 +86,7 @@ impl ReceivedRecord {
     /// Raises `InvalidArgumentError` for a raw record that is not JSON, `CodecError` for a damaged structured record.
     fn json<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         if self.inner.kind == PayloadKind::HRecord {
-            return json_of(py, &self.inner);
+            return DictDecoder::new(py).dict(self.inner.id, &self.inner.payload);
         }
         let _staying = gate::stay(py);
         py.import("json")?.call_method1("loads", (self.payload(py),)).map_err(|cause| {
@@ -149,18 +150,6 @@ pub fn attributes_of<'py>(
         attributes.set_item(name, value)?;
     }
     Ok(attributes)
-}
-
-/// The dict of a structured record.
-pub fn json_of<'py>(py: Python<'py>, record: &hstreamdb::ReceivedRecord) -> PyResult<Bound<'py, PyAny>> {
-    static LOADS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let _staying = gate::stay(py);
-    LOADS.import(py, "json", "loads")?.call1((json_text(py, record)?,))
-}
-
-/// The structured record as JSON.
-pub fn json_text(py: Python<'_>, record: &hstreamdb::ReceivedRecord) -> PyResult<String> {
-    record.to_json().map_err(|error| errors::raise(py, &error))
 }
 
 /// Returns the error for acknowledging a reader's record.

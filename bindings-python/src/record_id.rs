@@ -37,7 +37,8 @@ impl<'py> TupleFactory<'py> {
                 (shard, batch)
             }
         };
-        let made = self.ids.make((shard, batch, id.batch_index).into_pyobject(py)?)?;
+        let made =
+            self.ids.make_from([shard, batch, id.batch_index.into_pyobject(py)?].map(Bound::into_any))?;
         named_tuple::untrack(&made);
         Ok(made)
     }

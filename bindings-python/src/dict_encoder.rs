@@ -1,0 +1,111 @@
+//! Encodes a dict as the payload of a structured record.
+//!
+//! Values of the built-in types are written directly. A dict with anything else is converted through JSON text, which
+//! handles subclasses and non-string keys and reports every error.
+
+use crate::{
+    errors,
+    fields::{self, Texts},
+    gate, utf8,
+    wire::StructEncoder,
+};
+use hstreamdb::Record;
+use pyo3::{
+    ffi,
+    prelude::*,
+    sync::PyOnceLock,
+    types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple},
+};
+use std::{cell::Cell, ptr::null_mut};
+
+/// The maximum nesting depth of a structured record. It also ends a cycle.
+const MAX_DEPTH: usize = 30;
+/// A float represents every integer up to this magnitude.
+const MAX_EXACT_INTEGER: u64 = 1 << 53;
+/// A thread keeps its encoder's buffers only after a payload of at most this size.
+const MAX_KEPT_BYTES: usize = 64 << 10;
+
+thread_local! {
+    /// Empty while in use, because a signal handler can re-enter the extension.
+    static ENCODER: Cell<Option<Box<StructEncoder>>> = const { Cell::new(None) };
+}
+
+/// Encodes a dict and passes the payload to `take`.
+pub fn with_payload<R>(dict: &Bound<'_, PyAny>, take: impl FnOnce(&[u8]) -> R) -> PyResult<R> {
+    if let Ok(dict) = dict.cast_exact::<PyDict>() {
+        let mut encoder = ENCODER.take().unwrap_or_default();
+        if write_dict(&mut encoder, dict, MAX_DEPTH).is_some() {
+            let payload = encoder.finish();
+            let (size, taken) = (payload.len(), take(payload));
+            ENCODER.set((size <= MAX_KEPT_BYTES).then_some(encoder));
+            return Ok(taken);
+        }
+    }
+    Ok(take(&through_json(dict)?.payload))
+}
+
+/// Returns `None` if the dict needs the conversion through JSON text.
+fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>, levels: usize) -> Option<()> {
+    let (py, levels) = (dict.py(), levels.checked_sub(1)?);
+    encoder.begin_object();
+    let (mut position, mut name, mut value) = (0, null_mut(), null_mut());
+    // SAFETY: `PyDict_Next` gives borrowed references. They stay valid because no Python code runs during the loop,
+    // except for an error, after which they are not used.
+    while unsafe { ffi::PyDict_Next(dict.as_ptr(), &raw mut position, &raw mut name, &raw mut value) } != 0 {
+        // SAFETY: as above.
+        let (name, value) = unsafe { (Borrowed::from_ptr(py, name), Borrowed::from_ptr(py, value)) };
+        encoder.name(&utf8::of(Bound::cast_exact::<PyString>(&name).ok()?).ok()?);
+        write_value(encoder, &value, levels)?;
+    }
+    encoder.end();
+    Some(())
+}
+
+fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, levels: usize) -> Option<()> {
+    if let Ok(text) = value.cast_exact::<PyString>() {
+        encoder.text(&utf8::of(text).ok()?);
+    } else if value.is_exact_instance_of::<PyInt>() {
+        let integer = value.extract::<i64>().ok().filter(|n| n.unsigned_abs() <= MAX_EXACT_INTEGER)?;
+        encoder.number(integer as f64);
+    } else if let Ok(number) = value.cast_exact::<PyFloat>() {
+        encoder.number(Some(number.value()).filter(|number| number.is_finite())?);
+    } else if let Ok(truth) = value.cast_exact::<PyBool>() {
+        encoder.bool(truth.is_true());
+    } else if value.is_none() {
+        encoder.null();
+    } else if let Ok(dict) = value.cast_exact::<PyDict>() {
+        write_dict(encoder, dict, levels)?;
+    } else if let Ok(list) = value.cast_exact::<PyList>() {
+        write_list(encoder, list.iter(), levels)?;
+    } else {
+        write_list(encoder, value.cast_exact::<PyTuple>().ok()?.iter(), levels)?;
+    }
+    Some(())
+}
+
+fn write_list<'py>(
+    encoder: &mut StructEncoder,
+    items: impl Iterator<Item = Bound<'py, PyAny>>,
+    levels: usize,
+) -> Option<()> {
+    let levels = levels.checked_sub(1)?;
+    encoder.begin_list();
+    for item in items {
+        write_value(encoder, &item, levels)?;
+    }
+    encoder.end();
+    Some(())
+}
+
+fn through_json(dict: &Bound<'_, PyAny>) -> PyResult<Record> {
+    static DUMPS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let py = dict.py();
+    let _staying = gate::stay(py);
+    let dumps = DUMPS.import(py, "json", "dumps")?;
+    fields::check(dict, Texts::Skip)?;
+    let json: String = dumps.call1((dict,))?.extract()?;
+    Record::hrecord_json(&json).or_else(|error| {
+        fields::check(dict, Texts::Check)?;
+        Err(errors::raise(py, &error))
+    })
+}

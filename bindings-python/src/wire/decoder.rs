@@ -1,0 +1,160 @@
+//! Reads a `Struct` as a flat sequence of tokens.
+//!
+//! It reads the core's own encoding directly. The core first validates and rewrites any other payload, such as one
+//! with unsorted or repeated fields.
+
+use super::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use hstreamdb::{Error, ErrorKind, PayloadKind, ReceivedRecord, Record, RecordId, Result};
+
+/// The core decides whether a payload with deeper nesting is valid.
+const MAX_DIRECT_DEPTH: usize = 30;
+const TWO_TO_THE_63: f64 = 9_223_372_036_854_775_808.0;
+
+/// One step through a record. An object is followed by a name and a value for each field, and a list by its items.
+#[derive(Debug, Clone, Copy)]
+pub enum Token<'a> {
+    Object(usize),
+    Name(&'a str),
+    List(usize),
+    Null,
+    Bool(bool),
+    Integer(i64),
+    Unsigned(u64),
+    Float(f64),
+    Text(&'a str),
+}
+
+/// A reusable decoder.
+#[derive(Debug, Default)]
+pub struct StructDecoder {
+    /// Always empty. Only its capacity is kept.
+    spare: Vec<Token<'static>>,
+}
+
+impl StructDecoder {
+    /// Passes the tokens of a payload to `take`, with the fields in alphabetical order.
+    pub fn decode<R>(
+        &mut self,
+        id: RecordId,
+        payload: &[u8],
+        take: impl FnOnce(&[Token<'_>]) -> R,
+    ) -> Result<R> {
+        let rewritten;
+        let mut tokens: Vec<Token<'_>> = std::mem::take(&mut self.spare);
+        if read_object(payload, MAX_DIRECT_DEPTH, &mut tokens).is_none() {
+            rewritten = rewrite(id, payload)?;
+            tokens.clear();
+            read_object(&rewritten.payload, usize::MAX, &mut tokens).ok_or_else(|| {
+                Error::new(ErrorKind::Internal, "decode hrecord")
+                    .with_message("the payload has an unknown layout")
+            })?;
+        }
+        let taken = take(&tokens);
+        // Collecting in place keeps the allocation and ends the borrow of the payload.
+        tokens.clear();
+        self.spare = tokens.into_iter().map(|_| Token::Null).collect();
+        Ok(taken)
+    }
+}
+
+#[cold]
+fn rewrite(id: RecordId, payload: &[u8]) -> Result<Record> {
+    let record = ReceivedRecord {
+        id,
+        key: String::new(),
+        attributes: Vec::new(),
+        publish_time_ms: 0,
+        kind: PayloadKind::HRecord,
+        payload: payload.to_vec().into(),
+    };
+    Ok(Record::hrecord(&record.to_hrecord()?))
+}
+
+fn read_object<'a>(mut bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -> Option<()> {
+    let (levels, start, mut count) = (levels.checked_sub(1)?, tokens.len(), 0);
+    let mut previous = "";
+    tokens.push(Token::Object(0));
+    while !bytes.is_empty() {
+        let mut entry = read_field(&mut bytes, FIRST_FIELD)?;
+        let name = text_of(read_field(&mut entry, FIRST_FIELD).unwrap_or_default())?;
+        let value = read_field(&mut entry, ENTRY_VALUE).unwrap_or_default();
+        if !entry.is_empty() || (count > 0 && name.bytes().le(previous.bytes())) {
+            return None;
+        }
+        tokens.push(Token::Name(name));
+        read_value(value, levels, tokens)?;
+        (previous, count) = (name, count + 1);
+    }
+    tokens[start] = Token::Object(count);
+    Some(())
+}
+
+fn read_list<'a>(mut bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -> Option<()> {
+    let (levels, start, mut count) = (levels.checked_sub(1)?, tokens.len(), 0);
+    tokens.push(Token::List(0));
+    while !bytes.is_empty() {
+        read_value(read_field(&mut bytes, FIRST_FIELD)?, levels, tokens)?;
+        count += 1;
+    }
+    tokens[start] = Token::List(count);
+    Some(())
+}
+
+#[inline]
+fn read_value<'a>(bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -> Option<()> {
+    let content = |tag| {
+        let mut rest = bytes;
+        read_field(&mut rest, tag).filter(|_| rest.is_empty())
+    };
+    let token = match bytes {
+        [NUMBER, number @ ..] => number_token(f64::from_le_bytes(number.try_into().ok()?))?,
+        [TEXT, ..] => Token::Text(text_of(content(TEXT)?)?),
+        [BOOL, truth @ (0 | 1)] => Token::Bool(*truth == 1),
+        [] | [NULL, 0] => Token::Null,
+        // The core keeps any number in a null value. Only its payloads are read without a depth limit.
+        [NULL, ..] if levels > MAX_DIRECT_DEPTH => Token::Null,
+        [OBJECT, ..] => return read_object(content(OBJECT)?, levels, tokens),
+        [LIST, ..] => return read_list(content(LIST)?, levels, tokens),
+        _ => return None,
+    };
+    tokens.push(token);
+    Some(())
+}
+
+/// A whole number of 64 bits is an integer, except for negative zero.
+#[inline]
+fn number_token(number: f64) -> Option<Token<'static>> {
+    if (TWO_TO_THE_63..2.0 * TWO_TO_THE_63).contains(&number) {
+        Some(Token::Unsigned(number as u64))
+    } else if (number as i64 as f64).to_bits() == number.to_bits() {
+        Some(Token::Integer(number as i64))
+    } else {
+        number.is_finite().then_some(Token::Float(number))
+    }
+}
+
+#[inline]
+fn text_of(bytes: &[u8]) -> Option<&str> {
+    if bytes.is_ascii() {
+        // SAFETY: ASCII is UTF-8. The general check is slower for short texts.
+        return Some(unsafe { std::str::from_utf8_unchecked(bytes) });
+    }
+    std::str::from_utf8(bytes).ok()
+}
+
+/// Reads a length-delimited field with this tag. On failure, `bytes` is unchanged.
+#[inline]
+fn read_field<'a>(bytes: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
+    let (length, rest) = match *bytes {
+        [first, length @ 0..=0x7f, rest @ ..] if *first == tag => (usize::from(*length), rest),
+        [first, rest @ ..] if *first == tag => {
+            let (digits, rest) = rest.split_at(rest.iter().take(5).position(|byte| *byte < 0x80)? + 1);
+            let length = digits.iter().rfold(0, |length, byte| (length << 7) | u64::from(byte & 0x7f));
+            (usize::try_from(length).ok()?, rest)
+        }
+        _ => return None,
+    };
+    let (content, rest) = rest.split_at_checked(length)?;
+    *bytes = rest;
+    Some(content)
+}

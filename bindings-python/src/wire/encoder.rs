@@ -1,0 +1,190 @@
+//! Writes a `Struct` with the same bytes as the core: fields sorted by name, and empty names omitted.
+
+use super::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use std::ops::Range;
+
+/// A reusable encoder. The caller passes one object, with unique names and finite numbers.
+#[derive(Debug, Default)]
+pub struct StructEncoder {
+    bytes: Vec<u8>,
+    /// The open objects and lists, outermost first.
+    open: Vec<Container>,
+    /// The fields of the open objects.
+    fields: Vec<Field>,
+    unsorted: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Container {
+    is_object: bool,
+    /// The offsets of the enclosing `Value` and of the content.
+    value: usize,
+    content: usize,
+    first_field: usize,
+}
+
+#[derive(Debug)]
+struct Field {
+    /// The first eight bytes of the name, which decide most comparisons.
+    prefix: u64,
+    name: Range<usize>,
+    entry: Range<usize>,
+}
+
+impl StructEncoder {
+    pub fn begin_object(&mut self) {
+        if self.open.is_empty() {
+            self.bytes.clear();
+            self.open.push(Container { is_object: true, value: 0, content: 0, first_field: 0 });
+        } else {
+            self.begin_container(OBJECT);
+        }
+    }
+
+    pub fn begin_list(&mut self) {
+        self.begin_container(LIST);
+    }
+
+    /// Starts a field of the innermost object. Its value follows.
+    pub fn name(&mut self, name: &str) {
+        let entry = self.begin_message(FIRST_FIELD);
+        let (mut start, mut prefix) = (entry, [0; 8]);
+        if !name.is_empty() {
+            self.string(FIRST_FIELD, name);
+            start = self.bytes.len() - name.len();
+            prefix.iter_mut().zip(name.bytes()).for_each(|(slot, byte)| *slot = byte);
+        }
+        let (prefix, name) = (u64::from_be_bytes(prefix), start..start + name.len());
+        self.fields.push(Field { prefix, name, entry: entry - 2..entry });
+    }
+
+    pub fn null(&mut self) {
+        self.scalar(|this| this.bytes.extend_from_slice(&[NULL, 0]));
+    }
+
+    pub fn bool(&mut self, truth: bool) {
+        self.scalar(|this| this.bytes.extend_from_slice(&[BOOL, truth.into()]));
+    }
+
+    pub fn number(&mut self, number: f64) {
+        let mut encoded = [NUMBER; 9];
+        encoded[1..].copy_from_slice(&number.to_le_bytes());
+        self.scalar(|this| this.bytes.extend_from_slice(&encoded));
+    }
+
+    pub fn text(&mut self, text: &str) {
+        self.scalar(|this| this.string(TEXT, text));
+    }
+
+    /// Ends the innermost object or list.
+    pub fn end(&mut self) {
+        let Some(container) = self.open.pop() else { return };
+        if container.is_object {
+            self.sort_fields(&container);
+        }
+        if !self.open.is_empty() {
+            self.end_message(container.content);
+            self.end_value(container.value);
+        }
+    }
+
+    /// Returns the payload after the outermost object has ended.
+    pub fn finish(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    fn sort_fields(&mut self, object: &Container) {
+        let (bytes, fields) = (&mut self.bytes, &mut self.fields[object.first_field..]);
+        let name = |field: &Field| &bytes[field.name.clone()];
+        fields.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| name(a).cmp(name(b))));
+        if !fields.is_sorted_by_key(|field| field.entry.start) {
+            self.unsorted.clear();
+            self.unsorted.extend_from_slice(&bytes[object.content..]);
+            bytes.truncate(object.content);
+            for Field { entry, .. } in fields {
+                bytes.extend_from_slice(
+                    &self.unsorted[entry.start - object.content..entry.end - object.content],
+                );
+            }
+        }
+        self.fields.truncate(object.first_field);
+    }
+
+    #[inline]
+    fn scalar(&mut self, write: impl FnOnce(&mut Self)) {
+        let value = self.begin_value();
+        write(self);
+        self.end_value(value);
+    }
+
+    fn begin_container(&mut self, tag: u8) {
+        let (value, content) = (self.begin_value(), self.begin_message(tag));
+        self.open.push(Container {
+            is_object: tag == OBJECT,
+            value,
+            content,
+            first_field: self.fields.len(),
+        });
+    }
+
+    #[inline]
+    fn is_in_object(&self) -> bool {
+        self.open.last().is_some_and(|container| container.is_object)
+    }
+
+    #[inline]
+    fn begin_value(&mut self) -> usize {
+        self.begin_message(if self.is_in_object() { ENTRY_VALUE } else { FIRST_FIELD })
+    }
+
+    #[inline]
+    fn end_value(&mut self, value: usize) {
+        self.end_message(value);
+        if self.is_in_object()
+            && let Some(last) = self.fields.len().checked_sub(1)
+        {
+            let shift = self.end_message(self.fields[last].entry.start + 2);
+            let field = &mut self.fields[last];
+            field.name = field.name.start + shift..field.name.end + shift;
+            field.entry.end = self.bytes.len();
+        }
+    }
+
+    #[inline]
+    fn string(&mut self, tag: u8, text: &str) {
+        let start = self.begin_message(tag);
+        self.bytes.extend_from_slice(text.as_bytes());
+        self.end_message(start);
+    }
+
+    /// Writes a tag, reserves one byte for the length, and returns the offset of the content.
+    #[inline]
+    fn begin_message(&mut self, tag: u8) -> usize {
+        self.bytes.extend_from_slice(&[tag, 0]);
+        self.bytes.len()
+    }
+
+    /// Writes the length of the content at `start`. Returns by how many bytes the content had to move.
+    #[inline]
+    fn end_message(&mut self, start: usize) -> usize {
+        match u8::try_from(self.bytes.len() - start) {
+            Ok(length) if length < 0x80 => {
+                self.bytes[start - 1] = length;
+                0
+            }
+            _ => self.end_long_message(start),
+        }
+    }
+
+    #[cold]
+    fn end_long_message(&mut self, start: usize) -> usize {
+        let (end, length) = (self.bytes.len(), self.bytes.len() - start);
+        let shift = length.ilog2() as usize / 7;
+        self.bytes.resize(end + shift, 0);
+        self.bytes.copy_within(start..end, start + shift);
+        for (index, byte) in self.bytes[start - 1..start + shift].iter_mut().enumerate() {
+            *byte = ((length >> (7 * index)) as u8 & 0x7f) | if index < shift { 0x80 } else { 0 };
+        }
+        shift
+    }
+}
