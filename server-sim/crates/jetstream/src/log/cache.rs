@@ -1,12 +1,21 @@
 //! A cache of recently appended or read frames, which serves tailing readers from memory.
 
 use super::chunk::LoadedFrame;
-use hstream_store::ShardId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Memory overhead of one entry.
 const ENTRY_OVERHEAD: usize = 256;
+
+/// Identifies a shard in the cache. A shard that is deleted and created again with the same id gets another key.
+pub type CacheKey = u64;
+
+/// Returns an unused key.
+pub fn new_key() -> CacheKey {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
 
 /// A size-bounded FIFO cache of frames.
 #[derive(Debug)]
@@ -18,9 +27,9 @@ pub struct Cache {
 #[derive(Debug, Default)]
 struct Entries {
     bytes: usize,
-    parts: BTreeMap<(ShardId, u64), LoadedFrame>,
+    parts: BTreeMap<(CacheKey, u64), LoadedFrame>,
     /// Keys in insertion order.
-    order: VecDeque<(ShardId, u64)>,
+    order: VecDeque<(CacheKey, u64)>,
 }
 
 impl Cache {
@@ -30,7 +39,7 @@ impl Cache {
     }
 
     /// Inserts a frame, evicting the oldest ones if necessary.
-    pub fn put(&self, shard: ShardId, part: LoadedFrame) {
+    pub fn put(&self, shard: CacheKey, part: LoadedFrame) {
         let cost = part.body_len() + ENTRY_OVERHEAD;
         if cost > self.max_bytes {
             return;
@@ -52,7 +61,7 @@ impl Cache {
     }
 
     /// Returns the first cached frame of a shard at or after `seq`.
-    pub fn next(&self, shard: ShardId, seq: u64) -> Option<LoadedFrame> {
+    pub fn next(&self, shard: CacheKey, seq: u64) -> Option<LoadedFrame> {
         let entries = self.entries.lock();
         entries.parts.range((shard, seq)..=(shard, u64::MAX)).next().map(|(_, part)| part.clone())
     }

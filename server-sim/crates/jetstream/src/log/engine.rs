@@ -4,6 +4,7 @@ use super::api::JetStreamApi;
 use super::cache::Cache;
 use super::directory::Directory;
 use super::lane::Lane;
+use super::read_ahead::ReadAhead;
 use super::settings::LogSettings;
 use super::shard::Shard;
 use super::snapshots::Snapshots;
@@ -30,6 +31,7 @@ pub(super) struct Engine {
     pub(super) directory: Directory,
     pub(super) snapshots: Snapshots,
     pub(super) cache: Cache,
+    pub(super) read_ahead: ReadAhead,
     /// Free bytes of the append queue.
     pub(super) room: Arc<Semaphore>,
     pub(super) closed: AtomicBool,

@@ -21,7 +21,7 @@
 //! | `shard_state`, `shard` | a node's view of a shard |
 //! | `append_queue`, `precondition`, `writer` | the append path |
 //! | `stamps`, `snapshots` | load and snapshot producer stamps |
-//! | `chunk`, `cache`, `reader` | the read path |
+//! | `chunk`, `cache`, `reader`, `read_ahead` | the read path |
 //! | `retention` | trimming, retention and deletion |
 //! | `sequence_repair` | skips sequences that the servers have lost |
 //! | `lane_recovery` | recovers lanes at start-up, including offline ones |
@@ -46,6 +46,7 @@ pub(super) mod lsn;
 mod placement;
 mod precondition;
 mod quota;
+mod read_ahead;
 mod reader;
 mod reads;
 mod recent;
@@ -77,6 +78,7 @@ use hstream_store::{
     Result, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
 use parking_lot::Mutex;
+use read_ahead::ReadAhead;
 use shard::Shard;
 use snapshots::Snapshots;
 use std::fmt;
@@ -124,6 +126,7 @@ impl JetStreamLog {
         let directory = Directory::open(meta, lanes).await?;
         let engine = Arc::new(Engine {
             cache: Cache::new(settings.cache_bytes),
+            read_ahead: ReadAhead::new(settings.cache_bytes),
             room: Arc::new(Semaphore::new(settings.queue_bytes)),
             closed: AtomicBool::new(false),
             backfill_permits: Arc::new(Semaphore::new(lag_backfill::MAX_CONCURRENT_BACKFILLS)),
@@ -223,7 +226,12 @@ impl LogStore for JetStreamLog {
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
         let shard = self.available_shard(shard)?;
-        self.engine.read(&shard, from, limits).await
+        let chunk = self.engine.read(&shard, from, limits).await?;
+        // A read of one batch is a look-up, such as a redelivery.
+        if limits.max_batches > 1 {
+            self.engine.fetch_ahead(&shard, &chunk);
+        }
+        Ok(chunk)
     }
 
     fn tail(&self, shard: ShardId) -> Result<Lsn> {

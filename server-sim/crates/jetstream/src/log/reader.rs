@@ -14,8 +14,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum bytes and frames per fetch.
-const MAX_BYTES: usize = 4 << 20;
-const MAX_FRAMES: usize = 256;
+pub const MAX_BYTES: usize = 4 << 20;
+pub const MAX_FRAMES: usize = 256;
 /// Maximum number of reads from a random replica before the leader is asked.
 const MAX_REPLICA_READS: usize = 3;
 /// How long missing data is retried before it counts as lost. The responding server may lag or be a deposed leader.
@@ -75,6 +75,7 @@ impl Engine {
     pub async fn read(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
         let mut chunk = Chunk::new(from, limits);
         let mut missing = Missing::default();
+        let mut waited = false;
         loop {
             let known = shard.known()?;
             if chunk.next() > known.tail || chunk.is_full() {
@@ -86,6 +87,10 @@ impl Engine {
             if self.read_cached(shard, &known, &mut chunk) {
                 return Ok(chunk.finish());
             }
+            if !waited && self.read_ahead.wait(shard.cache_key, chunk.next()).await {
+                waited = true;
+                continue;
+            }
             let found = self.fetch(shard, chunk.next(), limits).await?;
             if self.fill(shard, &known, found, &mut chunk, &mut missing).await? {
                 return Ok(chunk.finish());
@@ -96,7 +101,7 @@ impl Engine {
     /// Adds cached frames. Returns true if the chunk is ready to be returned.
     fn read_cached(&self, shard: &Shard, known: &ShardState, chunk: &mut Chunk) -> bool {
         let mut added = false;
-        while let Some(part) = self.cache.next(shard.spec.shard, lsn::seq(chunk.next())) {
+        while let Some(part) = self.cache.next(shard.cache_key, lsn::seq(chunk.next())) {
             if !part.follows(chunk.next()) || chunk.next() > known.tail {
                 break;
             }
@@ -225,6 +230,11 @@ impl Engine {
         Ok(known.tail)
     }
 
+    /// Fetches the frames from `from` on into the cache.
+    pub async fn load(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<()> {
+        self.fetch(shard, from, limits).await.map(|_| ())
+    }
+
     /// Fetches the frames from `from` on, in order. Asks the leader if the first one is missing or damaged.
     async fn fetch(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<Vec<Found>> {
         let (stream, subject) = (&shard.lane.stream, shard.subject());
@@ -246,7 +256,7 @@ impl Engine {
                 if let Found::Part(part) = found
                     && part.is_whole()
                 {
-                    self.cache.put(shard.spec.shard, part.clone());
+                    self.cache.put(shard.cache_key, part.clone());
                 }
             }
             let settled = match found.first() {

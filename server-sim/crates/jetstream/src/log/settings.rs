@@ -28,7 +28,8 @@ pub struct LogSettings {
     pub frame_bytes: usize,
     /// Capacity of the append queue in bytes. Appends wait while it is full. Default: 64 MiB.
     pub queue_bytes: usize,
-    /// Size of the cache of recently appended or read batches, in bytes. Default: 32 MiB.
+    /// Size of the cache of recently appended or read batches, in bytes. Each 16 MiB allow read-ahead for one
+    /// shard at a time. Default: 64 MiB.
     pub cache_bytes: usize,
     /// Maximum bytes requested at once over all readers; further reads wait. It must be well below the servers'
     /// `max_pending` and should hold at least one frame. Default: 32 MiB.
@@ -63,7 +64,7 @@ impl LogSettings {
             max_batch_bytes: 1 << 20,
             frame_bytes: 4 << 20,
             queue_bytes: 64 << 20,
-            cache_bytes: 32 << 20,
+            cache_bytes: 64 << 20,
             read_bytes: 32 << 20,
             timeout: Duration::from_secs(10),
             retention_interval: Duration::from_secs(60),

@@ -1,6 +1,7 @@
 //! A node's view of one shard: its observed state, tail watchers and append queue.
 
 use super::append_queue::Writer;
+use super::cache::{self, CacheKey};
 use super::frame_header::{Frame, FrameHeader};
 use super::lag_index::LagIndex;
 use super::lane::Lane;
@@ -21,6 +22,7 @@ const MAX_SERVER_TIME_AGE: Duration = Duration::from_secs(1);
 pub struct Shard {
     pub spec: ShardSpec,
     pub lane: Arc<Lane>,
+    pub cache_key: CacheKey,
     /// Orders appends. Each takes the lock on its first poll and holds it until its batch is queued.
     pub write_lock: tokio::sync::Mutex<()>,
     /// Held while the stamps are loaded.
@@ -48,6 +50,7 @@ impl Shard {
         Arc::new(Shard {
             spec,
             lane,
+            cache_key: cache::new_key(),
             write_lock: tokio::sync::Mutex::new(()),
             loading: tokio::sync::Mutex::new(()),
             news: Notify::new(),

@@ -435,7 +435,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             FrameOutcome::Stored(seq) => {
                 engine.notice.stored();
                 let now_ms = frame.time_ms;
-                engine.cache.put(shard.spec.shard, LoadedFrame::of(seq, frame, load.bodies));
+                engine.cache.put(shard.cache_key, LoadedFrame::of(seq, frame, load.bodies));
                 {
                     let mut state = shard.state();
                     state.writer().row.landed(after, seq);

@@ -7,6 +7,7 @@ mod faults;
 mod lag;
 mod nodes;
 mod peers;
+mod read_ahead;
 mod reads;
 mod replicas;
 mod stamps;
