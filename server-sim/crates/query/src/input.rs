@@ -16,9 +16,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Row and byte limits of one fetch, and so of a step. A fetch may exceed them by one batch. In time order, it may take twice as
-/// much to complete a millisecond.
+/// much to complete a millisecond. See also [`Operator::prefers_large_steps`].
 const MAX_FETCH_ROWS: u32 = 64 << 10;
 const MAX_FETCH_BYTES: usize = 4 << 20;
+const MAX_LARGE_FETCH_BYTES: usize = 16 << 20;
 
 /// The next record to process in a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +71,7 @@ pub(crate) struct Input {
     /// A gap that follows the queued batches.
     gap: Option<(ShardId, Gap)>,
     watermark: Watermark,
+    max_fetch_bytes: usize,
     /// Whether the queue is in order of append time.
     is_time_ordered: bool,
     /// In time order, the append time of each shard's first batch after the queue, if it is known.
@@ -87,6 +89,7 @@ impl Input {
             queue: VecDeque::new(),
             gap: None,
             watermark: Watermark::from(watermark_ms),
+            max_fetch_bytes: MAX_FETCH_BYTES,
             is_time_ordered: false,
             next_times: Vec::new(),
         }
@@ -113,6 +116,8 @@ impl Input {
     /// Opens a feed at the current positions.
     pub fn feed(&mut self, operator: &dyn Operator) -> Result<Feed, Failure> {
         self.is_time_ordered = operator.needs_time_order();
+        self.max_fetch_bytes =
+            if operator.prefers_large_steps() { MAX_LARGE_FETCH_BYTES } else { MAX_FETCH_BYTES };
         let starts = self.positions.iter().map(|(shard, next)| (*shard, next.batch, next.source));
         Feed::open(self.log.clone(), starts, operator).map_err(unreadable)
     }
@@ -135,8 +140,8 @@ impl Input {
 
     async fn fill_queue(&mut self, feed: &mut Feed) -> Result<bool, Failure> {
         let (mut rows, mut bytes) = (0_u32, 0);
-        while rows < 2 * MAX_FETCH_ROWS && bytes < 2 * MAX_FETCH_BYTES {
-            let fill = match rows >= MAX_FETCH_ROWS || bytes >= MAX_FETCH_BYTES {
+        while rows < 2 * MAX_FETCH_ROWS && bytes < 2 * self.max_fetch_bytes {
+            let fill = match rows >= MAX_FETCH_ROWS || bytes >= self.max_fetch_bytes {
                 true => Fill::Full,
                 false if self.queue.is_empty() => Fill::Empty,
                 false => Fill::Partial,

@@ -8,9 +8,9 @@ use crate::failure::Failure;
 use crate::journal::{Change, Entry, ResultBatch};
 use crate::state_table::KeyKind;
 use crate::status::{QueryStats, Retry};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::future::join_all;
-use hstream_records::encoder::{Batch, added_len};
+use hstream_records::encoder::{Batch, MAX_BATCH_BYTES, added_len};
 use hstream_store::{
     FIRST_LSN, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, ShardId, StampError, StoreError,
 };
@@ -115,6 +115,7 @@ impl Results {
         let (mut ready, mut too_large) = (Vec::new(), Vec::new());
         let mut growing: BTreeMap<ShardId, Batch> = BTreeMap::new();
         let max_bytes = self.max_bytes.saturating_sub(BATCH_OVERHEAD_BYTES);
+        let mut remaining: usize = outputs.iter().map(|output| added_len(&output.record.as_ref())).sum();
         for output in outputs {
             let index = match &shards[..] {
                 // A single shard covers every key.
@@ -127,13 +128,16 @@ impl Results {
             let Some((_, shard)) = shards.get(index) else { continue };
             let record = output.record.as_ref();
             let len = added_len(&record);
+            let expected = (remaining / shards.len()).min(max_bytes).min(MAX_BATCH_BYTES);
+            let new_batch = || Batch::with_capacity(expected + BATCH_OVERHEAD_BYTES);
+            remaining -= len;
             if Batch::len_alone(len) > max_bytes {
                 too_large.push(output);
                 continue;
             }
-            let batch = growing.entry(*shard).or_default();
+            let batch = growing.entry(*shard).or_insert_with(new_batch);
             if !batch.has_room(len, max_bytes) {
-                ready.push((*shard, std::mem::take(batch)));
+                ready.push((*shard, std::mem::replace(batch, new_batch())));
             }
             batch.push(&record);
         }
@@ -314,5 +318,7 @@ fn marked(batch: Bytes, query: u128, epoch: u32, sequence: u64) -> Bytes {
     let mark = prost_types::Timestamp { seconds, nanos: (sequence % 1_000_000_000) as i32 };
     let mark = BatchedRecord { publish_time: Some(mark), ..BatchedRecord::default() };
     // Concatenating two protobuf messages merges their fields.
-    [&batch[..], &mark.encode_to_vec()].concat().into()
+    let mut batch = BytesMut::from(batch);
+    batch.extend_from_slice(&mark.encode_to_vec());
+    batch.freeze()
 }

@@ -74,6 +74,12 @@ pub trait Operator: Send {
         usize::MAX
     }
 
+    /// Returns whether a step over a backlog should take more bytes than usual, because the operator writes each changed group
+    /// once per step.
+    fn prefers_large_steps(&self) -> bool {
+        false
+    }
+
     /// Returns whether the operator has work left from earlier rows, or from its restored state. The runtime then calls
     /// [`Operator::step`] without rows, and journals each outcome, until this is `false`.
     fn is_busy(&self) -> bool {
