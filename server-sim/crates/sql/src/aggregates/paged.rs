@@ -225,15 +225,18 @@ impl<A: Accumulator> Paged<A> {
     }
 
     fn add_values(&mut self, group: usize, values: &[Value<'_>]) -> Result<(), LeftOut> {
-        let mut entry = std::mem::take(&mut self.entry);
-        entry.clear();
-        let added = self.update(group, |logger, open| {
-            if logger.duplicates != Duplicates::Kept {
-                state_codec::write(&mut entry, argument(values));
-                if logger.is_duplicate(open, &entry) {
-                    return Ok(());
-                }
+        self.entry.clear();
+        if self.logger.duplicates != Duplicates::Kept {
+            state_codec::write(&mut self.entry, argument(values));
+            // A duplicate changes nothing, so it skips the accounting.
+            if let Some(Group::Open(open)) = self.groups.get(group)
+                && self.logger.is_duplicate(open, &self.entry)
+            {
+                return Ok(());
             }
+        }
+        let mut entry = std::mem::take(&mut self.entry);
+        let added = self.update(group, |logger, open| {
             let key_bytes = entry.len();
             if logger.duplicates != Duplicates::SkippedAndCounted {
                 values.iter().skip(1).try_for_each(check_size)?;

@@ -3,8 +3,8 @@
 use super::arguments::text;
 use crate::time::Zone;
 use crate::value::Value;
-use chrono::format::{Item, Parsed, StrftimeItems};
-use chrono::{DateTime, SubsecRound as _, Utc};
+use chrono::format::{Item, Numeric, Pad, Parsed, StrftimeItems};
+use chrono::{DateTime, Datelike as _, NaiveDateTime, SubsecRound as _, Timelike as _, Utc};
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 
@@ -169,6 +169,11 @@ impl Format {
     }
 
     pub(super) fn write(&self, time: DateTime<Utc>, zone: Zone) -> Result<String, String> {
+        if matches!(zone, Zone::UTC)
+            && let Some(text) = self.write_digits(time.naive_utc())
+        {
+            return Ok(text);
+        }
         let written = match zone {
             Zone::UTC => self.write_local(&time),
             Zone::Named(zone) => self.write_local(&time.with_timezone(&zone)),
@@ -176,6 +181,39 @@ impl Format {
         };
         // Some formats have no years above 9999.
         written.map_err(|_| "there is no such date".to_owned())
+    }
+
+    /// Fast path for formats such as `yyyy-MM-dd HH:mm:ss`. Returns `None` for other fields, and for a year above 9999.
+    fn write_digits(&self, time: NaiveDateTime) -> Option<String> {
+        let mut out = String::with_capacity(self.0.len() + 16);
+        let push_pair = |out: &mut String, pair: u32| {
+            out.extend([pair / 10, pair % 10].map(|digit| char::from(b'0' + digit as u8)));
+        };
+        for (item, style) in &self.0 {
+            let pair = match item {
+                _ if !style.is_plain() => return None,
+                Item::OwnedLiteral(text) | Item::OwnedSpace(text) => {
+                    out.push_str(text);
+                    continue;
+                }
+                Item::Numeric(Numeric::Year, Pad::Zero) => {
+                    let year = u32::try_from(time.year()).ok().filter(|year| *year <= 9999)?;
+                    push_pair(&mut out, year / 100);
+                    year % 100
+                }
+                Item::Numeric(Numeric::Month, Pad::Zero) => time.month(),
+                Item::Numeric(Numeric::Day, Pad::Zero) => time.day(),
+                Item::Numeric(Numeric::Hour, Pad::Zero) => time.hour(),
+                Item::Numeric(Numeric::Minute, Pad::Zero) => time.minute(),
+                // A leap second has more nanoseconds than a second.
+                Item::Numeric(Numeric::Second, Pad::Zero) => {
+                    time.second() + time.nanosecond() / 1_000_000_000
+                }
+                _ => return None,
+            };
+            push_pair(&mut out, pair);
+        }
+        Some(out)
     }
 
     fn write_local<Z: chrono::TimeZone<Offset: fmt::Display>>(
@@ -236,4 +274,19 @@ impl Style {
 
 fn lookup(tokens: Tokens, token: &str) -> Option<&'static str> {
     tokens.iter().find(|(known, _)| *known == token).map(|(_, strftime)| *strftime)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fast_path_writes_the_same_text_as_chrono() {
+        let format = Format::new(&Value::text("yyyy-MM-dd 'ü' HH:mm:ss"), Syntax::Java).unwrap();
+        let times = (-70..260).filter_map(|step| DateTime::from_timestamp(step * 999_999_937, 0));
+        for time in times.chain(DateTime::from_timestamp(59, 1_500_000_000)) {
+            let expected = (0..=9999).contains(&time.year()).then(|| format.write_local(&time).unwrap());
+            assert_eq!(format.write_digits(time.naive_utc()), expected);
+        }
+    }
 }

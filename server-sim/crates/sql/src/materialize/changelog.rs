@@ -22,11 +22,11 @@ impl Changelog {
 
     /// Emits a row with the change column, which replaces a field of the same name.
     fn emit(&self, change: &str, row: Row<'_>, origin: Origin, output: &mut Output) {
-        let fields = || struct_codec::members(row.fields).flatten();
+        let (fields, column) = (|| struct_codec::entries(row.fields).flatten(), self.column.as_bytes());
         output.push(None, origin, row.key, |out| {
-            if fields().any(|(name, _)| name == self.column) {
-                for (name, value) in fields().filter(|(name, _)| *name != self.column) {
-                    write_field(out, name, |out| out.extend_from_slice(value));
+            if fields().any(|(name, _)| name == column) {
+                for (name, value) in fields().filter(|(name, _)| *name != column) {
+                    struct_codec::copy_member(out, name, value);
                 }
             } else {
                 out.extend_from_slice(row.fields);
@@ -54,6 +54,9 @@ impl Node for Changelog {
             rows_of(input).for_each(|(row, origin)| self.emit("insert", row, origin, output));
             return Ok(input.watermark);
         }
+        // Untouched capacity uses no physical memory.
+        let input_bytes: usize = input.batches.iter().flat_map(|batch| batch.records).map(Bytes::len).sum();
+        output.reserve(input_bytes + input_bytes / 4);
         // Deletions come first, so that the last record of a partition key is never the deletion of a replaced row.
         for id in input.deleted {
             if let Some(known) = self.rows.seek(id) {

@@ -33,7 +33,7 @@ struct Shape {
     /// The fields that are copied without being decoded.
     copied: FieldIndex,
     /// Set for `*`, with the names of the other items.
-    star: Option<(Star, HashSet<String>)>,
+    star: Option<(Star, FieldIndex)>,
     encoding: Encoding,
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn node(
             }
         }
     }
-    let star = has_all.then(|| (star, members.iter().map(|(name, _)| name.clone()).collect()));
+    let star = has_all.then(|| (star, FieldIndex::new(members.iter().map(|(name, _)| (name.clone(), 0)))));
     let (filter, condition) = filter.unzip();
     let shape = Shape { key, members, copied: FieldIndex::new(copied), star, encoding };
     Box::new(Projection { scan: Scan::new(&columns, filter, expressions), shape, condition })
@@ -123,9 +123,12 @@ impl Shape {
         &self,
         out: &mut Vec<u8>,
         fields: &'r [u8],
-        (star, named): (&Star, &HashSet<String>),
+        (star, named): (&Star, &FieldIndex),
         scratch: &mut Scratch<'r>,
     ) -> Result<(), Refusal> {
+        if star.qualifier.is_empty() && star.prefixes.is_empty() && self.encoding != Encoding::Labelled {
+            return copy_fields_except(out, fields, named);
+        }
         scratch.names.clear();
         for member in struct_codec::members(fields) {
             let (full, value) = member.ok_or_else(damaged)?;
@@ -153,7 +156,7 @@ impl Shape {
                     _ => full,
                 }
             };
-            if named.is_empty() || !named.contains(name) {
+            if named.find(Name::new(name.as_bytes())).is_none() {
                 self.copy(out, name, value)?;
             }
         }
@@ -167,6 +170,21 @@ impl Shape {
         struct_codec::copy_member(out, name, value);
         Ok(())
     }
+}
+
+/// Copies the fields that are neither hidden nor in `named`, without decoding their names or values.
+fn copy_fields_except(out: &mut Vec<u8>, fields: &[u8], named: &FieldIndex) -> Result<(), Refusal> {
+    for entry in struct_codec::entries(fields) {
+        let (bytes, value) = entry.ok_or_else(damaged)?;
+        let name = Name::new(bytes);
+        if !name.is_text() {
+            return Err(damaged());
+        }
+        if bytes.first() != Some(&(HIDDEN as u8)) && named.find(name).is_none() {
+            struct_codec::copy_member(out, bytes, value);
+        }
+    }
+    Ok(())
 }
 
 fn damaged() -> Refusal {

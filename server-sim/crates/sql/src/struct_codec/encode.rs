@@ -1,7 +1,7 @@
 //! Encodes values and JSON text as the fields of a Struct.
 
 use super::json_scanner::{Scanner, Token};
-use super::wire::{bytes, nested, text};
+use super::wire::{begin_member, bytes, field_len, nested, text};
 use crate::number::MAX_EXACT;
 use crate::value::Value;
 use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
@@ -13,11 +13,32 @@ use std::fmt;
 ///
 /// # Errors
 /// The value is nested too deep.
+#[inline]
 pub(crate) fn write_member(
     out: &mut Vec<u8>,
     name: &str,
     value: &Value<'_>,
 ) -> Result<(), serde_json::Error> {
+    // The lengths of the most common values are known in advance, so nothing is patched or moved.
+    match value {
+        Value::Integer(value) => {
+            let mut digits = itoa::Buffer::new();
+            let digits = digits.format(*value).as_bytes();
+            let front = integer_front(digits.len());
+            begin_member(out, name.as_bytes(), front.len() + digits.len());
+            out.extend_from_slice(&front);
+            out.extend_from_slice(digits);
+        }
+        Value::Text(value) => {
+            begin_member(out, name.as_bytes(), field_len(value.len()));
+            text(out, 3, value);
+        }
+        _ => return write_any_member(out, name, value),
+    }
+    Ok(())
+}
+
+fn write_any_member(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<(), serde_json::Error> {
     nested(out, 1, |out| {
         text(out, 1, name);
         nested(out, 2, |out| match value {
@@ -421,5 +442,24 @@ fn deeper<E: serde::de::Error>(depth: usize) -> Result<usize, E> {
     match depth + 1 {
         depth @ ..MAX_DEPTH => Ok(depth),
         _ => Err(E::custom(format_args!("nested deeper than {MAX_DEPTH} levels"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_with_known_lengths_have_the_general_encoding() {
+        let lengths = || (0..140).chain(16_370..16_390);
+        let texts = lengths().map(|length| Value::text("v".repeat(length)));
+        for value in texts.chain([0, -7, i64::MIN, i64::MAX].map(Value::Integer)) {
+            for name in lengths().map(|length| "n".repeat(length)) {
+                let (mut direct, mut general) = (Vec::new(), Vec::new());
+                write_member(&mut direct, &name, &value).unwrap();
+                write_any_member(&mut general, &name, &value).unwrap();
+                assert!(direct == general, "{} and {} bytes", name.len(), value.text_bytes());
+            }
+        }
     }
 }

@@ -170,12 +170,31 @@ fn put_long_length(out: &mut Vec<u8>, at: usize, length: usize) {
 
 /// Writes a field of a Struct whose value is encoded already. Its length is known, so long values are not moved.
 #[inline]
-pub(crate) fn copy_member(out: &mut Vec<u8>, name: &str, value: &[u8]) {
-    let field_len = |content: usize| 2 + (content | 1).ilog2() as usize / 7 + content;
-    out.push(1 << 3 | BYTES as u8);
-    write_varint(out, (field_len(name.len()) + field_len(value.len())) as u64);
-    text(out, 1, name);
-    bytes(out, 2, value);
+pub(crate) fn copy_member(out: &mut Vec<u8>, name: impl AsRef<[u8]>, value: &[u8]) {
+    begin_member(out, name.as_ref(), value.len());
+    out.extend_from_slice(value);
+}
+
+/// Writes a field of a Struct up to its value, which must follow with `value_len` bytes.
+#[inline(always)]
+pub(super) fn begin_member(out: &mut Vec<u8>, name: &[u8], value_len: usize) {
+    if let Ok(length @ ..=0x7f) = u8::try_from(4 + name.len() + value_len) {
+        out.extend_from_slice(&[0x0a, length, 0x0a, name.len() as u8]);
+        out.extend_from_slice(name);
+        out.extend_from_slice(&[0x12, value_len as u8]);
+    } else {
+        out.push(0x0a);
+        write_varint(out, (field_len(name.len()) + field_len(value_len)) as u64);
+        bytes(out, 1, name);
+        out.push(0x12);
+        write_varint(out, value_len as u64);
+    }
+}
+
+/// The size of a length-delimited field with this many bytes of content.
+#[inline(always)]
+pub(super) fn field_len(content: usize) -> usize {
+    2 + (content | 1).ilog2() as usize / 7 + content
 }
 
 /// Writes a string field.

@@ -11,6 +11,9 @@ pub(crate) fn midnight(date: NaiveDate) -> DateTime<Utc> {
 
 /// Converts milliseconds since the Unix epoch.
 pub(crate) fn from_millis(millis: f64) -> Option<DateTime<Utc>> {
+    if let Some(millis) = crate::number::whole(millis) {
+        return DateTime::from_timestamp_millis(millis);
+    }
     let time = DateTime::from_timestamp_millis(millis.floor() as i64)?;
     time.checked_add_signed(TimeDelta::microseconds(((millis - millis.floor()) * 1e3).round() as i64))
 }
