@@ -36,6 +36,7 @@ impl<'v> Chunk<'v> {
     }
 
     /// Adds a row of NULLs, which `fill` replaces with values. If that fails, the row is removed again.
+    #[inline]
     pub(crate) fn push_with<E>(
         &mut self,
         fill: impl FnOnce(&mut [Value<'v>]) -> Result<(), E>,
@@ -86,17 +87,28 @@ impl Evaluated<'_> {
     /// The value of an expression for the row at an index of [`Evaluated::rows`].
     #[inline(always)]
     pub(crate) fn result(&self, expression: usize, index: usize) -> Value<'_> {
-        let value = match self.sources[expression] {
+        self.stored(expression, index).borrowed()
+    }
+
+    /// Like [`Evaluated::result`], by reference.
+    #[inline(always)]
+    pub(crate) fn stored(&self, expression: usize, index: usize) -> &Value<'_> {
+        match self.sources[expression] {
             Source::Column(column) => self.columns[index].get(column).unwrap_or(&Value::Null),
             Source::Constant(value) => value,
             Source::Computed(number) => &self.computed[index * self.computed_per_row + number],
-        };
-        value.borrowed()
+        }
     }
 
     /// Calls `each` with the values of an expression for a range of rows, which it numbers from 0.
-    pub(crate) fn each(&self, expression: usize, rows: Range<usize>, mut each: impl FnMut(usize, Value<'_>)) {
-        rows.enumerate().for_each(|(number, index)| each(number, self.result(expression, index)));
+    #[inline]
+    pub(crate) fn each(
+        &self,
+        expression: usize,
+        rows: Range<usize>,
+        mut each: impl FnMut(usize, &Value<'_>),
+    ) {
+        rows.enumerate().for_each(|(number, index)| each(number, self.stored(expression, index)));
     }
 }
 

@@ -6,8 +6,16 @@ use rust_decimal::Decimal;
 pub(crate) const MAX_EXACT: u64 = 1 << 53;
 
 /// Converts a float to an integer if no precision is lost.
+#[inline]
 pub(crate) fn whole(number: f64) -> Option<i64> {
     const RANGE: std::ops::Range<f64> = -9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0;
+    // The sum of 1.5 * 2^52 and a smaller number has the rounded number in its low bits. This is faster than a cast.
+    const SHIFT: f64 = (3_u64 << 51) as f64;
+    if number.abs() < (1_u64 << 51) as f64 {
+        let shifted = number + SHIFT;
+        let integer = shifted.to_bits().cast_signed() - SHIFT.to_bits().cast_signed();
+        return (shifted - SHIFT == number).then_some(integer);
+    }
     // `fract` is a call into the C library on processors without SSE 4.1.
     let integer = number as i64;
     (integer as f64 == number && RANGE.contains(&number)).then_some(integer)
@@ -49,4 +57,20 @@ pub(crate) fn parse_decimal(text: &str) -> Option<Decimal> {
     number.set_scale(scale.max(0).try_into().ok()?).ok()?;
     let factor = 10_i128.checked_pow((-scale).max(0).try_into().ok()?)?;
     Decimal::try_from_i128_with_scale(number.mantissa().checked_mul(factor)?, number.scale()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_floats_become_integers() {
+        for power in -60..63 {
+            let near = [2_f64.powi(power), 2_f64.powi(power).next_down(), 2_f64.powi(power).next_up()];
+            for number in near.into_iter().flat_map(|number| [number, -number, number - 0.5, 1.0 - number]) {
+                assert_eq!(whole(number), (number.fract() == 0.0).then_some(number as i64), "{number}");
+            }
+        }
+        assert_eq!([-0.0, f64::NAN, f64::INFINITY, 2_f64.powi(63)].map(whole), [Some(0), None, None, None]);
+    }
 }

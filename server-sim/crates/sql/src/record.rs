@@ -1,6 +1,6 @@
 //! Decodes stored records into rows, and encodes results as records.
 
-use crate::struct_codec::{self, Field, FieldIndex, Name};
+use crate::struct_codec::{self, Field, FieldIndex, FieldOrder, Name};
 use crate::value::{Value, quoted};
 use chrono::DateTime;
 use hstream_query::engine::{Output, Rows};
@@ -106,17 +106,20 @@ impl<'a> Records<'a> {
         self.rows.len()
     }
 
+    #[inline]
     pub(crate) fn place(&self, row: usize) -> RecordPosition {
         let Row { batch, index, .. } = &self.rows[row];
         (batch.shard, batch.lsn, *index)
     }
 
     /// When a row was appended, in milliseconds since 1970.
+    #[inline]
     pub(crate) fn time_ms(&self, row: usize) -> u64 {
         self.rows[row].batch.time_ms
     }
 
     /// Approximate size of a row in bytes.
+    #[inline]
     pub(crate) fn bytes(&self, row: usize) -> usize {
         self.fields(row).len()
     }
@@ -132,6 +135,7 @@ impl<'a> Records<'a> {
     }
 
     /// A row as a Struct. Two Structs with different field names merge by concatenation.
+    #[inline]
     pub(crate) fn fields(&self, row: usize) -> &[u8] {
         match &self.rows[row].members {
             Members::Stored(members) => members,
@@ -161,7 +165,39 @@ impl<'a> Records<'a> {
         columns: &Columns,
         values: &mut [Value<'v>],
     ) -> Result<(), String> {
-        for member in struct_codec::entries(self.fields(row)) {
+        self.fill_rest(row, self.fields(row), columns, values)
+    }
+
+    /// Learns the order of a row's fields, for [`Records::fill_in_order`].
+    pub(crate) fn field_order(&self, row: usize, columns: &Columns) -> FieldOrder<'_> {
+        FieldOrder::of(self.fields(row), &columns.fields)
+    }
+
+    /// Like [`Records::fill_columns`], but faster if the row has its fields in the given order.
+    #[inline(always)]
+    pub(crate) fn fill_in_order<'v>(
+        &'v self,
+        row: usize,
+        (columns, order): (&Columns, &FieldOrder<'_>),
+        values: &mut [Value<'v>],
+    ) -> Result<(), String> {
+        let rest =
+            order.read(self.fields(row), |index, value| struct_codec::read_into(value, &mut values[index]));
+        match rest.map_err(damaged)? {
+            [] if columns.others.is_empty() => Ok(()),
+            rest => self.fill_rest(row, rest, columns, values),
+        }
+    }
+
+    /// Reads the columns in `fields`, which are the last fields of the row, and the metadata columns.
+    fn fill_rest<'v>(
+        &'v self,
+        row: usize,
+        fields: &'v [u8],
+        columns: &Columns,
+        values: &mut [Value<'v>],
+    ) -> Result<(), String> {
+        for member in struct_codec::entries(fields) {
             let (name, value) = member.ok_or(DAMAGED)?;
             let name = Name::new(name);
             match columns.fields.find(name) {

@@ -4,8 +4,12 @@ use crate::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::expression::Expression;
 use crate::record::{Column, Columns, Records};
 use crate::results::{NO_ROW, NO_VALUE, Results, refused};
+use crate::struct_codec::FieldOrder;
 use hstream_query::engine::SqlError;
 use std::ops::Range;
+
+/// In a smaller chunk, learning the order of the fields costs more than it saves.
+const MIN_PREDICTED_ROWS: usize = 8;
 
 /// The input stage of an operator.
 #[derive(Debug)]
@@ -71,8 +75,12 @@ impl Scan {
     ) -> Result<(), SqlError> {
         let mut chunk = Chunk::new(self.columns, rows.len());
         let mut whole = Vec::with_capacity(rows.len());
+        let order = match rows.len() {
+            MIN_PREDICTED_ROWS.. => records.field_order(rows.start, &self.needed),
+            _ => FieldOrder::default(),
+        };
         for row in rows {
-            match chunk.push_with(|values| records.fill_columns(row, &self.needed, values)) {
+            match chunk.push_with(|values| records.fill_in_order(row, (&self.needed, &order), values)) {
                 Ok(()) => whole.push(row),
                 Err(why) => results.leave_out(NO_ROW, records.place(row), why),
             }

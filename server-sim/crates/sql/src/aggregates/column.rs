@@ -106,11 +106,25 @@ impl Inputs {
         if self == Inputs::SINGLE {
             return evaluated.each(first, rows, |number, value| {
                 if !matches!(value, Value::Null)
-                    && let Err(left_out) = add(group(number), std::slice::from_ref(&value))
+                    && let Err(left_out) = add(group(number), std::slice::from_ref(value))
                 {
                     failed(number, left_out.message());
                 }
             });
+        }
+        if self == (Inputs { has_filter: true, ..Inputs::SINGLE }) {
+            for (number, row) in rows.enumerate() {
+                if !matches!(evaluated.stored(first + 1, row), Value::Boolean(true)) {
+                    continue;
+                }
+                let value = evaluated.stored(first, row);
+                if !value.is_null()
+                    && let Err(left_out) = add(group(number), std::slice::from_ref(value))
+                {
+                    failed(number, left_out.message());
+                }
+            }
+            return;
         }
         let (count, mut inputs) = (self.values + usize::from(self.has_filter), Vec::new());
         for (number, row) in rows.enumerate() {

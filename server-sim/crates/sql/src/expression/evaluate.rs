@@ -83,9 +83,28 @@ impl Expression {
     /// Whether the expression is TRUE for a row.
     #[inline]
     pub(crate) fn holds(&self, row: &[Value<'_>]) -> Result<bool, String> {
+        // One false operand decides an `AND`, even if another one fails.
+        if let Expression::Call { operation: Operation::And, arguments, .. } = self
+            && arguments.iter().map_while(|argument| argument.compare_integers(row)).any(|holds| !holds)
+        {
+            return Ok(false);
+        }
         match self.compare_stored(row) {
             Some(truth) => Ok(truth? == Some(true)),
             None => Ok(matches!(self.evaluate(row)?, Value::Boolean(true))),
+        }
+    }
+
+    /// Evaluates a comparison of columns and constants, if both are integers. That cannot fail.
+    #[inline(always)]
+    fn compare_integers(&self, row: &[Value<'_>]) -> Option<bool> {
+        let Expression::Call { operation: Operation::Compare(comparison), arguments, .. } = self else {
+            return None;
+        };
+        let [left, right] = &arguments[..] else { return None };
+        match (left.stored(row)?, right.stored(row)?) {
+            (Value::Integer(left), Value::Integer(right)) => Some(comparison.accepts(left.cmp(right))),
+            _ => None,
         }
     }
 
@@ -98,6 +117,7 @@ impl Expression {
         let [left, right] = &arguments[..] else { return None };
         Some(match (left.stored(row)?, right.stored(row)?) {
             (Value::Null, _) | (_, Value::Null) => Ok(None),
+            (Value::Integer(left), Value::Integer(right)) => Ok(Some(comparison.accepts(left.cmp(right)))),
             (left, right) => comparison.holds(left, right).map(Some),
         })
     }

@@ -4,6 +4,7 @@ use super::arithmetic::Arithmetic;
 use super::cast::Target;
 use super::function::{Body, Compiled, Function};
 use crate::value::Value;
+use std::cmp::Ordering;
 
 /// Maximum height of an expression. It bounds the stack that evaluation needs.
 pub(crate) const MAX_LEVELS: usize = 100;
@@ -158,8 +159,28 @@ impl Operation {
 }
 
 impl Comparison {
+    /// Whether the comparison holds for two values in this order.
+    #[inline(always)]
+    pub(super) fn accepts(self, order: Ordering) -> bool {
+        match self {
+            Comparison::Equal => order.is_eq(),
+            Comparison::NotEqual => order.is_ne(),
+            Comparison::Less => order.is_lt(),
+            Comparison::LessOrEqual => order.is_le(),
+            Comparison::Greater => order.is_gt(),
+            Comparison::GreaterOrEqual => order.is_ge(),
+        }
+    }
+
     #[inline]
     pub(crate) fn holds(self, left: &Value<'_>, right: &Value<'_>) -> Result<bool, String> {
+        match (left, right) {
+            (Value::Integer(left), Value::Integer(right)) => Ok(self.accepts(left.cmp(right))),
+            _ => self.holds_for_any_types(left, right),
+        }
+    }
+
+    fn holds_for_any_types(self, left: &Value<'_>, right: &Value<'_>) -> Result<bool, String> {
         Ok(match self {
             Comparison::Equal => left.is(right)?,
             Comparison::NotEqual => !left.is(right)?,

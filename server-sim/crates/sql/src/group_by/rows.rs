@@ -53,7 +53,7 @@ impl Rows {
         for index in 0..evaluated.rows.len() {
             let start = self.keys.len();
             for column in 0..by {
-                state_codec::write_as(&mut self.keys, &evaluated.result(column, index), self.dialect);
+                state_codec::write_as(&mut self.keys, evaluated.stored(column, index), self.dialect);
             }
             let key = self.keys.get(start..).unwrap_or_default();
             let time = match key.len() {
@@ -61,13 +61,19 @@ impl Rows {
                 bytes => Err(("too long for a group", format!("the values of GROUP BY have {bytes} bytes"))),
             };
             self.rows.push(match time {
-                Ok(time) => Some((self.keys.len(), self.hasher.hash_one(key), time)),
+                Ok(time) => Some((self.keys.len(), 0, time)),
                 Err(refusal) => {
                     failed(index, refusal);
                     self.keys.truncate(start);
                     None
                 }
             });
+        }
+        // Hashing a key right after writing it would stall on the pending stores.
+        let mut start = 0;
+        for (end, hash, _) in self.rows.iter_mut().flatten() {
+            *hash = self.hasher.hash_one(self.keys.get(start..*end).unwrap_or_default());
+            start = *end;
         }
     }
 

@@ -159,20 +159,28 @@ impl Table {
     #[inline]
     fn find(&self, row: Row<'_>, start: i64) -> Option<u32> {
         let is_match = |group: &u32| {
-            self.key(*group) == Some(row.key) && (!self.is_by_window() || self.span(*group).first == start)
+            self.key(*group).is_some_and(|key| is_same_key(key, row.key))
+                && (!self.is_by_window() || self.span(*group).first == start)
         };
         self.index.find(self.hash(row.hash, start), is_match).copied()
     }
 
     /// Finds or creates the group of a row in the given window.
+    #[inline]
     pub(super) fn group(&mut self, row: Row<'_>, span: Span) -> u32 {
         match self.find(row, span.first) {
+            Some(group) if !self.layout.has_spans && self.has_changed(group) => group,
             Some(group) => {
                 self.widen(group, span);
                 group
             }
             None => self.begin(row, span),
         }
+    }
+
+    #[inline]
+    fn has_changed(&self, group: u32) -> bool {
+        self.statuses.get(group as usize) != Some(&Status::Unchanged)
     }
 
     /// Adds an empty group.
@@ -481,6 +489,22 @@ impl Table {
     pub(super) fn take_deletions(&mut self) -> Changes {
         std::mem::take(&mut self.deletions)
     }
+}
+
+/// Compares two keys. Most are short, and then this is faster than a call of `memcmp`.
+#[inline(always)]
+fn is_same_key(left: &[u8], right: &[u8]) -> bool {
+    fn has_same_ends<const N: usize>(left: &[u8], right: &[u8]) -> bool {
+        left.first_chunk::<N>() == right.first_chunk() && left.last_chunk::<N>() == right.last_chunk()
+    }
+    left.len() == right.len()
+        && match left.len() {
+            0 => true,
+            2..=4 => has_same_ends::<2>(left, right),
+            5..=8 => has_same_ends::<4>(left, right),
+            9..=16 => has_same_ends::<8>(left, right),
+            _ => left == right,
+        }
 }
 
 /// Sets the value of a group, unless the table does not keep such values.
