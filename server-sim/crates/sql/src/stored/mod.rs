@@ -21,6 +21,12 @@ use header::Header;
 use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
 use queue::RowQueue;
 use range::Candidates;
+use std::collections::VecDeque;
+
+/// Maximum records of a step. The operators make several passes over them, so they should fit into the CPU's cache.
+const MAX_STEP_ROWS: usize = if cfg!(test) { 64 } else { 2048 };
+/// Once the results have this size, further records wait until the caller has taken them.
+const MAX_QUEUED_BYTES: usize = 4 << 20;
 
 /// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`.
 ///
@@ -87,8 +93,9 @@ impl StoredQuery {
         self.pipeline.watermark() == Some(END)
     }
 
-    fn step(&mut self, batches: &[Rows<'_>]) -> Result<(), SqlError> {
-        if self.backlog.is_empty() {
+    /// With `is_last`, no pushed records are left after these.
+    fn step(&mut self, batches: &[Rows<'_>], is_last: bool) -> Result<(), SqlError> {
+        if is_last {
             self.progress.watermark = self.pushed_watermark;
             self.progress.ended.append(&mut self.pushed_ends);
         }
@@ -137,12 +144,33 @@ impl StoredQuery {
         }
         let (max_rows, mut records) = (if is_busy { 0 } else { self.max_step_rows() }, Vec::new());
         let batches = self.backlog.take(max_rows, &mut records);
-        self.step(&batches).map(|()| true)
+        self.step(&batches, self.backlog.is_empty()).map(|()| true)
     }
 
     fn max_step_rows(&self) -> usize {
-        self.pipeline.max_step_rows().max(1)
+        self.pipeline.max_step_rows().clamp(1, MAX_STEP_ROWS)
     }
+
+    /// Whether [`FiniteQuery::push`] may run a step, instead of copying its records to the backlog.
+    fn can_step_now(&self) -> bool {
+        self.backlog.is_empty() && !self.pipeline.is_busy() && self.results.held_bytes() < MAX_QUEUED_BYTES
+    }
+}
+
+/// Removes up to `max_rows` records from the front of `batches`.
+fn take_front<'r>(batches: &mut VecDeque<Rows<'r>>, mut max_rows: usize) -> Vec<Rows<'r>> {
+    let mut front = Vec::new();
+    while max_rows > 0
+        && let Some(batch) = batches.pop_front()
+    {
+        let (records, later) = batch.records.split_at(max_rows.min(batch.records.len()));
+        if !later.is_empty() {
+            batches.push_front(Rows { first: batch.first + records.len() as u32, records: later, ..batch });
+        }
+        max_rows -= records.len();
+        front.push(Rows { records, ..batch });
+    }
+    front
 }
 
 impl FiniteQuery for StoredQuery {
@@ -170,11 +198,18 @@ impl FiniteQuery for StoredQuery {
         // Only `end_source` may end an input.
         let watermark = i64::try_from(watermark_ms).unwrap_or(END).min(END - 1);
         self.pushed_watermark = self.pushed_watermark.max(watermark);
+        let mut rest: VecDeque<Rows<'_>> = batches.iter().copied().collect();
+        // If one record causes much work, each page runs one step, so that the caller can cancel in between.
         let rows: usize = batches.iter().map(|batch| batch.records.len()).sum();
-        if self.backlog.is_empty() && !self.pipeline.is_busy() && rows <= self.max_step_rows() {
-            return self.step(batches);
+        let is_light = rows <= self.pipeline.max_step_rows().max(1);
+        while is_light && self.can_step_now() {
+            let front = take_front(&mut rest, self.max_step_rows());
+            self.step(&front, rest.is_empty())?;
+            if rest.is_empty() || self.has_ended() {
+                return Ok(());
+            }
         }
-        self.backlog.push(batches);
+        self.backlog.push(rest.make_contiguous());
         Ok(())
     }
 
