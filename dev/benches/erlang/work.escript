@@ -7,6 +7,8 @@
 
 %% Records per `append_async', as in the yardstick.
 -define(CALL, 500).
+%% Receipts that may be outstanding. Without a limit, the garbage collector would copy the ids in the mailbox repeatedly.
+-define(WINDOW, 64).
 -define(CLOSE_MS, 60000).
 
 main([Url, Records, Size]) ->
@@ -14,8 +16,9 @@ main([Url, Records, Size]) ->
     io:format("{\"append_buffered\": ~s, \"consume\": ~s}~n", [Appended, Consumed]).
 
 work(Url, Count, Size) ->
-    %% Keep all payloads in one binary, so that the benchmark's own data causes no garbage collection work.
-    Payloads = iolist_to_binary([payload(Number, Size) || Number <- lists:seq(0, Count - 1)]),
+    %% A persistent term is outside the process heaps. On a heap, a binary of this size would force full collections.
+    persistent_term:put(payloads, <<<<(payload(Number, Size))/binary>> || Number <- lists:seq(0, Count - 1)>>),
+    Payloads = persistent_term:get(payloads),
     {ok, Client} = hstreamdb:connect(Url),
     Stream = "erlang-" ++ integer_to_list(erlang:system_time()),
     ok = hstreamdb:create_stream(Client, Stream),
@@ -29,8 +32,7 @@ work(Url, Count, Size) ->
             {ok, Receipt} = hstreamdb:append_async(Producer, [{<<>>, Payload} || <<Payload:Size/binary>> <= Call]),
             Receipt
         end,
-        Receipts = lists:map(Append, lists:seq(0, byte_size(Payloads) - 1, ?CALL * Size)),
-        lists:foreach(fun(Receipt) -> {ok, _} = hstreamdb:await(Receipt) end, Receipts),
+        append(Append, lists:seq(0, byte_size(Payloads) - 1, ?CALL * Size), queue:new(), 0),
         {ok, #{unresolved := 0}} = hstreamdb:close_producer(Producer, ?CLOSE_MS)
     end),
     Self = self(),
@@ -46,11 +48,19 @@ work(Url, Count, Size) ->
     ok = hstreamdb:close(Client, ?CLOSE_MS),
     {Appended, Consumed}.
 
+append(_Append, [], _Receipts, 0) ->
+    ok;
+append(Append, Starts, Receipts, Outstanding) when Starts =:= []; Outstanding >= ?WINDOW ->
+    {ok, _} = hstreamdb:await(queue:get(Receipts)),
+    append(Append, Starts, queue:drop(Receipts), Outstanding - 1);
+append(Append, [Start | Starts], Receipts, Outstanding) ->
+    append(Append, Starts, queue:in(Append(Start), Receipts), Outstanding + 1).
+
 consume(Caller, Client, Stream, Payloads) ->
     receive
         start -> ok
     end,
-    {ok, Consumer} = hstreamdb:subscribe(Client, Stream, #{active => 10}),
+    {ok, Consumer} = hstreamdb:subscribe(Client, Stream, #{active => 2}),
     receive_all(Consumer, Payloads),
     {ok, #{clean := true}} = hstreamdb:unsubscribe(Consumer, ?CLOSE_MS),
     receive
@@ -61,21 +71,23 @@ receive_all(_Consumer, <<>>) -> ok;
 receive_all(Consumer, Expected) ->
     receive
         {hstreamdb_records, Consumer, #{records := Records} = Batch} ->
-            Left = lists:foldl(fun(#{payload := Payload}, Left) -> check(Payload, Left) end, Expected, Records),
+            Left = check(Expected, Records),
             ok = hstreamdb:ack_batch(Batch),
             ok = hstreamdb:set_active(Consumer, 1),
             receive_all(Consumer, Left)
     end.
 
 %% Checks that each record arrives once, unchanged and in order. Records are not kept, to avoid measuring a growing heap.
-check(Payload, Expected) ->
-    {Payload, Left} = split_binary(Expected, byte_size(Payload)),
+check(<<Expected/binary>>, [#{payload := Payload} | Records]) ->
+    <<Payload:(byte_size(Payload))/binary, Left/binary>> = Expected,
+    check(Left, Records);
+check(<<Left/binary>>, []) ->
     Left.
 
 %% The record's number, followed by padding.
 payload(Number, Size) ->
-    Begin = iolist_to_binary(io_lib:format("~10..0b:", [Number])),
-    <<Begin/binary, (binary:copy(<<"x">>, Size - byte_size(Begin)))/binary>>.
+    <<"1", Digits:10/binary>> = integer_to_binary(10000000000 + Number),
+    <<Digits/binary, ":", (binary:copy(<<"x">>, Size - 11))/binary>>.
 
 %% Records per second, and microseconds of CPU per record in all threads.
 measure(Count, Work) ->

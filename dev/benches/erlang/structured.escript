@@ -1,0 +1,138 @@
+#!/usr/bin/env escript
+%%! +sbwt none +sbwtdcpu none +sbwtdio none
+%% Appends and consumes maps of six fields, as structured records and as JSON text: escript structured.escript URL RECORDS.
+%% It prints records per second and this VM's CPU microseconds per record for each workload, as JSON.
+%% Scheduler busy-waiting is off, because it would count as the client's CPU use.
+-mode(compile).
+
+%% Records per call, or calls per group of single appends.
+-define(CALL, 500).
+%% Groups of receipts that may be outstanding.
+-define(WINDOW, 20).
+%% Every record with a multiple of this id is compared in full.
+-define(SAMPLE, 997).
+-define(WARM_UP, 10000).
+-define(WAIT_MS, 60000).
+
+main([Url, Records]) ->
+    Codecs = [{"", structured()}, {"json_", json()}],
+    Count = list_to_integer(Records),
+    {ok, Client} = hstreamdb:connect(Url),
+    _ = works(Client, Codecs, min(Count, ?WARM_UP)),
+    Results = works(Client, Codecs, Count),
+    ok = hstreamdb:close(Client, ?WAIT_MS),
+    io:format("{~s}~n", [lists:join(", ", [["\"", Name, "\": ", Figures] || {Name, Figures} <- Results])]);
+main(_) ->
+    fail("usage: escript structured.escript URL RECORDS").
+
+structured() ->
+    Decode = fun(Payload) ->
+        {ok, Fields} = hstreamdb:hrecord_decode(Payload),
+        Fields
+    end,
+    {fun(Fields) -> Fields end, Decode}.
+
+%% Prefers jiffy, which is a NIF.
+json() ->
+    case {code:ensure_loaded(jiffy), code:ensure_loaded(json)} of
+        {{module, _}, _} -> {fun jiffy:encode/1, fun(Text) -> jiffy:decode(Text, [return_maps]) end};
+        {_, {module, _}} -> {fun(Fields) -> iolist_to_binary(json:encode(Fields)) end, fun json:decode/1};
+        _ -> fail("no JSON library: install jiffy (Debian and Ubuntu: apt-get install erlang-jiffy), or use Erlang/OTP 27 or later")
+    end.
+
+fail(Message) ->
+    io:format(standard_error, "structured.escript: ~s~n", [Message]),
+    halt(1).
+
+object(N) ->
+    #{
+        id => N,
+        user => <<"user-", (integer_to_binary(N rem 1000))/binary>>,
+        item => <<"item-", (integer_to_binary(N rem 50))/binary>>,
+        price => N rem 10000 / 100 + 0.005,
+        quantity => N rem 7 + 1,
+        paid => N rem 2 =:= 0
+    }.
+
+works(Client, Codecs, Count) ->
+    %% A persistent term is outside the process heaps, so the benchmark's own data causes no garbage collection work.
+    Calls = [[object(N) || N <- lists:seq(First, min(First + ?CALL, Count) - 1)] || First <- lists:seq(0, Count - 1, ?CALL)],
+    persistent_term:put({calls, Count}, Calls),
+    [{Prefix ++ Name, Figures} || {Prefix, Codec} <- Codecs, {Name, Figures} <- work(Client, Codec, Count)].
+
+work(Client, {Encode, Decode}, Count) ->
+    Many = fun(Producer, Objects) -> [submit(Producer, [{<<>>, Encode(Object)} || Object <- Objects])] end,
+    Singly = fun(Producer, Objects) ->
+        [submit(Producer, [{User, Encode(Object)}]) || #{user := User} = Object <- Objects]
+    end,
+    {Appended, Read} = round_trip(Client, Many, Decode, Count),
+    {AppendedSingly, _} = round_trip(Client, Singly, Decode, Count),
+    [{"append", Appended}, {"append_single", AppendedSingly}, {"read", Read}].
+
+round_trip(Client, Submit, Decode, Count) ->
+    Stream = "erlang-structured-" ++ integer_to_list(erlang:system_time()),
+    ok = hstreamdb:create_stream(Client, Stream),
+    ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
+    Appended = measure(Count, fun() ->
+        {ok, Producer} = hstreamdb:producer(Client, Stream),
+        append(fun(Objects) -> Submit(Producer, Objects) end, persistent_term:get({calls, Count}), []),
+        {ok, #{unresolved := 0, failed := 0}} = hstreamdb:close_producer(Producer, ?WAIT_MS)
+    end),
+    Read = measure(Count, fun() ->
+        {ok, Consumer} = hstreamdb:subscribe(Client, Stream, #{active => 2}),
+        consume(Consumer, Decode, 0, Count),
+        {ok, #{clean := true}} = hstreamdb:unsubscribe(Consumer, ?WAIT_MS)
+    end),
+    ok = hstreamdb:delete_stream(Client, Stream, #{force => true}),
+    {Appended, Read}.
+
+submit(Producer, Records) ->
+    {ok, Receipt} = hstreamdb:append_async(Producer, Records),
+    Receipt.
+
+append(_Submit, [], []) ->
+    ok;
+append(Submit, Calls, [Oldest | Rest] = Groups) when Calls =:= []; length(Groups) > ?WINDOW ->
+    lists:foreach(fun(Receipt) -> {ok, _} = hstreamdb:await(Receipt) end, Oldest),
+    append(Submit, Calls, Rest);
+append(Submit, [Objects | Calls], Groups) ->
+    append(Submit, Calls, Groups ++ [Submit(Objects)]).
+
+consume(_Consumer, _Decode, Count, Count) ->
+    ok;
+consume(Consumer, Decode, Next, Count) ->
+    receive
+        {hstreamdb_records, Consumer, #{records := Records} = Batch} ->
+            After = check(Records, Decode, Next),
+            ok = hstreamdb:ack_batch(Batch),
+            ok = hstreamdb:set_active(Consumer, 1),
+            consume(Consumer, Decode, After, Count)
+    after ?WAIT_MS -> error({missing_records, Count - Next})
+    end.
+
+%% Checks that each record arrives once and in order.
+check([], _Decode, Next) ->
+    Next;
+check([#{payload := Payload} | Records], Decode, Next) ->
+    #{<<"id">> := Next} = Fields = Decode(Payload),
+    Next rem ?SAMPLE =/= 0 orelse
+        (Fields = maps:from_list([{atom_to_binary(Name), Value} || {Name, Value} <- maps:to_list(object(Next))])),
+    check(Records, Decode, Next + 1).
+
+%% Runs the work in a new process. Returns records per second, and microseconds of CPU per record in all threads.
+measure(Count, Work) ->
+    Before = cpu(),
+    {Micros, normal} = timer:tc(fun() ->
+        {_, Monitor} = spawn_monitor(Work),
+        receive
+            {'DOWN', Monitor, process, _, Reason} -> Reason
+        end
+    end),
+    io_lib:format("[~b, ~.3f]", [Count * 1000000 div Micros, (cpu() - Before) * 1.0e6 / Count]).
+
+%% Seconds of CPU that this process has used, in steps of 10 ms.
+cpu() ->
+    {ok, Stat} = file:read_file("/proc/self/stat"),
+    [_, AfterName] = string:split(Stat, ") ", trailing),
+    Fields = string:lexemes(AfterName, " "),
+    lists:sum([binary_to_integer(lists:nth(Field, Fields)) || Field <- [12, 13]]) / 100.
