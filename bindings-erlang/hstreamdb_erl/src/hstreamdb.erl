@@ -212,12 +212,6 @@
 
 %% Default timeout for closing, in milliseconds.
 -define(CLOSE_MS, 30000).
-%% A native call with more records or ids than this runs on a dirty scheduler.
--define(SHORT_LIST, 100).
-%% So does one with more bytes.
--define(LARGE_BYTES, 65536).
-%% The ids of a batch are consecutive, so acknowledging this many takes only tens of microseconds.
--define(LONG_BATCH, 1000).
 
 %% The generated management calls. The file defines functions, so it must follow all attributes of this module.
 -include("hstreamdb_calls.hrl").
@@ -264,27 +258,11 @@ producer(Client, Stream) -> producer(Client, Stream, #{}).
 
 %% @doc Opens a batching producer for one stream. The optional fun `on_batch' receives the outcome of every batch.
 -spec producer(client(), text(), options()) -> {ok, producer()} | {error, error()}.
-producer(Client, Stream, Options) ->
-    {[Report], Rest} = hstreamdb_core:split_options([on_batch], Options),
-    hstreamdb_reply:call(
-        hstreamdb_nif:producer(
-            handle(Client),
-            hstreamdb_term:text(Stream),
-            hstreamdb_term:options(Rest),
-            hstreamdb_listener:events(producer, Report),
-            undefined
-        )
-    ).
+producer(Client, Stream, Options) -> hstreamdb_appending:producer(handle(Client), Stream, Options).
 
 %% @doc Appends one record and waits until it is stored.
 -spec append(producer(), key(), payload()) -> {ok, #record_id{}} | {error, error()}.
-append(Producer, Key, Payload) -> append_one(Producer, {Key, Payload}).
-
-append_one(Producer, Record) ->
-    case append_many(Producer, [Record]) of
-        {ok, [Id]} -> {ok, Id};
-        {error, _} = Error -> Error
-    end.
+append(Producer, Key, Payload) -> hstreamdb_appending:append(handle(Producer), {Key, Payload}).
 
 %% @doc Submits records and returns a receipt for {@link await/1}. If the producer's buffer is full, the call waits or
 %% fails with `overloaded', according to the options `when_full' and `when_full_timeout_ms'.
@@ -297,30 +275,14 @@ append_async(Producer, Records) ->
             _ = append(Producer, Records),
             ok;
         false ->
-            append_later(Producer, Records)
-    end.
-
-append_later(Producer, Records) ->
-    case hand_over(Producer, Records, true) of
-        {wait, Admitted, Reference} ->
-            %% The producer's options limit this wait.
-            case hstreamdb_reply:await(Admitted, infinity) of
-                ok -> {ok, Reference};
-                {error, _} = Error -> Error
-            end;
-        Handed ->
-            Handed
+            hstreamdb_appending:append_async(handle(Producer), Records)
     end.
 
 %% @doc Appends records in order and waits until all are stored. On failure it returns the first error, whose
 %% `may_have_been_applied' shows whether a retry could duplicate a record. An invalid record or key raises an error
 %% before anything is sent.
 -spec append_many(producer(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Producer, Records) ->
-    case hand_over(Producer, Records, false) of
-        {ok, Reference} -> hstreamdb_reply:await(Reference, infinity);
-        {error, _} = Error -> Error
-    end.
+append_many(Producer, Records) -> hstreamdb_appending:append_many(handle(Producer), Records).
 
 %% @doc Appends records to a stream without a producer. Use it for occasional records; the client keeps an internal
 %% producer for them.
@@ -330,44 +292,6 @@ append_many(Client, Stream, Records) -> append_many(Client, Stream, Records, #{}
 %% @doc Like {@link append_many/3}, with the options `compression', `compression_level' and `retry_max_attempts'.
 -spec append_many(client(), text(), [record()], options()) -> {ok, [#record_id{}]} | {error, error()}.
 append_many(Client, Stream, Records, Options) -> hstreamdb_core:append_many(handle(Client), Stream, Records, Options).
-
-%% Pairs of binaries go to the NIF unchanged. Other records are converted first, which raises an error for an invalid
-%% one.
-hand_over(Producer, Records, Asks) ->
-    Handle = handle(Producer),
-    case hand_plain(Handle, Records, Asks) of
-        not_plain ->
-            Converted = lists:map(fun hstreamdb_term:record/1, Records),
-            case hand_plain(Handle, Converted, Asks) of
-                not_plain -> hstreamdb_nif:append_converted(Handle, Converted, Asks);
-                Handed -> Handed
-            end;
-        Handed ->
-            Handed
-    end.
-
-hand_plain(Handle, Records, Asks) ->
-    case weight(Records, ?SHORT_LIST, ?LARGE_BYTES) of
-        small ->
-            case hstreamdb_nif:append(Handle, Records, Asks) of
-                %% Another process is submitting a large batch.
-                busy -> hstreamdb_nif:append_large(Handle, Records, Asks);
-                Handed -> Handed
-            end;
-        large ->
-            hstreamdb_nif:append_large(Handle, Records, Asks);
-        not_plain ->
-            not_plain
-    end.
-
-weight(_Records, Left, Bytes) when Left < 0; Bytes < 0 ->
-    large;
-weight([{Key, Payload} | Rest], Left, Bytes) when is_binary(Key), is_binary(Payload) ->
-    weight(Rest, Left - 1, Bytes - byte_size(Key) - byte_size(Payload));
-weight([], _Left, _Bytes) ->
-    small;
-weight(_Records, _Left, _Bytes) ->
-    not_plain.
 
 -spec await(receipt()) -> {ok, [#record_id{}]} | {error, error()}.
 await(Receipt) -> await(Receipt, infinity).
@@ -417,35 +341,11 @@ subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
 %%
 %% Besides the core's options, it takes `active' (see {@link set_active/2}) and the fun `on_event'.
 -spec subscribe(client(), text(), options()) -> {ok, consumer()} | {error, error()}.
-subscribe(Client, Subscription, Options) ->
-    {[Event, Active], Rest} = hstreamdb_core:split_options([on_event, active], Options),
-    Subscribed = hstreamdb_reply:call(
-        hstreamdb_nif:subscribe(
-            handle(Client),
-            hstreamdb_term:text(Subscription),
-            hstreamdb_term:options(Rest),
-            hstreamdb_listener:events(consumer, Event)
-        )
-    ),
-    case Subscribed of
-        {ok, Consumer} when Active =/= undefined ->
-            ok = set_active(Consumer, Active),
-            Subscribed;
-        _ ->
-            Subscribed
-    end.
+subscribe(Client, Subscription, Options) -> hstreamdb_consuming:subscribe(handle(Client), Subscription, Options).
 
 %% @private For {@link hstreamdb_consumer}: batches come as `{hstreamdb_handle, Consumer, Task, Batch, Tries}'.
 -spec run(client(), text(), options(), options()) -> {ok, consumer()} | {error, error()}.
-run(Client, Subscription, Options, Handling) ->
-    hstreamdb_reply:call(
-        hstreamdb_nif:run(
-            handle(Client),
-            hstreamdb_term:text(Subscription),
-            hstreamdb_term:options(Options),
-            hstreamdb_term:options(Handling)
-        )
-    ).
+run(Client, Subscription, Options, Handling) -> hstreamdb_consuming:run(handle(Client), Subscription, Options, Handling).
 
 %% @doc Requests batches, like the `active' option of a socket. A number requests that many more,
 %% `once' exactly one, `true' all, and `false' none. Only requested batches are delivered.
@@ -453,23 +353,15 @@ run(Client, Subscription, Options, Handling) ->
 %% With `true', only the subscription's `max_unacked_records' limits the size of the mailbox. A batch's ack timeout
 %% starts when it is sent to the process, so a slow process should request few.
 -spec set_active(consumer(), pos_integer() | once | boolean()) -> ok | {error, error()}.
-set_active({Consumer, _}, true) -> hstreamdb_nif:set_granted(Consumer, -1);
-set_active({Consumer, _}, false) -> hstreamdb_nif:set_granted(Consumer, 0);
-set_active({Consumer, _}, once) -> hstreamdb_nif:set_granted(Consumer, 1);
-set_active({Consumer, _}, Batches) -> hstreamdb_nif:grant(Consumer, Batches).
+set_active(Consumer, Demand) -> hstreamdb_consuming:set_active(Consumer, Demand).
 
 %% @doc Acknowledges records. Never blocks: the consumer keeps acks until they are confirmed.
 -spec ack(consumer(), [#record_id{}]) -> ok | {error, error()}.
-ack({Consumer, _}, Ids) when length(Ids) > ?SHORT_LIST -> hstreamdb_nif:ack_many(Consumer, Ids);
-ack({Consumer, _}, Ids) -> hstreamdb_nif:ack(Consumer, Ids).
+ack(Consumer, Ids) -> hstreamdb_consuming:ack(Consumer, Ids).
 
 %% @doc Acknowledges all records of a received batch.
 -spec ack_batch(batch()) -> ok | {error, error()}.
-ack_batch(#{consumer := {Consumer, _}, handle := Handle, records := Records}) ->
-    case is_list(Records) andalso length(Records) =< ?LONG_BATCH of
-        true -> hstreamdb_nif:ack_batch(Consumer, Handle);
-        false -> hstreamdb_nif:ack_large_batch(Consumer, Handle)
-    end.
+ack_batch(Batch) -> hstreamdb_consuming:ack_batch(Batch).
 
 %% @doc Waits until all earlier acks have been written to the connection.
 -spec flush_acks(consumer()) -> ok | {error, error()}.
@@ -495,41 +387,21 @@ unsubscribe(Consumer) -> unsubscribe(Consumer, ?CLOSE_MS).
 %% Inside a handler of this consumer it returns immediately and reports that handler as unfinished. The consumer stops
 %% after the handler returns.
 -spec unsubscribe(consumer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
-unsubscribe({Handle, _} = Consumer, TimeoutMs) ->
-    _ = hstreamdb_nif:stop_delivery(Handle),
-    Mailbox = hstreamdb_reply:mailbox(),
-    Unseen = [Batch || {hstreamdb_records, {From, _}, #{handle := Batch}} <- Mailbox, From =:= Handle],
-    _ = [hstreamdb_nif:return_unseen(Handle, Batch) || Batch <- Unseen],
-    Leaving = hstreamdb_nif:unsubscribe(Handle, TimeoutMs),
-    case hstreamdb_core:is_handling(Consumer) of
-        true ->
-            ok = hstreamdb_reply:ignore(Leaving),
-            {ok, #{clean => false, unsent_acks => 0, unfinished_handlers => 1}};
-        false ->
-            hstreamdb_reply:call(Leaving, TimeoutMs)
-    end.
+unsubscribe(Consumer, TimeoutMs) -> hstreamdb_consuming:unsubscribe(Consumer, TimeoutMs).
 
 %% @doc Opens a reader for one shard. The options `from' (default `earliest') and `until' (default none) take an {@type
 %% offset()} or the position of an earlier reader. `max_batches' limits the number of batches (0: unlimited).
 -spec shard_reader(client(), text(), non_neg_integer(), options()) -> {ok, reader()} | {error, error()}.
 shard_reader(Client, Stream, ShardId, Options) ->
-    hstreamdb_reply:call(
-        hstreamdb_nif:shard_reader(handle(Client), hstreamdb_term:text(Stream), ShardId, hstreamdb_term:options(Options))
-    ).
+    hstreamdb_reading:shard_reader(handle(Client), Stream, ShardId, Options).
 
 %% @doc Opens a reader for all shards of a stream, ordered within each shard.
 -spec stream_reader(client(), text(), options()) -> {ok, reader()} | {error, error()}.
-stream_reader(Client, Stream, Options) ->
-    hstreamdb_reply:call(
-        hstreamdb_nif:stream_reader(handle(Client), hstreamdb_term:text(Stream), hstreamdb_term:options(Options))
-    ).
+stream_reader(Client, Stream, Options) -> hstreamdb_reading:stream_reader(handle(Client), Stream, Options).
 
 %% @doc Opens a reader for a stream that has exactly one shard.
 -spec single_shard_reader(client(), text(), options()) -> {ok, reader()} | {error, error()}.
-single_shard_reader(Client, Stream, Options) ->
-    hstreamdb_reply:call(
-        hstreamdb_nif:single_shard_reader(handle(Client), hstreamdb_term:text(Stream), hstreamdb_term:options(Options))
-    ).
+single_shard_reader(Client, Stream, Options) -> hstreamdb_reading:single_shard_reader(handle(Client), Stream, Options).
 
 %% @doc Opens a reader for the records of one key.
 -spec key_reader(client(), text(), key(), options()) -> {ok, reader()} | {error, error()}.
@@ -556,13 +428,7 @@ close_reader(Reader) -> hstreamdb_core:close_reader(Reader).
 %% `reader_id', and `timeout_ms' (default 0), which is how long a read waits for records.
 -spec polled_reader(client(), text(), non_neg_integer(), options()) -> {ok, polled_reader()} | {error, error()}.
 polled_reader(Client, Stream, ShardId, Options) ->
-    Opened = hstreamdb_reply:call(
-        hstreamdb_nif:polled_reader(handle(Client), hstreamdb_term:text(Stream), ShardId, hstreamdb_term:options(Options))
-    ),
-    case Opened of
-        {ok, Reader} -> {ok, {polled, Reader}};
-        {error, _} = Error -> Error
-    end.
+    hstreamdb_reading:polled_reader(handle(Client), Stream, ShardId, Options).
 
 %% @doc Returns up to `MaxBatches' batches, or none if there are no new records. Each batch is a list of records, or
 %% `{error, Error}' if it cannot be decoded.
@@ -573,9 +439,7 @@ read_polled({polled, Reader}, MaxBatches) -> hstreamdb_reply:call(hstreamdb_nif:
 -spec read_shard_reader(client(), text(), pos_integer(), non_neg_integer()) ->
     {ok, [[received()] | {error, error()}]} | {error, error()}.
 read_shard_reader(Client, ReaderId, MaxBatches, WaitMs) ->
-    hstreamdb_reply:call(
-        hstreamdb_nif:read_shard_reader(handle(Client), hstreamdb_term:text(ReaderId), MaxBatches, WaitMs), WaitMs
-    ).
+    hstreamdb_reading:read_shard_reader(handle(Client), ReaderId, MaxBatches, WaitMs).
 
 -spec query(client(), text()) -> {ok, rows()} | {error, error()}.
 query(Client, Sql) -> query(Client, Sql, []).
@@ -672,11 +536,11 @@ record_id_to_binary(Id) -> hstreamdb_term:id_to_binary(Id).
 %% digits. Elixir dates, times and decimals become text. An error names the field that cannot be stored, such as a
 %% binary that is not UTF-8.
 -spec hrecord_encode(map()) -> {ok, binary()} | {error, error()}.
-hrecord_encode(Fields) when is_map(Fields) -> hstreamdb_nif:hrecord_encode(Fields).
+hrecord_encode(Fields) when is_map(Fields) -> hstreamdb_hrecord:encode(Fields).
 
 %% @doc Decodes the payload of a structured record to a map.
 -spec hrecord_decode(binary()) -> {ok, #{binary() => term()}} | {error, error()}.
-hrecord_decode(Payload) -> hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload)).
+hrecord_decode(Payload) -> hstreamdb_hrecord:decode(Payload).
 
 %% == The upstream API ==
 
@@ -723,7 +587,7 @@ to_record(Key, json, Payload) -> {Key, #{header => #{flag => 0, key => Key}, pay
 append(Producer, Records) ->
     case is_list(Records) orelse hstreamdb_published:is_producer(Producer) of
         true -> hstreamdb_published:append(Producer, Records);
-        false -> append_one(Producer, Records)
+        false -> hstreamdb_appending:append(handle(Producer), Records)
     end.
 
 -spec append(hstreamdb_names:name(), key(), raw | json, iodata()) -> ok | {error, term()}.
@@ -791,12 +655,7 @@ wait_for_reader(Name) -> hstreamdb_published:wait_for_reader(Name).
 
 %% @doc Returns the records of a key between the limits `from' and `until', at most `readRecordCount'.
 -spec read_stream_key(term(), text(), hstreamdb_client:limits()) -> {ok, [hstreamdb_client:hrecord()]} | {error, term()}.
-read_stream_key(Name, Key, Limits) ->
-    Collect = fun
-        (eos, Records) -> lists:reverse(Records);
-        (Record, Records) -> [Record | Records]
-    end,
-    read_stream_key(Name, Key, Limits, {Collect, []}).
+read_stream_key(Name, Key, Limits) -> hstreamdb_published:read_key(Name, Key, Limits).
 
 %% @doc Like {@link read_stream_key/3}, but folds over the records. The fun is called with `eos' at the end.
 -spec read_stream_key(term(), text(), hstreamdb_client:limits(), {hstreamdb_client:fold(), term()}) ->

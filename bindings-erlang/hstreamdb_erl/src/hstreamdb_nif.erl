@@ -17,6 +17,7 @@
     append_large/3,
     append_converted/3,
     append_no_reply/2,
+    append_no_reply_small/2,
     append_batch/4,
     flush/1,
     flush_key/2,
@@ -59,7 +60,9 @@
     read_rows/2,
     close_query/1,
     hrecord_encode/1,
+    hrecord_encode_small/1,
     hrecord_decode/1,
+    hrecord_decode_small/1,
     stop_waiting/1,
     wait_again/1,
     notification_handled/1,
@@ -79,6 +82,7 @@
     append_large/3,
     append_converted/3,
     append_no_reply/2,
+    append_no_reply_small/2,
     append_batch/4,
     flush/1,
     flush_key/2,
@@ -121,7 +125,9 @@
     read_rows/2,
     close_query/1,
     hrecord_encode/1,
+    hrecord_encode_small/1,
     hrecord_decode/1,
+    hrecord_decode_small/1,
     stop_waiting/1,
     wait_again/1,
     notification_handled/1,
@@ -185,6 +191,9 @@ append_converted(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
 
 -spec append_no_reply(reference(), [tuple()]) -> ok | failed().
 append_no_reply(_Producer, _Records) -> erlang:nif_error(not_loaded).
+
+-spec append_no_reply_small(reference(), [tuple()]) -> ok | busy | failed().
+append_no_reply_small(_Producer, _Records) -> erlang:nif_error(not_loaded).
 
 -spec append_batch(reference(), binary(), [tuple()], map()) -> started().
 append_batch(_Client, _Stream, _Records, _Options) -> erlang:nif_error(not_loaded).
@@ -316,6 +325,12 @@ hrecord_encode(_Fields) -> erlang:nif_error(not_loaded).
 
 -spec hrecord_decode(binary()) -> started().
 hrecord_decode(_Payload) -> erlang:nif_error(not_loaded).
+
+-spec hrecord_encode_small(map()) -> {ok, binary()} | busy.
+hrecord_encode_small(_Fields) -> erlang:nif_error(not_loaded).
+
+-spec hrecord_decode_small(binary()) -> {ok, map()} | busy.
+hrecord_decode_small(_Payload) -> erlang:nif_error(not_loaded).
 
 -spec stop_waiting(reference()) -> boolean().
 stop_waiting(_Reference) -> erlang:nif_error(not_loaded).

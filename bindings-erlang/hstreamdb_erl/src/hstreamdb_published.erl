@@ -6,7 +6,7 @@
 
 -export([start_producer/2, stop_producer/1, producer_options/2, is_producer/1, producer/1]).
 -export([append/2, append_sync/3, append_flush/3, flush/1]).
--export([start_reader/2, stop_reader/1, wait_for_reader/1, read_key/4]).
+-export([start_reader/2, stop_reader/1, wait_for_reader/1, read_key/3, read_key/4]).
 -export([start_link/2, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2, format_status/1]).
 
 -define(MAX_RECORDS, 100).
@@ -85,7 +85,11 @@ append(Name, Records) ->
 listed(Records) when is_list(Records) -> Records;
 listed(Record) -> [Record].
 
-append_with_callback(Producer, Encoded) -> reason(hstreamdb_nif:append_no_reply(Producer, Encoded)).
+append_with_callback(Producer, Encoded) ->
+    case hstreamdb_nif:append_no_reply_small(Producer, Encoded) of
+        busy -> reason(hstreamdb_nif:append_no_reply(Producer, Encoded));
+        Submitted -> reason(Submitted)
+    end.
 
 -spec append_sync(hstreamdb_names:name(), hstreamdb:record(), timeout()) ->
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
@@ -105,7 +109,7 @@ append_flush(Name, Record, TimeoutMs) ->
     end).
 
 append_one(Producer, Record, TimeoutMs, Then) ->
-    case hstreamdb_nif:append_converted(Producer, [hstreamdb_term:record(Record)], false) of
+    case hstreamdb_appending:submit(Producer, [Record]) of
         {ok, Reference} ->
             ok = Then(Producer),
             id(hstreamdb_reply:await(Reference, TimeoutMs));
@@ -168,6 +172,15 @@ wait_for_reader(Name) ->
             timer:sleep(10),
             wait_for_reader(Name)
     end.
+
+-spec read_key(term(), hstreamdb:text(), hstreamdb_client:limits()) ->
+    {ok, [hstreamdb_client:hrecord()]} | {error, term()}.
+read_key(Name, Key, Limits) ->
+    Collect = fun
+        (eos, Records) -> lists:reverse(Records);
+        (Record, Records) -> [Record | Records]
+    end,
+    read_key(Name, Key, Limits, {Collect, []}).
 
 -spec read_key(term(), hstreamdb:text(), hstreamdb_client:limits(), {hstreamdb_client:fold(), term()}) ->
     {ok, term()} | {error, term()}.

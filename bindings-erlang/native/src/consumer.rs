@@ -7,7 +7,7 @@ use crate::{
     listener::ListenerSender,
     maps::map,
     options::{options_from, set_all},
-    records::records_term,
+    received::records_term,
     reply::{Pending, Reply, ok, runtime, send, start},
     report::{consumer_event, consumer_stats, fields_term, stop},
 };

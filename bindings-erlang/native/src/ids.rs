@@ -12,10 +12,10 @@ pub fn id_term<'a>(env: Env<'a>, id: &RecordId) -> Term<'a> {
     Ids::new(env).term(id)
 }
 
-/// `#record_id{}` for each.
-pub fn id_terms<'a>(env: Env<'a>, ids: &[RecordId]) -> Vec<Term<'a>> {
+/// A list of `#record_id{}`.
+pub fn id_list<'a>(env: Env<'a>, ids: &[RecordId]) -> Term<'a> {
     let mut terms = Ids::new(env);
-    ids.iter().map(|id| terms.term(id)).collect()
+    ids.iter().rfold(Term::list_new_empty(env), |list, id| list.list_prepend(terms.term(id)))
 }
 
 /// Encodes a sequence of ids. The ids of a batch share their shard and batch terms, which are bignums.

@@ -3,20 +3,26 @@
 //! Every function returns immediately. Longer work runs on the core's runtime and replies to the calling process with
 //! `{hstreamdb, Reference, Reply}`.
 
+mod binaries;
+mod budget;
 mod call;
 mod callbacks;
 mod client;
 mod consumer;
 mod elixir;
 mod errors;
+mod hrecord;
 mod ids;
 mod listener;
 mod logs;
+mod map_decoder;
+mod map_encoder;
 mod maps;
 mod options;
 mod parameters;
 mod producer;
 mod reader;
+mod received;
 mod records;
 mod reply;
 mod report;
@@ -24,6 +30,9 @@ mod row_values;
 mod rows;
 mod run;
 mod value;
+// The codec of structured records, which the Python library shares.
+#[path = "../../../bindings-python/src/wire/mod.rs"]
+mod wire;
 
 /// The VM fixes the thresholds of the C allocator, which then returns every batch buffer to the system. The next batch
 /// would pay for new pages.

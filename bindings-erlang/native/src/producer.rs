@@ -1,18 +1,19 @@
 //! Producer NIFs. Each call queues its records in the core and gets one reply for all of them.
 
 use crate::{
+    budget::{Budget, Declined},
     client::ClientResource,
     errors::{error_map, error_term},
-    ids::{Ids, id_terms},
+    ids::{Ids, id_list},
     listener::ListenerSender,
     options::{options_from, set_all},
-    records::{batch_from, plain_records},
+    records::{batch_from, with_plain_records},
     reply::{Reply, ok, start},
     report::{batch, close, fields_term},
 };
 use hstreamdb::{
     AppendOutcome, Completion, Error, ErrorKind, Posted, Producer,
-    bindings::{self, AppendOptions, post_views},
+    bindings::{self, AppendOptions, RecordView, post_views},
 };
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
 use std::{
@@ -23,6 +24,9 @@ use std::{
 mod atoms {
     rustler::atoms! { ok, wait, busy, not_plain, undefined, records, bytes }
 }
+
+/// The number of records that a normal scheduler submits in one call.
+const MAX_SMALL_RECORDS: usize = 100;
 
 /// A producer on the Erlang heap.
 pub struct ProducerResource {
@@ -43,6 +47,22 @@ impl ProducerResource {
         let posted = post();
         self.large.fetch_sub(1, Relaxed);
         posted
+    }
+
+    /// Calls `submit` with the records if they are plain, and a normal scheduler can submit them quickly.
+    fn with_small<T>(
+        &self,
+        env: Env<'_>,
+        records: Term<'_>,
+        submit: impl FnOnce(&[RecordView<'_>]) -> T,
+    ) -> Result<T, Declined> {
+        if self.large.load(Relaxed) > 0 || is_long(records) {
+            return Err(Declined::TooLarge);
+        }
+        let mut budget = Budget::SMALL;
+        let submitted = with_plain_records(records, &mut budget, submit);
+        budget.report_small(env);
+        submitted
     }
 }
 
@@ -73,7 +93,7 @@ fn producer<'a>(
     })
 }
 
-/// Submits a few small records, each a pair of binaries. Returns one of:
+/// Submits a few small records, each a key with a binary or a plain map. Returns one of:
 ///
 /// - `{ok, Reference}`: the reply is `{ok, Ids}` or `{error, Map}`.
 /// - `{wait, Admitted, Reference}`, if `asks` and the buffer is full: the reply to `Admitted` says whether the records
@@ -87,13 +107,19 @@ fn append<'a>(
     records: Term<'a>,
     asks: bool,
 ) -> Term<'a> {
-    if producer.large.load(Relaxed) > 0 {
-        return atoms::busy().encode(env);
+    let posted = producer.with_small(env, records, |records| {
+        post(env, asks, |done| post_views(&producer.producer, records, done))
+    });
+    match posted {
+        Ok(posted) => posted,
+        Err(Declined::TooLarge) => atoms::busy().encode(env),
+        Err(Declined::NotPlain) => atoms::not_plain().encode(env),
     }
-    match plain_records(records) {
-        Some(records) => post(env, asks, |done| post_views(&producer.producer, &records, done)),
-        None => atoms::not_plain().encode(env),
-    }
+}
+
+/// Whether the list has more than [`MAX_SMALL_RECORDS`] items. It does not traverse the rest.
+fn is_long(list: Term<'_>) -> bool {
+    (0..=MAX_SMALL_RECORDS).try_fold(list, |list, _| list.list_get_cell().map(|(_, rest)| rest)).is_ok()
 }
 
 /// Like `append`, on a dirty scheduler.
@@ -104,12 +130,11 @@ fn append_large<'a>(
     records: Term<'a>,
     asks: bool,
 ) -> Term<'a> {
-    match plain_records(records) {
-        Some(records) => {
-            producer.post_large(|| post(env, asks, |done| post_views(&producer.producer, &records, done)))
-        }
-        None => atoms::not_plain().encode(env),
-    }
+    let mut budget = Budget::UNLIMITED;
+    let posted = with_plain_records(records, &mut budget, |records| {
+        producer.post_large(|| post(env, asks, |done| post_views(&producer.producer, records, done)))
+    });
+    posted.unwrap_or_else(|_| atoms::not_plain().encode(env))
 }
 
 /// Like `append_large`, for any record that `hstreamdb_term:record/1` returns.
@@ -155,7 +180,7 @@ fn outcome_term(env: Env<'_>, outcome: AppendOutcome) -> Term<'_> {
     let applied = outcome.ids.iter().any(Option::is_some)
         || outcome.errors.iter().any(|(_, error)| error.may_have_been_applied());
     match outcome.into_result() {
-        Ok(ids) => (atoms::ok(), id_terms(env, &ids)).encode(env),
+        Ok(ids) => (atoms::ok(), id_list(env, &ids)).encode(env),
         Err(error) => error_term(env, &error.with_may_have_been_applied(applied)),
     }
 }
@@ -183,10 +208,32 @@ fn append_batch<'a>(
 /// each record.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_no_reply<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, records: Term<'a>) -> Term<'a> {
-    let batch = match batch_from(records) {
-        Ok(batch) => batch,
-        Err(error) => return error_term(env, &error),
-    };
+    match batch_from(records) {
+        Ok(batch) => {
+            post_no_reply(env, &producer, |done| producer.post_large(|| producer.producer.post(batch, done)))
+        }
+        Err(error) => error_term(env, &error),
+    }
+}
+
+/// Like `append_no_reply`, for a few small, plain records. Returns `busy` for any others.
+#[rustler::nif]
+fn append_no_reply_small<'a>(
+    env: Env<'a>,
+    producer: ResourceArc<ProducerResource>,
+    records: Term<'a>,
+) -> Term<'a> {
+    let posted = producer.with_small(env, records, |records| {
+        post_no_reply(env, &producer, |done| post_views(&producer.producer, records, done))
+    });
+    posted.unwrap_or_else(|_| atoms::busy().encode(env))
+}
+
+fn post_no_reply<'a>(
+    env: Env<'a>,
+    producer: &ProducerResource,
+    post: impl FnOnce(Completion) -> Posted,
+) -> Term<'a> {
     let results = producer.results.clone();
     if results.as_ref().is_some_and(ListenerSender::is_behind) {
         let behind = Error::new(ErrorKind::Overloaded, "append")
@@ -198,7 +245,7 @@ fn append_no_reply<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, re
             results.notify(|env| each_term(env, &outcome));
         }
     });
-    producer.post_large(|| producer.producer.post(batch, done));
+    post(done);
     atoms::ok().encode(env)
 }
 

@@ -4,7 +4,7 @@ use crate::{
     client::ClientResource,
     errors::error_term,
     options::{options_from, set_all},
-    records::{received_terms, records_term},
+    received::{received_terms, records_term},
     reply::{Reply, ok, runtime, start},
     report::{Fields, fields_term, gap},
 };

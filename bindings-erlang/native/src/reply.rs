@@ -8,6 +8,7 @@ use hstreamdb::{
 use parking_lot::Mutex;
 use rustler::{Encoder, Env, LocalPid, OwnedEnv, Resource, ResourceArc, Term};
 use std::{
+    cell::Cell,
     future::Future,
     sync::{Arc, OnceLock},
 };
@@ -29,7 +30,15 @@ pub fn runtime() -> Result<Arc<Runtime>> {
 
 /// Sends the message that `build` creates. Returns false if the process has exited. Must not be called on a VM thread.
 pub fn send(to: &LocalPid, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) -> bool {
-    OwnedEnv::new().send_and_clear(to, build).is_ok()
+    thread_local! {
+        /// Reused, because creating an environment costs more than a small message.
+        static ENV: Cell<Option<OwnedEnv>> = const { Cell::new(None) };
+    }
+    // A destructor may send while the thread exits.
+    let mut env = ENV.try_with(Cell::take).ok().flatten().unwrap_or_default();
+    let is_sent = env.send_and_clear(to, build).is_ok();
+    let _ = ENV.try_with(|slot| slot.set(Some(env)));
+    is_sent
 }
 
 type Build = Box<dyn for<'a> FnOnce(Env<'a>) -> Term<'a> + Send>;

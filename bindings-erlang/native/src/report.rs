@@ -1,6 +1,6 @@
 //! Converts reports, events and metrics to maps.
 
-use crate::{errors::error_map, ids::id_terms, maps::map};
+use crate::{errors::error_map, ids::id_list, maps::map};
 use hstreamdb::{
     BatchReport, ClientEvent, CloseReport, ConsumerEvent, ConsumerStats, Error, MetricsSnapshot, ReadGap,
     RecordId, StopReport, bindings::Value,
@@ -41,7 +41,7 @@ fn field_term(env: Env<'_>, field: Field) -> Term<'_> {
     match field {
         Field::Value(value) => value_term(env, value),
         Field::Error(error) => error_map(env, &error),
-        Field::Ids(ids) => id_terms(env, &ids).encode(env),
+        Field::Ids(ids) => id_list(env, &ids),
         Field::Fields(fields) => fields_term(env, fields),
         Field::List(items) => {
             items.into_iter().map(|fields| fields_term(env, fields)).collect::<Vec<_>>().encode(env)

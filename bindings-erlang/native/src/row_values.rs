@@ -1,26 +1,30 @@
 //! Converts result rows to maps of plain or native values.
 
-use crate::{maps::map, value::json_term};
+use crate::{
+    binaries::{Names, binary_term},
+    maps::map,
+    value::json_term,
+};
 use hstreamdb::{
     Interval, Row, SqlValue, TypedRow,
     bindings::chrono::{Datelike as _, NaiveDate, NaiveTime, Timelike as _},
 };
-use rustler::{Encoder, Env, NewBinary, Term};
+use rustler::{Encoder, Env, Term};
 
 /// The tags of the values that JSON lacks.
 pub mod tags {
     rustler::atoms! { date, time, timestamp, interval, decimal, bytes }
 }
 
-pub fn plain_term(env: Env<'_>, row: Row) -> Term<'_> {
-    json_term(env, row.into())
+pub fn plain_term<'a>(env: Env<'a>, names: &mut Names<'a>, row: Row) -> Term<'a> {
+    map(env, row.into_iter().map(|(name, value)| (names.term(name), json_term(env, value))))
 }
 
-pub fn typed_term(env: Env<'_>, row: TypedRow) -> Term<'_> {
-    map(env, row.into_iter().map(|(name, value)| (name.encode(env), native_term(env, value))))
+pub fn typed_term<'a>(env: Env<'a>, names: &mut Names<'a>, row: TypedRow) -> Term<'a> {
+    map(env, row.into_iter().map(|(name, value)| (names.term(name), native_term(env, names, value))))
 }
 
-fn native_term(env: Env<'_>, value: SqlValue) -> Term<'_> {
+fn native_term<'a>(env: Env<'a>, names: &mut Names<'a>, value: SqlValue) -> Term<'a> {
     match value {
         SqlValue::Decimal(digits) => (tags::decimal(), digits).encode(env),
         SqlValue::Date(date) => (tags::date(), date_parts(date)).encode(env),
@@ -31,15 +35,11 @@ fn native_term(env: Env<'_>, value: SqlValue) -> Term<'_> {
         SqlValue::Interval(Interval { months, days, micros }) => {
             (tags::interval(), (months, days, micros)).encode(env)
         }
-        SqlValue::Bytes(bytes) => {
-            let mut binary = NewBinary::new(env, bytes.len());
-            binary.copy_from_slice(&bytes);
-            (tags::bytes(), Term::from(binary)).encode(env)
-        }
+        SqlValue::Bytes(bytes) => (tags::bytes(), binary_term(env, &bytes)).encode(env),
         SqlValue::Array(items) => {
-            items.into_iter().map(|item| native_term(env, item)).collect::<Vec<_>>().encode(env)
+            items.into_iter().map(|item| native_term(env, names, item)).collect::<Vec<_>>().encode(env)
         }
-        SqlValue::Object(fields) => typed_term(env, fields),
+        SqlValue::Object(fields) => typed_term(env, names, fields),
         other => json_term(env, other.to_plain()),
     }
 }

@@ -1,6 +1,7 @@
 //! NIFs for queries. If the caller stops waiting, the next read returns its rows.
 
 use crate::{
+    binaries::Names,
     client::ClientResource,
     errors::error_term,
     parameters::Given,
@@ -106,10 +107,11 @@ fn read_rows<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>, timeout_ms: u64)
 
 fn rows_term<'a>(env: Env<'a>, handed: &PendingDelivery, native: bool) -> Term<'a> {
     let terms = |batches: &[ReceivedBatch]| -> Result<Vec<_>> {
+        let names = &mut Names::new(env);
         if native {
-            Ok(typed_rows_of(batches)?.into_iter().map(|row| typed_term(env, row)).collect())
+            Ok(typed_rows_of(batches)?.into_iter().map(|row| typed_term(env, names, row)).collect())
         } else {
-            Ok(rows_of(batches)?.into_iter().map(|row| plain_term(env, row)).collect())
+            Ok(rows_of(batches)?.into_iter().map(|row| plain_term(env, names, row)).collect())
         }
     };
     match handed.result().map_err(Clone::clone).and_then(terms) {
@@ -162,11 +164,11 @@ fn payload_row<'a>(env: Env<'a>, payload: Binary<'a>, is_hrecord: bool, native: 
     let payload = payload.to_vec();
     if native {
         start(env, async move { typed_payload(kind, &payload) }, |env, row| {
-            (atoms::ok(), typed_term(env, row)).encode(env)
+            (atoms::ok(), typed_term(env, &mut Names::new(env), row)).encode(env)
         })
     } else {
         start(env, async move { plain_payload(kind, &payload) }, |env, row| {
-            (atoms::ok(), plain_term(env, row)).encode(env)
+            (atoms::ok(), plain_term(env, &mut Names::new(env), row)).encode(env)
         })
     }
 }

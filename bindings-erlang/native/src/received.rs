@@ -1,0 +1,117 @@
+//! Converts received batches to terms.
+
+use crate::{binaries::binary_term, errors::error_term, ids::Ids, maps::map};
+use hstreamdb::{
+    PayloadKind, ReceivedBatch, RecordId, Result,
+    bindings::{BatchContent, RecordLocation},
+};
+use rustler::{Atom, Binary, Encoder, Env, NewBinary, Term};
+
+mod atoms {
+    rustler::atoms! { id, key, payload, kind, raw, hrecord, attributes, publish_time_ms }
+}
+
+/// Maximum size of a binary that is stored on the process heap.
+const ON_HEAP: usize = 64;
+/// A payload that the application retains keeps at most this multiple of its size in memory.
+const SHARED: usize = 8;
+
+/// A list of records, or `{error, Map}` for a batch that cannot be decoded.
+pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Term<'a> {
+    match received_terms(env, batch) {
+        Ok(records) => records.encode(env),
+        Err(error) => error_term(env, &error),
+    }
+}
+
+/// One term for each record: `#{id, key, payload, kind, attributes, publish_time_ms}`.
+///
+/// # Errors
+/// `Codec` for a batch that cannot be decoded.
+pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Term<'a>>> {
+    let content = batch.content()?;
+    let none = Term::map_new(env);
+    // The records are updates of this map, so they share its tuple of keys.
+    let first = [
+        (atoms::attributes(), none),
+        (atoms::id(), none),
+        (atoms::key(), binary_term(env, b"")),
+        (atoms::kind(), atoms::raw().encode(env)),
+        (atoms::payload(), none),
+        (atoms::publish_time_ms(), batch.publish_time_ms().encode(env)),
+    ];
+    let mut template = map(env, first.map(|(name, value)| (name.encode(env), value)));
+    let (mut last_key, mut last_kind) = ("".as_bytes(), PayloadKind::Raw);
+    let mut ids = Ids::new(env);
+    let term = |((id, record), payload): ((&RecordId, &RecordLocation), Term<'a>)| {
+        // Consecutive records often have the same key and kind.
+        let key = content.bytes().get(record.key()).unwrap_or_default();
+        if key != last_key {
+            (last_key, template) = (key, with(template, atoms::key(), binary_term(env, key)));
+        }
+        if record.kind() != last_kind {
+            last_kind = record.kind();
+            let kind = if last_kind == PayloadKind::Raw { atoms::raw() } else { atoms::hrecord() };
+            template = with(template, atoms::kind(), kind.encode(env));
+        }
+        let term = with(with(template, atoms::id(), ids.term(id)), atoms::payload(), payload);
+        if !record.has_attributes() {
+            return term;
+        }
+        let pairs = content.attributes_of(record).map(|(name, value)| (name.encode(env), value.encode(env)));
+        with(term, atoms::attributes(), map(env, pairs))
+    };
+    Ok(batch.ids().iter().zip(content.records()).zip(payload_terms(env, content)).map(term).collect())
+}
+
+/// Replaces the value of a key that the map has.
+fn with<'a>(map: Term<'a>, key: Atom, value: Term<'a>) -> Term<'a> {
+    map.map_update(key, value).unwrap_or(map)
+}
+
+/// Builds the payload terms. Adjacent payloads share a binary, because allocating and freeing one each costs more than
+/// the copy. One binary per batch would be faster, but a single retained record would then keep the whole batch.
+fn payload_terms<'a>(env: Env<'a>, content: &BatchContent) -> Vec<Term<'a>> {
+    let bytes = content.bytes();
+    let payloads: Vec<&[u8]> =
+        content.records().iter().map(|record| bytes.get(record.payload()).unwrap_or_default()).collect();
+    let mut terms = Vec::with_capacity(payloads.len());
+    let mut left = payloads.as_slice();
+    while !left.is_empty() {
+        let (together, rest) = left.split_at(neighbours(left));
+        match together {
+            [alone] => terms.push(binary_term(env, alone)),
+            _ => share(env, together, &mut terms),
+        }
+        left = rest;
+    }
+    terms
+}
+
+/// Returns how many of the first payloads can share a binary within the limit of [`SHARED`].
+fn neighbours(payloads: &[&[u8]]) -> usize {
+    let (mut bytes, mut smallest) = (0, usize::MAX);
+    let fits = |payload: &&&[u8]| {
+        bytes += payload.len();
+        smallest = smallest.min(payload.len());
+        payload.len() > ON_HEAP && bytes <= smallest.saturating_mul(SHARED)
+    };
+    payloads.iter().take_while(fits).count().max(1)
+}
+
+fn share<'a>(env: Env<'a>, payloads: &[&[u8]], terms: &mut Vec<Term<'a>>) {
+    let mut binary = NewBinary::new(env, payloads.iter().map(|payload| payload.len()).sum());
+    let mut free = binary.as_mut_slice();
+    for payload in payloads {
+        let (target, rest) = free.split_at_mut(payload.len());
+        target.copy_from_slice(payload);
+        free = rest;
+    }
+    let binary = Binary::from(binary);
+    let mut start = 0;
+    for payload in payloads {
+        let part = binary.make_subbinary(start, payload.len());
+        terms.push(part.map_or_else(|_| binary_term(env, payload), Term::from));
+        start += payload.len();
+    }
+}
