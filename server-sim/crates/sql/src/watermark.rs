@@ -249,7 +249,7 @@ impl Watermark {
             }
         }
         let limit = if has_old_rows { limit.min(filtered_limit) } else { limit };
-        // A source that has never had a row must not block the live results of another source for ever.
+        // A source that has never had a row must not block the live results of another source indefinitely.
         let blocks_live_rows =
             self.newest == NEVER && self.awaited > self.resumed.saturating_sub(self.max_live_lag);
         let time = match (slowest, self.fallback) {

@@ -78,6 +78,10 @@ impl Binder<'_> {
     /// The value of a constant expression.
     pub(super) fn evaluated(&mut self, value: &Located) -> Result<Value<'static>, SqlError> {
         let expression = self.without_columns(value)?.expression.at(chrono::Utc::now());
+        // The value of a subquery is a column of a join.
+        if !expression.columns().is_empty() {
+            return Err(self.error(value.tokens.start, "a subquery is not supported here: give a constant"));
+        }
         let result = expression.evaluate(&[]).map_err(|why| self.error(value.tokens.start, &why))?;
         self.count_computed(value.tokens.start, &result).map(|()| result.into_owned())
     }

@@ -191,7 +191,15 @@ impl Binder<'_> {
         grouping: &Grouping,
     ) -> Result<Expression, SqlError> {
         self.of_groups(expression, grouping).map_err(|name| {
+            let is_of = |table: &usize| {
+                let field = name.strip_prefix(&self.scope.tables[*table].table.alias);
+                field.is_some_and(|field| field.starts_with('.'))
+            };
             let message = match WINDOW.contains(&name) {
+                _ if self.scope.scalars.values().any(is_of) => {
+                    "without GROUP BY, a subquery cannot be used beside aggregates: move the aggregates into a subquery too"
+                        .to_owned()
+                }
                 true => format!("{name} needs a window such as TUMBLE, or must appear in GROUP BY"),
                 false => format!("{name} must appear in GROUP BY or in an aggregate such as MAX({name})"),
             };

@@ -3,6 +3,7 @@
 use super::bound::Bound;
 use super::grouping::Selected;
 use super::scope::Binder;
+use crate::blocks::names;
 use crate::expression::Expression;
 use crate::plan::{Item, Select};
 use crate::record::Column;
@@ -11,7 +12,7 @@ use crate::syntax::ast::{self, Located};
 use crate::typing::Types;
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{AccessExpr, Expr};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 impl Binder<'_> {
     pub(super) fn items(&mut self, select: &ast::Select) -> Result<Vec<Selected>, SqlError> {
@@ -143,6 +144,21 @@ pub(super) fn without_repeats(items: Vec<Item>) -> Vec<Item> {
         }
         kept
     })
+}
+
+/// Gives each repeated column a name of its own, so that it keeps its position.
+pub(super) fn number_repeats(items: &mut [Item]) {
+    let (mut taken, mut seen): (HashSet<String>, _) = (names(items).into_iter().collect(), HashSet::new());
+    for (position, item) in (1..).zip(items) {
+        if let Item::Member(name, _) = item
+            && !seen.insert(name.clone())
+        {
+            *name = format!("{name}_{position}");
+            while !taken.insert(name.clone()) {
+                name.push('_');
+            }
+        }
+    }
 }
 
 /// The name of a result column: its alias, the name of the field that it copies, or its text.

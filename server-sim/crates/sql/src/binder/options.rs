@@ -111,8 +111,31 @@ impl Binder<'_> {
         let Value::Integer(number) = self.evaluated(&setting.value)? else {
             return Err(self.error(at, &format!("{name} must be a whole number")));
         };
+        let problem = if number < 1 { "must be 1 or more" } else { "is too large" };
         let number = u32::try_from(number).ok().filter(|number| *number > 0);
-        number.ok_or_else(|| self.error(at, &format!("{name} must be 1 or more")))
+        number.ok_or_else(|| self.error(at, &format!("{name} {problem}")))
+    }
+
+    /// Refuses the values that a request to create a stream cannot hold. Stored queries may have larger ones.
+    pub(super) fn check_stream_options(
+        &self,
+        settings: &[Setting],
+        options: &Options,
+    ) -> Result<(), SqlError> {
+        let seconds = options.duration.map(|duration| duration.as_secs());
+        let limits = [
+            ("DURATION", seconds, "can be at most 24855 days, which is 68 years"),
+            ("SHARDS", options.shards.map(u64::from), "is too large"),
+            ("REPLICATE", options.replicate.map(u64::from), "is too large"),
+        ];
+        for (name, value, problem) in limits {
+            if value.is_some_and(|value| i32::try_from(value).is_err())
+                && let Some(setting) = settings.iter().rfind(|one| one.name.eq_ignore_ascii_case(name))
+            {
+                return Err(self.error(setting.value.tokens.start, &format!("{name} {problem}")));
+            }
+        }
+        Ok(())
     }
 
     /// Binds an option about groups or windows.

@@ -1,5 +1,6 @@
 //! Binds a whole query: the queries of `WITH`, subqueries and `UNION`, each to a block.
 
+use super::items::{number_repeats, without_repeats};
 use super::purpose::Purpose;
 use super::scope::Binder;
 use super::visible::{Named, Resolved};
@@ -99,6 +100,13 @@ impl Binder<'_> {
     ) -> Result<Resolved, SqlError> {
         let blocks =
             selects.iter().map(|select| self.subquery(select, purpose)).collect::<Result<Vec<_>, _>>()?;
+        for block in &blocks {
+            let items = &mut self.subqueries[*block].select.items;
+            if (blocks.len() > 1 || !names.is_empty()) && !items.contains(&Item::All) {
+                number_repeats(items);
+            }
+            *items = without_repeats(std::mem::take(items));
+        }
         let columns: Option<Vec<_>> = blocks.iter().map(|block| self.subqueries[*block].columns()).collect();
         let at = selects.first().map_or(self.at, |select| select.tokens.start);
         let Some((first, all)) = columns.as_ref().and_then(|all| Some((all.first()?, all))) else {

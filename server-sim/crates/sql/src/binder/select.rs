@@ -137,7 +137,8 @@ impl Binder<'_> {
         let plan = Select {
             query,
             dialect: self.dialect,
-            items: without_repeats(items),
+            // `subquery_table` treats the repeats of a subquery, whose columns may count by position.
+            items: if is_root { without_repeats(items) } else { items },
             filter,
             grouping,
             is_distinct: select.distinct.is_some() && !is_distinct,

@@ -95,6 +95,7 @@ impl Binder<'_> {
         }
         let before = self.options(&settings, Configurable::default())?;
         let Some(mut select) = select else {
+            self.check_stream_options(&settings, &before)?;
             let misplaced = [
                 ("START", before.from_earliest),
                 ("DEAD_LETTER_STREAM", before.dead_letters.is_some()),

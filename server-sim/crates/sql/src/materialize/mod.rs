@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::node_plans::Role;
 
 /// Creates the last operator of a view whose rows are not groups. `columns` are the names that the select list gives. With
-/// `has_all`, the view also has a column for every other field of its rows. The rows of an append-only input are kept for good.
+/// `has_all`, the view also has a column for every other field of its rows. The rows of an append-only input are never removed.
 pub(crate) fn view(columns: Vec<String>, has_all: bool, role: Role) -> Box<dyn Node> {
     Box::new(view::View::new(columns, has_all, role == Role::ViewCopy, None))
 }

@@ -205,7 +205,7 @@ impl Builder<'_> {
         };
         if interval.is_none() && is_continuous && !has_table {
             return Err(refused(&format!(
-                "the join of {} with {} would keep every record for ever: add WITHIN (INTERVAL …) after its condition, limit \
+                "the join of {} with {} would keep every record: add WITHIN (INTERVAL …) after its condition, limit \
                  the difference of two times with BETWEEN, or join a view",
                 names[0], names[1]
             )));

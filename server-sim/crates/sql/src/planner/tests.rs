@@ -314,7 +314,7 @@ fn queries_that_cannot_run_say_what_to_change() {
     let sources =
         (0..17).map(|number| format!("SELECT a FROM s{number}")).collect::<Vec<_>>().join(" UNION ALL ");
     for (text, expected) in [
-        ("SELECT 1 FROM a JOIN b ON a.k = b.k", "would keep every record for ever: add WITHIN"),
+        ("SELECT 1 FROM a JOIN b ON a.k = b.k", "would keep every record: add WITHIN"),
         ("SELECT 1 FROM a JOIN b ON a.p BETWEEN b.p AND b.p + 10", "would keep every record"),
         ("SELECT 1 FROM a JOIN b ON x = y WITHIN 1 HOUR", "must name the stream of x: write a.x or b.x"),
         ("SELECT 1 FROM a, b WITHIN 1 HOUR WHERE x = y", "must name the stream of x"),

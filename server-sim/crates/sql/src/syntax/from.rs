@@ -19,7 +19,17 @@ impl Cursor<'_> {
     pub(super) fn from(&mut self, options: &mut Vec<Setting>) -> Result<From, SqlError> {
         let (first, mut window) = self.table()?;
         let mut tables = vec![first];
-        while let Some((kind, has_condition)) = self.join_kind()? {
+        let mut has_comma = false;
+        loop {
+            let at = self.at();
+            has_comma |= *self.peek(0) == Token::Comma;
+            let Some((kind, has_condition)) = self.join_kind()? else { break };
+            // In standard SQL a comma binds less tightly than JOIN. Only these two kinds then give other rows.
+            if has_comma && matches!(kind, JoinKind::Right | JoinKind::Full) {
+                let message =
+                    "a right or full join cannot follow a comma: put the join first, or write CROSS JOIN";
+                return Err(self.refused_at(at, message));
+            }
             if tables.len() == MAX_TABLES {
                 return Err(self.refused(&format!("FROM has at most {MAX_TABLES} tables")));
             }

@@ -239,3 +239,31 @@ fn a_short_statement_cannot_take_much_time_or_memory() {
     let nested = (0..95).fold(chain.clone(), |inner, _| format!("({inner})+{chain}"));
     assert!(refused(&format!("SELECT {nested} FROM s")).ends_with("more than 100 levels"));
 }
+
+#[test]
+fn options_of_a_stream_that_are_too_large_are_named() {
+    for (option, expected) in [
+        ("DURATION = INTERVAL 100 YEAR", "DURATION can be at most 24855 days, which is 68 years"),
+        ("SHARDS = 3000000000", "SHARDS is too large"),
+        ("SHARDS = 5000000000", "SHARDS is too large"),
+        ("REPLICATE = 3000000000", "REPLICATE is too large"),
+    ] {
+        assert!(refused(&format!("CREATE STREAM s WITH ({option})")).ends_with(expected), "{option}");
+    }
+    read("CREATE STREAM s WITH (DURATION = INTERVAL 24855 DAY)");
+    read("CREATE STREAM s AS SELECT * FROM t WITH (DURATION = INTERVAL 100 YEAR)");
+}
+
+#[test]
+fn unsupported_subqueries_and_joins_are_refused_with_advice() {
+    for (text, expected) in [
+        ("SELECT x FROM a LIMIT (SELECT 1)", "give a constant"),
+        ("SELECT x FROM a LIMIT 1 OFFSET (SELECT COUNT(*) FROM b)", "give a constant"),
+        ("SELECT COUNT(*), (SELECT MAX(y) FROM b) FROM a", "move the aggregates into a subquery too"),
+        ("SELECT 1 FROM a, b RIGHT JOIN c ON b.k = c.k", "or write CROSS JOIN"),
+        ("SELECT 1 FROM a, b FULL JOIN c ON b.k = c.k", "or write CROSS JOIN"),
+    ] {
+        assert!(refused(text).ends_with(expected), "{text}: {}", refused(text));
+    }
+    read("SELECT 1 FROM b RIGHT JOIN c ON b.k = c.k, a");
+}

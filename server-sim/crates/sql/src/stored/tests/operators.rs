@@ -142,3 +142,12 @@ fn records_that_wait_for_a_busy_pipeline_precede_the_end_of_their_source() {
     run.drain().unwrap();
     assert_eq!((run.values(), run.query.is_finished()), (vec!["87".to_owned()], true));
 }
+
+#[test]
+fn repeated_items_keep_their_positions_in_a_union_and_under_a_column_list() {
+    let s = stream([r#"{"a":1,"b":2}"#]);
+    let union = "SELECT a, b FROM s UNION ALL SELECT 0, 0 UNION ALL SELECT b, b FROM s ORDER BY a";
+    assert_eq!(values(union, &[("s", &s)]), ["0 0", "1 2", "2 2"]);
+    assert_eq!(values("SELECT q, r FROM (SELECT a, a, b FROM s) AS t(p, q, r)", &[("s", &s)]), ["1 2"]);
+    assert_eq!(values("SELECT * FROM (SELECT a, a, b FROM s)", &[("s", &s)]), ["1 2"]);
+}
