@@ -117,7 +117,8 @@ impl GroupBy {
         let (is_view, shape) = (select.query.is_view, grouping.window.as_ref().map(|window| window.shape));
         let input = Input::new(&select, &grouping);
         let schema = StateSchema::new(&grouping, select.dialect, identity_of);
-        let windows = Windows::new(shape, grouping.grace.unwrap_or(GRACE_MS), grouping.ttl);
+        let mut windows = Windows::new(shape, grouping.grace.unwrap_or(GRACE_MS), grouping.ttl);
+        windows.retains_closed = is_view;
         let keep = grouping.keep.unwrap_or(KEEP_MS);
         let retention = shape.filter(|_| accepts_any_order(&grouping, is_view));
         let retention = retention.map(|shape| Retention::new(shape, keep, windows.end(Span::at(0))));

@@ -27,6 +27,8 @@ pub(super) struct Windows {
     /// Lower bound for the next expiry.
     next: i64,
     pub(super) evicted: Evicted,
+    /// Whether closed windows stay stored, as in a view.
+    pub(super) retains_closed: bool,
     /// Scratch buffer for the sessions that a row merges.
     joined: Vec<u32>,
 }
@@ -39,8 +41,8 @@ impl Windows {
             Some(_) => Some(grace),
             None => ttl,
         };
-        let evicted = Evicted::default();
-        Windows { shape, linger, closed: i64::MIN, next: i64::MAX, evicted, joined: Vec::new() }
+        let (evicted, joined) = (Evicted::default(), Vec::new());
+        Windows { shape, linger, closed: i64::MIN, next: i64::MAX, evicted, retains_closed: false, joined }
     }
 
     pub(super) fn is_windowed(&self) -> bool {
@@ -123,6 +125,10 @@ impl Windows {
             self.expect(span);
             return Ok(table.begin(row, span));
         };
+        // The start identifies a session, and a stored closed session may have this one.
+        if self.retains_closed && row.time < table.span(group).first && self.has_closed(span) {
+            return Err(Late::Closed);
+        }
         self.joined.iter().filter(|other| **other != group).for_each(|other| table.merge(group, *other));
         table.widen(group, span);
         Ok(group)

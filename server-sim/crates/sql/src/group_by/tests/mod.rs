@@ -11,7 +11,7 @@ use crate::Sql;
 use crate::testing::*;
 use bytes::Bytes;
 use hstream_query::Engine;
-use hstream_query::engine::{Operator, Statement, Step};
+use hstream_query::engine::{Operator, ShardProgress, Statement, Step};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -339,4 +339,25 @@ fn select_distinct_emits_each_row_once() {
     let mut second = restarted(operator(text), &*first, &states);
     assert_eq!(results(&mut *second, &RIDES), ["U3: line=U3"]);
     assert_eq!(results(&mut *second, &RIDES), [""; 0]);
+}
+
+#[test]
+fn late_rows_cannot_move_a_session_of_a_view_to_the_start_of_a_closed_one() {
+    const START_MS: u64 = 1_700_000_000_000;
+    let text = "CREATE VIEW v AS SELECT COUNT(*) AS n FROM SESSION(s, at, INTERVAL 10 SECOND) GROUP BY k \
+                WITH (GRACE = INTERVAL 0 SECOND)";
+    let Ok(Statement::CreateView { query, .. }) = Sql.read(text) else { panic!("{text}") };
+    let mut view = Sql.begin(&query).unwrap();
+    view.observe_shards(&[ShardProgress { shard: batch(&[]).shard, has_backlog: false }]);
+    let mut reasons = |seconds: &[u64]| {
+        let row = |second: &u64| object(&format!(r#"{{"k": 1, "at": {}}}"#, START_MS + second * 1000));
+        let (records, now): (Vec<Bytes>, _) = (seconds.iter().map(row).collect(), START_MS + 25_000);
+        let step = view.step(&[batch_at(now, &records)], now).unwrap();
+        step.dropped.iter().map(|error| error.reason).collect::<Vec<_>>()
+    };
+    assert_eq!(reasons(&[0, 25, 25]), [""; 0]);
+    assert_eq!(reasons(&[16, 8, 0]), ["late", "late"]);
+    let Ok(Statement::Select { query, .. }) = Sql.read("SELECT n FROM v ORDER BY n") else { panic!() };
+    let rows = view.select(&query).unwrap();
+    assert_eq!(rows.iter().map(|row| field_values(row).trim().to_owned()).collect::<Vec<_>>(), ["1", "3"]);
 }
