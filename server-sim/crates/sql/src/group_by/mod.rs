@@ -103,6 +103,8 @@ pub(crate) struct GroupBy {
     retention: Option<Retention>,
     /// Whether pages were restored. A stored group may then refer to them.
     has_pages: bool,
+    /// Queries of the first dialect keep their step size, on which the size limit for a step's results depends.
+    prefers_large_steps: bool,
     /// See [`Operator::due_ms`].
     due: Option<i64>,
     max_held_bytes: usize,
@@ -142,6 +144,9 @@ impl GroupBy {
             closed_windows: (is_view && shape.is_some()).then(|| ClosedWindows::new(keep)),
             retention,
             has_pages: false,
+            prefers_large_steps: select.dialect > Dialect::FIRST
+                && !grouping.is_distinct
+                && !grouping.is_final,
             due: None,
             max_held_bytes: MAX_HELD_BYTES,
             wall_clock,
@@ -387,6 +392,10 @@ impl Operator for GroupBy {
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
         self.clock.watermark().into_iter().for_each(|watermark| watermark.observe(shards));
+    }
+
+    fn prefers_large_steps(&self) -> bool {
+        self.prefers_large_steps
     }
 
     fn max_step_rows(&self) -> usize {
