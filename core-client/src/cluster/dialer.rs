@@ -38,6 +38,8 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(40);
 const CHANNEL_MARGIN: Duration = Duration::from_millis(250);
 /// Timeout of an HTTP/2 ping, if pings are enabled.
 const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// Largest HTTP/2 frame that a node may send. Each frame costs a system call, and the default is 16 KiB.
+const MAX_FRAME_BYTES: u32 = 128 * 1024;
 
 /// The settings shared by all connections.
 #[derive(Clone)]
@@ -145,6 +147,7 @@ impl Dialer {
         // A URI cannot hold an IPv6 zone, so such hosts fail here.
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
             .user_agent(settings.user_agent.clone())?
+            .max_frame_size(MAX_FRAME_BYTES)
             // For the channel's own reconnects. The first connect times out earlier, with a better message.
             .connect_timeout(settings.connect_timeout.saturating_add(CHANNEL_MARGIN));
         if let Some(every) = settings.http2_keepalive {

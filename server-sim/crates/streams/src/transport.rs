@@ -24,6 +24,8 @@ const MAX_CANCELLED_UNSEEN: usize = 1024;
 /// HTTP/2 flow-control windows per call and per connection, in bytes.
 const STREAM_WINDOW: u32 = 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
+/// Largest HTTP/2 frame that a peer may send. Each frame costs a system call, and the default is 16 KiB.
+const MAX_FRAME_BYTES: u32 = 128 * 1024;
 
 /// A port's services with their middleware. Boxing them compiles the HTTP/2 server once, in this crate.
 pub type Services = BoxCloneService<http::Request<Body>, http::Response<Body>, Infallible>;
@@ -52,6 +54,7 @@ pub fn serve(
         .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_UNSEEN))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(MAX_FRAME_BYTES)
         .http2_keepalive_interval(Some(keepalive.interval))
         .http2_keepalive_timeout(Some(keepalive.timeout));
     let connections = ReceiverStream::new(connections);
