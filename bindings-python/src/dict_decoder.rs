@@ -1,13 +1,10 @@
 //! Decodes the payload of a structured record to a dict.
 
-use crate::{
-    errors,
-    field_names::FieldNames,
-    gate,
-    lock::lock,
-    wire::{StructDecoder, Token},
+use crate::{errors, field_names::FieldNames, gate, lock::lock};
+use hstreamdb::{
+    RecordId,
+    bindings::{StructDecoder, Token},
 };
-use hstreamdb::RecordId;
 use pyo3::{
     IntoPyObjectExt as _,
     prelude::*,

@@ -7,9 +7,8 @@ use crate::{
     errors,
     fields::{self, Texts},
     gate, utf8,
-    wire::StructEncoder,
 };
-use hstreamdb::Record;
+use hstreamdb::{Record, bindings::StructEncoder};
 use pyo3::{
     ffi,
     prelude::*,

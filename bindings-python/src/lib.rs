@@ -48,7 +48,6 @@ mod rows;
 mod run;
 mod runtime;
 mod utf8;
-mod wire;
 
 use pyo3::prelude::*;
 

@@ -16,7 +16,10 @@ pub use crate::{
         Converted, MAX_PARAMETER_DEPTH, PushQuery, QueryDelivery, decimal_parameter, integer_parameter,
         named_parameters, plain_json, positional_parameters, rows_json, rows_of, typed_rows_of,
     },
-    record::{BatchContent, RecordLocation, RecordView, plain_payload, typed_payload},
+    record::{
+        BatchContent, RecordLocation, RecordView, StructDecoder, StructEncoder, Token, plain_payload,
+        typed_payload,
+    },
     runtime::{CancelToken, LogLevel, LogLine, LogQueue, Runtime, RuntimeOptions},
     spelling::{Spelling, spell_options},
     value::{FieldSpec, Shape, StructSpec, Value},

@@ -30,9 +30,6 @@ mod row_values;
 mod rows;
 mod run;
 mod value;
-// The codec of structured records, which the Python library shares.
-#[path = "../../../bindings-python/src/wire/mod.rs"]
-mod wire;
 
 /// The VM fixes the thresholds of the C allocator, which then returns every batch buffer to the system. The next batch
 /// would pay for new pages.

@@ -1,11 +1,10 @@
 //! Decodes the wire format of structured records directly to maps.
 
-use crate::{
-    binaries::binary_term,
-    maps::map,
-    wire::{StructDecoder, Token},
+use crate::{binaries::binary_term, maps::map};
+use hstreamdb::{
+    RecordId,
+    bindings::{StructDecoder, Token},
 };
-use hstreamdb::RecordId;
 use rustler::{Encoder, Env, Term, types::atom};
 use std::cell::RefCell;
 

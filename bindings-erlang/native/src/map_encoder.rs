@@ -3,10 +3,8 @@
 //! It handles the terms that have a JSON counterpart. Other terms, such as Elixir structs, and all errors are left to
 //! [`json_from`](crate::value::json_from).
 
-use crate::{
-    budget::{Budget, Declined},
-    wire::StructEncoder,
-};
+use crate::budget::{Budget, Declined};
+use hstreamdb::bindings::StructEncoder;
 use rustler::{Atom, Binary, MapIterator, Term, TermType};
 use std::cell::RefCell;
 

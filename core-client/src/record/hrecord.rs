@@ -1,14 +1,9 @@
 //! [`HRecord`]: a record payload that is a JSON object.
 
-use crate::error::{Error, ErrorKind, Result};
-use crate::field_path::FieldPath;
+use super::structured::{self, Token};
+use crate::error::{Error, Result};
 use bytes::Bytes;
-use hstreamdb_proto::parse::number::Rounded;
-use hstreamdb_proto::structure::{self, Object, Refused};
-use prost::Message as _;
-use prost_types::Struct;
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value as Json;
 use std::{fmt, str::FromStr};
 
 /// A JSON object stored as a protobuf `Struct`, which every HStreamDB client can read.
@@ -32,10 +27,10 @@ use std::{fmt, str::FromStr};
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub struct HRecord {
-    /// Invariant: all numbers are finite.
-    fields: Struct,
+    /// A valid `Struct` with sorted, unique fields and finite numbers.
+    payload: Bytes,
 }
 
 impl HRecord {
@@ -45,14 +40,7 @@ impl HRecord {
     /// `InvalidArgument` if the text is not a JSON object, is nested deeper than 30 levels, or has an integer that a
     /// double cannot represent exactly.
     pub fn from_json(text: &str) -> Result<Self> {
-        structure::parse(text)
-            .map(|fields| HRecord { fields })
-            .map_err(|refused| with_path(&refused, || serde_json::from_str(text).ok()))
-    }
-
-    pub(super) fn from_json_of_doubles(text: &str) -> Result<Self> {
-        let fields = structure::parse_rounding(text).map_err(|refused| invalid(refused.to_string()))?;
-        Ok(HRecord { fields })
+        structured::from_json(text).map(|payload| HRecord { payload })
     }
 
     /// Converts a value that serialises to a JSON object, such as a struct or a map with string keys. NaN and
@@ -62,15 +50,7 @@ impl HRecord {
     /// `InvalidArgument` if the value is not a JSON object, is nested deeper than 30 levels, or has an integer that
     /// a double cannot represent exactly.
     pub fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Self> {
-        let json = serde_json::to_value(value)
-            .map_err(|error| invalid(format!("the value has no JSON form: {error}")))?;
-        let fields = match json {
-            Json::Object(entries) => structure::of_exact(entries),
-            _ => Err(Refused::NotObject),
-        };
-        fields
-            .map(|fields| HRecord { fields })
-            .map_err(|refused| with_path(&refused, || serde_json::to_value(value).ok()))
+        structured::from_serialize(value).map(|payload| HRecord { payload })
     }
 
     /// Returns the object as JSON text, with fields in alphabetical order and whole numbers without a fraction.
@@ -83,26 +63,23 @@ impl HRecord {
     /// # Errors
     /// `Codec` if the object does not match `T`.
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T> {
-        serde_json::to_value(Object(&self.fields))
-            .and_then(serde_json::from_value)
-            .map_err(|error| codec(format!("the HRecord does not have the requested type: {error}")))
+        structured::deserialize(&self.payload)
     }
 
     /// Decodes a record's payload.
     pub(super) fn decode(payload: &Bytes) -> Result<Self> {
-        let fields = Struct::decode(payload.clone())
-            .map_err(|error| codec(format!("the payload is not a protobuf Struct: {error}")))?;
-        if !structure::is_finite(&fields) {
-            return Err(codec(
-                "a number in the payload is NaN or infinite, which JSON cannot represent".into(),
-            ));
-        }
-        Ok(HRecord { fields })
+        structured::canonical(payload).map(|payload| HRecord { payload })
     }
 
     /// Encodes the object as a record's payload.
     pub(super) fn encode(&self) -> Bytes {
-        Bytes::from(self.fields.encode_to_vec())
+        self.payload.clone()
+    }
+}
+
+impl PartialEq for HRecord {
+    fn eq(&self, other: &Self) -> bool {
+        structured::are_equal(&self.payload, &other.payload)
     }
 }
 
@@ -117,63 +94,28 @@ impl FromStr for HRecord {
 /// Formats the object as JSON. `{:#}` pretty-prints it.
 impl fmt::Display for HRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let object = Object(&self.fields);
-        let text = match f.alternate() {
-            true => serde_json::to_string_pretty(&object),
-            false => serde_json::to_string(&object),
-        };
-        f.write_str(&text.map_err(|_| fmt::Error)?)
+        f.write_str(&structured::to_json(&self.payload, f.alternate()).map_err(|_| fmt::Error)?)
     }
 }
 
 /// Omits the contents, to keep user data out of logs.
 impl fmt::Debug for HRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HRecord").field("members", &self.fields.fields.len()).finish_non_exhaustive()
+        let count = structured::read(&self.payload, |tokens| match tokens.first() {
+            Some(Token::Object(count)) => *count,
+            _ => 0,
+        });
+        f.debug_struct("HRecord").field("members", &count.unwrap_or_default()).finish_non_exhaustive()
     }
-}
-
-fn invalid(message: String) -> Error {
-    Error::new(ErrorKind::InvalidArgument, "encode hrecord").with_message(message)
-}
-
-/// Builds the error for a rejected object, with the full path of a nested number.
-fn with_path(refused: &Refused, object: impl FnOnce() -> Option<Json>) -> Error {
-    let path = match refused {
-        Refused::Rounded(rounded) => object()
-            .and_then(|object| path_of(rounded, "", &object))
-            .filter(|path| path.to_string() != rounded.member),
-        _ => None,
-    };
-    invalid(path.unwrap_or_default().describe(&refused.to_string()))
-}
-
-/// Returns the path of the first occurrence of `rounded` in `value`, which is the value of the field `member`.
-fn path_of(rounded: &Rounded, member: &str, value: &Json) -> Option<FieldPath> {
-    match value {
-        Json::Number(number) if member == rounded.member => {
-            (rounded.number.parse().as_ref().ok() == Some(number)).then(FieldPath::default)
-        }
-        Json::Array(items) => items
-            .iter()
-            .enumerate()
-            .find_map(|(index, item)| Some(path_of(rounded, member, item)?.in_item(index))),
-        Json::Object(entries) => {
-            entries.iter().find_map(|(name, value)| Some(path_of(rounded, name, value)?.in_field(name)))
-        }
-        _ => None,
-    }
-}
-
-fn codec(message: String) -> Error {
-    Error::new(ErrorKind::Codec, "decode hrecord").with_message(message)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::ErrorKind;
     use hstreamdb_proto::structure::MAX_DEPTH;
-    use prost_types::{Value, value::Kind};
+    use prost::Message as _;
+    use prost_types::{Struct, Value, value::Kind};
 
     fn round_trip(text: &str) -> String {
         HRecord::decode(&HRecord::from_json(text).unwrap().encode()).unwrap().to_json()
@@ -237,8 +179,8 @@ mod tests {
             assert!(refused.message().starts_with(r#"field "ids[1]": "#), "{refused}");
         }
         // As JavaScript writes 2^60.
-        let double = HRecord::from_json_of_doubles(r#"{"n":1152921504606847000}"#).unwrap();
-        assert_eq!(double.to_json(), r#"{"n":1152921504606846976}"#);
+        let double = structured::from_json_of_doubles(r#"{"n":1152921504606847000}"#).unwrap();
+        assert_eq!(HRecord::decode(&double).unwrap().to_json(), r#"{"n":1152921504606846976}"#);
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod id;
 mod offset;
 mod received;
 mod row;
+mod structured;
 
 pub(crate) use batch::Records;
 pub use batch::{RecordBatch, RecordView};
@@ -18,6 +19,7 @@ pub use offset::Offset;
 pub(crate) use received::DecodeWatch;
 pub use received::{ReceivedBatch, ReceivedRecord};
 pub use row::{plain_payload, typed_payload};
+pub use structured::{StructDecoder, StructEncoder, Token};
 
 use crate::error::Result;
 use bytes::Bytes;
@@ -81,19 +83,23 @@ impl Record {
     /// # Errors
     /// As [`HRecord::from_json`].
     pub fn hrecord_json(json: &str) -> Result<Self> {
-        HRecord::from_json(json).map(|hrecord| Record::hrecord(&hrecord))
+        structured::from_json(json).map(Record::structured)
     }
 
     /// Like `hrecord_json`, for languages whose numbers are already doubles. They print integers above 2^53 with
     /// inexact trailing digits, so rounding is accepted.
     #[doc(hidden)]
     pub fn hrecord_json_of_doubles(json: &str) -> Result<Self> {
-        HRecord::from_json_of_doubles(json).map(|hrecord| Record::hrecord(&hrecord))
+        structured::from_json_of_doubles(json).map(Record::structured)
     }
 
     /// Creates a record from an [`HRecord`], with no key.
     pub fn hrecord(hrecord: &HRecord) -> Self {
-        Record { payload: hrecord.encode(), kind: PayloadKind::HRecord, ..Record::default() }
+        Record::structured(hrecord.encode())
+    }
+
+    fn structured(payload: Bytes) -> Self {
+        Record { payload, kind: PayloadKind::HRecord, ..Record::default() }
     }
 
     /// Sets the partition key.

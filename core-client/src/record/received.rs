@@ -1,6 +1,6 @@
 //! Received batches and records. A batch is decoded lazily, once, without copying payloads.
 
-use super::{BatchContent, HRecord, PayloadKind, RecordId, codec, row};
+use super::{BatchContent, HRecord, PayloadKind, RecordId, codec, row, structured};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use hstreamdb_proto::{api, directives::Directive, label::TypedRow};
@@ -109,7 +109,7 @@ impl ReceivedRecord {
     /// # Errors
     /// Those of [`to_hrecord`](Self::to_hrecord).
     pub fn to_json(&self) -> Result<String> {
-        self.to_hrecord().map(|hrecord| hrecord.to_json())
+        self.decode(|payload| structured::to_json(payload, false))
     }
 
     /// Decodes an HRecord payload.
@@ -118,8 +118,12 @@ impl ReceivedRecord {
     /// `InvalidArgument` if the record is raw. `Codec` if the payload is not a protobuf `Struct`, or contains NaN or
     /// an infinity.
     pub fn to_hrecord(&self) -> Result<HRecord> {
+        self.decode(HRecord::decode)
+    }
+
+    fn decode<T>(&self, decode: impl FnOnce(&Bytes) -> Result<T>) -> Result<T> {
         let result = match self.kind {
-            PayloadKind::HRecord => HRecord::decode(&self.payload),
+            PayloadKind::HRecord => decode(&self.payload),
             PayloadKind::Raw => Err(Error::new(ErrorKind::InvalidArgument, "decode hrecord")
                 .with_message("the record is raw bytes; read its payload instead")),
         };
@@ -150,7 +154,7 @@ impl ReceivedRecord {
     /// # Errors
     /// Those of [`to_hrecord`](Self::to_hrecord), and `Codec` if the object does not match `T`.
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T> {
-        self.to_hrecord()?.deserialize().map_err(|error| error.with_resource(format!("record {}", self.id)))
+        self.decode(|payload| structured::deserialize(payload))
     }
 
     /// Returns the value of an attribute.

@@ -1,30 +1,40 @@
 //! Reads a `Struct` as a flat sequence of tokens.
 //!
-//! It reads the core's own encoding directly. The core first validates and rewrites any other payload, such as one
-//! with unsorted or repeated fields.
+//! It reads the output of the encoder directly. Any other payload, such as one with unsorted or repeated fields, is
+//! first validated and rewritten.
 
-use super::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
-use hstreamdb::{Error, ErrorKind, PayloadKind, ReceivedRecord, Record, RecordId, Result};
+use super::tags::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use super::tree;
+use crate::{error::Result, record::id::RecordId};
 
-/// The core decides whether a payload with deeper nesting is valid.
+/// `prost` decides whether a payload with deeper nesting is valid.
 const MAX_DIRECT_DEPTH: usize = 30;
 const TWO_TO_THE_63: f64 = 9_223_372_036_854_775_808.0;
 
 /// One step through a record. An object is followed by a name and a value for each field, and a list by its items.
 #[derive(Debug, Clone, Copy)]
 pub enum Token<'a> {
+    /// An object with this many fields.
     Object(usize),
+    /// The name of a field.
     Name(&'a str),
+    /// A list with this many items.
     List(usize),
+    /// Null.
     Null,
+    /// True or false.
     Bool(bool),
+    /// A whole number.
     Integer(i64),
+    /// A whole number above `i64::MAX`.
     Unsigned(u64),
+    /// Any other number. It is finite.
     Float(f64),
+    /// A string.
     Text(&'a str),
 }
 
-/// A reusable decoder.
+/// A reusable decoder for the payload of an HRecord.
 #[derive(Debug, Default)]
 pub struct StructDecoder {
     /// Always empty. Only its capacity is kept.
@@ -32,42 +42,49 @@ pub struct StructDecoder {
 }
 
 impl StructDecoder {
-    /// Passes the tokens of a payload to `take`, with the fields in alphabetical order.
+    pub(super) const fn new() -> Self {
+        StructDecoder { spare: Vec::new() }
+    }
+
+    /// Passes the tokens of a record's payload to `take`, with the fields in alphabetical order.
+    ///
+    /// # Errors
+    /// `Codec` if the payload is not a protobuf `Struct`, or contains NaN or an infinity.
     pub fn decode<R>(
         &mut self,
         id: RecordId,
         payload: &[u8],
         take: impl FnOnce(&[Token<'_>]) -> R,
     ) -> Result<R> {
+        self.read(payload, take).map_err(|error| error.with_resource(format!("record {id}")))
+    }
+
+    pub(super) fn read<R>(&mut self, payload: &[u8], take: impl FnOnce(&[Token<'_>]) -> R) -> Result<R> {
         let rewritten;
         let mut tokens: Vec<Token<'_>> = std::mem::take(&mut self.spare);
         if read_object(payload, MAX_DIRECT_DEPTH, &mut tokens).is_none() {
-            rewritten = rewrite(id, payload)?;
+            rewritten = tree::canonical(payload)?;
             tokens.clear();
-            read_object(&rewritten.payload, usize::MAX, &mut tokens).ok_or_else(|| {
-                Error::new(ErrorKind::Internal, "decode hrecord")
-                    .with_message("the payload has an unknown layout")
-            })?;
+            read_object(&rewritten, usize::MAX, &mut tokens).ok_or_else(tree::unknown_layout)?;
         }
         let taken = take(&tokens);
+        self.recycle(tokens);
+        Ok(taken)
+    }
+
+    /// Returns whether a payload is valid and has sorted, unique fields.
+    pub(super) fn is_canonical(&mut self, payload: &[u8]) -> bool {
+        let mut tokens: Vec<Token<'_>> = std::mem::take(&mut self.spare);
+        let is_canonical = read_object(payload, MAX_DIRECT_DEPTH, &mut tokens).is_some();
+        self.recycle(tokens);
+        is_canonical
+    }
+
+    fn recycle(&mut self, mut tokens: Vec<Token<'_>>) {
         // Collecting in place keeps the allocation and ends the borrow of the payload.
         tokens.clear();
         self.spare = tokens.into_iter().map(|_| Token::Null).collect();
-        Ok(taken)
     }
-}
-
-#[cold]
-fn rewrite(id: RecordId, payload: &[u8]) -> Result<Record> {
-    let record = ReceivedRecord {
-        id,
-        key: String::new(),
-        attributes: Vec::new(),
-        publish_time_ms: 0,
-        kind: PayloadKind::HRecord,
-        payload: payload.to_vec().into(),
-    };
-    Ok(Record::hrecord(&record.to_hrecord()?))
 }
 
 fn read_object<'a>(mut bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -> Option<()> {
@@ -111,7 +128,7 @@ fn read_value<'a>(bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -
         [TEXT, ..] => Token::Text(text_of(content(TEXT)?)?),
         [BOOL, truth @ (0 | 1)] => Token::Bool(*truth == 1),
         [] | [NULL, 0] => Token::Null,
-        // The core keeps any number in a null value. Only its payloads are read without a depth limit.
+        // `prost` keeps any number in a null value. Only rewritten payloads are read without a depth limit.
         [NULL, ..] if levels > MAX_DIRECT_DEPTH => Token::Null,
         [OBJECT, ..] => return read_object(content(OBJECT)?, levels, tokens),
         [LIST, ..] => return read_list(content(LIST)?, levels, tokens),

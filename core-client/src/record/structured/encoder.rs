@@ -1,9 +1,13 @@
-//! Writes a `Struct` with the same bytes as the core: fields sorted by name, and empty names omitted.
+//! Writes a `Struct` with the same bytes as `prost`: fields sorted by name, and empty names omitted.
 
-use super::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use super::tags::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use hstreamdb_proto::structure::MAX_DEPTH;
 use std::ops::Range;
 
-/// A reusable encoder. The caller passes one object, with unique names and finite numbers.
+/// A reusable encoder for the payload of an HRecord.
+///
+/// The caller passes one object with finite numbers, and checks [`can_nest`](Self::can_nest). If a name repeats, its
+/// last value wins. Replace the encoder if an object is abandoned before its end.
 #[derive(Debug, Default)]
 pub struct StructEncoder {
     bytes: Vec<u8>,
@@ -32,6 +36,19 @@ struct Field {
 }
 
 impl StructEncoder {
+    /// Returns whether an object has begun and not yet ended.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Returns whether another object or list stays within the depth limit.
+    #[inline]
+    pub fn can_nest(&self) -> bool {
+        self.open.len() < MAX_DEPTH
+    }
+
+    /// Begins an object. The outermost one starts a new payload.
     pub fn begin_object(&mut self) {
         if self.open.is_empty() {
             self.bytes.clear();
@@ -41,11 +58,13 @@ impl StructEncoder {
         }
     }
 
+    /// Begins a list.
     pub fn begin_list(&mut self) {
         self.begin_container(LIST);
     }
 
     /// Starts a field of the innermost object. Its value follows.
+    #[inline]
     pub fn name(&mut self, name: &str) {
         let entry = self.begin_message(FIRST_FIELD);
         let (mut start, mut prefix) = (entry, [0; 8]);
@@ -58,20 +77,28 @@ impl StructEncoder {
         self.fields.push(Field { prefix, name, entry: entry - 2..entry });
     }
 
+    /// Writes null.
+    #[inline]
     pub fn null(&mut self) {
         self.scalar(|this| this.bytes.extend_from_slice(&[NULL, 0]));
     }
 
+    /// Writes true or false.
+    #[inline]
     pub fn bool(&mut self, truth: bool) {
         self.scalar(|this| this.bytes.extend_from_slice(&[BOOL, truth.into()]));
     }
 
+    /// Writes a finite number.
+    #[inline]
     pub fn number(&mut self, number: f64) {
         let mut encoded = [NUMBER; 9];
         encoded[1..].copy_from_slice(&number.to_le_bytes());
         self.scalar(|this| this.bytes.extend_from_slice(&encoded));
     }
 
+    /// Writes a string.
+    #[inline]
     pub fn text(&mut self, text: &str) {
         self.scalar(|this| this.string(TEXT, text));
     }
@@ -96,8 +123,15 @@ impl StructEncoder {
     fn sort_fields(&mut self, object: &Container) {
         let (bytes, fields) = (&mut self.bytes, &mut self.fields[object.first_field..]);
         let name = |field: &Field| &bytes[field.name.clone()];
-        fields.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| name(a).cmp(name(b))));
-        if !fields.is_sorted_by_key(|field| field.entry.start) {
+        let by_name = |a: &Field, b: &Field| a.prefix.cmp(&b.prefix).then_with(|| name(a).cmp(name(b)));
+        if !fields.is_sorted_by(|a, b| by_name(a, b).is_lt()) {
+            fields.sort_unstable_by(|a, b| by_name(a, b).then(a.entry.start.cmp(&b.entry.start)));
+            // Of the fields with one name, only the last is kept.
+            for index in 1..fields.len() {
+                if by_name(&fields[index - 1], &fields[index]).is_eq() {
+                    fields[index - 1].entry.end = fields[index - 1].entry.start;
+                }
+            }
             self.unsorted.clear();
             self.unsorted.extend_from_slice(&bytes[object.content..]);
             bytes.truncate(object.content);

@@ -1,0 +1,92 @@
+//! Writes and reads `google.protobuf.Struct`, the payload of an HRecord, without a tree of values.
+//!
+//! The direct conversions handle valid input in its usual form. Everything else goes through [`tree`], which defines
+//! the results and the error messages.
+
+mod decoder;
+mod deserializer;
+mod encoder;
+mod json;
+mod serializer;
+mod tags;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+pub use decoder::{StructDecoder, Token};
+pub use encoder::StructEncoder;
+
+use crate::error::Result;
+use bytes::Bytes;
+use serde::{Serialize, de::DeserializeOwned};
+use std::cell::Cell;
+
+/// A thread keeps the buffers of a payload up to this size for the next one.
+const MAX_REUSED_BYTES: usize = 64 << 10;
+
+thread_local! {
+    static ENCODER: Cell<Option<Box<StructEncoder>>> = const { Cell::new(None) };
+    static DECODER: Cell<StructDecoder> = const { Cell::new(StructDecoder::new()) };
+}
+
+/// Encodes the text of a JSON object. An integer that a double cannot represent is an error.
+pub(super) fn from_json(text: &str) -> Result<Bytes> {
+    encode(|encoder| json::transcode(text, encoder)).map_or_else(|| tree::from_json(text), Ok)
+}
+
+/// Encodes the text of a JSON object, and rounds its integers to doubles.
+pub(super) fn from_json_of_doubles(text: &str) -> Result<Bytes> {
+    encode(|encoder| json::transcode(text, encoder)).map_or_else(|| tree::from_json_of_doubles(text), Ok)
+}
+
+pub(super) fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Bytes> {
+    encode(|encoder| serializer::serialize(value, encoder)).map_or_else(|| tree::from_serialize(value), Ok)
+}
+
+/// Validates a payload, and returns it as the encoder would write it.
+pub(super) fn canonical(payload: &[u8]) -> Result<Bytes> {
+    match with_decoder(payload, |decoder| decoder.is_canonical(payload)) {
+        true => Ok(Bytes::copy_from_slice(payload)),
+        false => tree::canonical(payload),
+    }
+}
+
+pub(super) fn to_json(payload: &[u8], is_pretty: bool) -> Result<String> {
+    read(payload, |tokens| json::text(tokens, is_pretty, payload.len()))?
+}
+
+pub(super) fn deserialize<T: DeserializeOwned>(payload: &[u8]) -> Result<T> {
+    read(payload, deserializer::deserialize)?.map_or_else(|| tree::deserialize(payload), Ok)
+}
+
+/// Compares the values of two payloads, for which zero equals negative zero.
+pub(super) fn are_equal(one: &[u8], other: &[u8]) -> bool {
+    one == other || tree::decode(one).is_ok_and(|one| tree::decode(other).is_ok_and(|other| one == other))
+}
+
+/// Passes the tokens of a payload to `take`.
+pub(super) fn read<R>(payload: &[u8], take: impl FnOnce(&[Token<'_>]) -> R) -> Result<R> {
+    with_decoder(payload, |decoder| decoder.read(payload, take))
+}
+
+/// Takes the encoder from the thread while it is in use, because `write` may run code that encodes another record.
+fn encode(write: impl FnOnce(&mut StructEncoder) -> Option<()>) -> Option<Bytes> {
+    let mut encoder = ENCODER.try_with(Cell::take).ok().flatten().unwrap_or_default();
+    write(&mut encoder)?;
+    let payload = Bytes::copy_from_slice(encoder.finish());
+    if payload.len() <= MAX_REUSED_BYTES {
+        // This fails only while the thread ends.
+        let _ = ENCODER.try_with(|slot| slot.set(Some(encoder)));
+    }
+    Some(payload)
+}
+
+fn with_decoder<R>(payload: &[u8], work: impl FnOnce(&mut StructDecoder) -> R) -> R {
+    let mut decoder = DECODER.try_with(Cell::take).unwrap_or_default();
+    let result = work(&mut decoder);
+    if payload.len() <= MAX_REUSED_BYTES {
+        // This fails only while the thread ends.
+        let _ = DECODER.try_with(|slot| slot.set(decoder));
+    }
+    result
+}
