@@ -35,15 +35,20 @@ impl<'v> Chunk<'v> {
         self.rows += 1;
     }
 
-    /// Adds a row of NULLs, which `fill` replaces with values. If that fails, the row is removed again.
+    /// Creates an empty chunk for up to `rows` calls of [`Chunk::push_with`].
+    pub(crate) fn prefilled(columns: usize, rows: usize) -> Self {
+        let values = std::iter::repeat_with(|| Value::Null).take(columns * rows).collect();
+        Chunk { values, columns, rows: 0 }
+    }
+
+    /// Adds a row of NULLs to a prefilled chunk, which `fill` replaces with values. If that fails, the row is removed again.
     #[inline]
     pub(crate) fn push_with<E>(
         &mut self,
         fill: impl FnOnce(&mut [Value<'v>]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let start = self.values.len();
-        self.values.resize_with(start + self.columns, || Value::Null);
-        fill(&mut self.values[start..]).inspect_err(|_| self.values.truncate(start))?;
+        let row = &mut self.values[self.rows * self.columns..][..self.columns];
+        fill(row).inspect_err(|_| row.fill_with(|| Value::Null))?;
         self.rows += 1;
         Ok(())
     }

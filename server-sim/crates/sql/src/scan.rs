@@ -73,7 +73,7 @@ impl Scan {
         results: &mut Results,
         take: &mut impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let mut chunk = Chunk::new(self.columns, rows.len());
+        let mut chunk = Chunk::prefilled(self.columns, rows.len());
         let mut whole = Vec::with_capacity(rows.len());
         let order = match rows.len() {
             MIN_PREDICTED_ROWS.. => records.field_order(rows.start, &self.needed),
