@@ -29,7 +29,13 @@ MANY_KEYS = 1_000_000
 #: Number of records for each size, in a full run and in a quick one. Other sizes use as many bytes as the largest.
 RECORDS = {10: (2_000_000, 400_000), 100: (2_000_000, 400_000), 1024: (400_000, 100_000)}
 #: The module of each flag that selects another comparison. Some of them need DuckDB, so they are imported on demand.
-COMPARISONS = {"sql": "engines", "cluster": "clusters", "nexmark": "nexmark.comparison", "stored": "stored"}
+COMPARISONS = {
+    "sql": "engines",
+    "cluster": "clusters",
+    "nexmark": "nexmark.comparison",
+    "stored": "stored",
+    "structured": "structured",
+}
 
 
 class Contender(NamedTuple):
@@ -270,12 +276,13 @@ def main() -> None:
     parser.add_argument(
         "--records", type=int, help="of each size, or events of Nexmark (default: what takes some seconds)"
     )
-    parser.add_argument("--rounds", type=int, help="(5; SQL, stored and cluster: 3; Nexmark and quick: 1)")
+    parser.add_argument("--rounds", type=int, help="(5; SQL, stored, structured and cluster: 3; Nexmark and quick: 1)")
     parser.add_argument("--only", default="", help="contenders whose names have one of these parts: rust,kafka")
     parser.add_argument("--all", action="store_true", help="also the published Python client and Kafka's for Node")
     parser.add_argument("--latency", type=int, metavar="RATE", help="also what records take at this many a second")
     parser.add_argument("--shards", type=int, metavar="NUMBER", help="also a stream of so many shards beside one of 10")
     parser.add_argument("--idle", type=int, metavar="NUMBER", help="also the memory of so many idle consumers")
+    parser.add_argument("--structured", action="store_true", help="objects beside JSON text and Kafka's clients")
     parser.add_argument("--sql", action="store_true", help="SQL beside Flink, and nothing else")
     parser.add_argument("--nexmark", action="store_true", help="Nexmark beside Flink (not with --only hstream)")
     parser.add_argument("--queries", help="the queries of Nexmark: q0,q5 (default: all)")
@@ -285,7 +292,9 @@ def main() -> None:
     )
     parser.add_argument("--json", help="write all figures to this file")
     parser.add_argument("--plot", help="draw the medians to this SVG file")
-    programs = "server yardstick pacer idler python peers kafka kafka-node nats published sql-server flink"
+    programs = (
+        "server yardstick pacer idler python peers kafka kafka-node nats published sql-server flink structured-rust"
+    )
     for program in programs.split():
         parser.add_argument("--" + program, default="", help=argparse.SUPPRESS)
     settings = parser.parse_args()

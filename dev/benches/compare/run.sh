@@ -30,22 +30,42 @@ if [[ " $* " =~ \ --(sql|nexmark|stored)\  ]]; then
     # This Python has DuckDB.
     exec .setup/py/bin/python dev/benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
 fi
+
+# Builds the clients of the other languages, and sets `python` to an interpreter that has ours.
+build_bindings() {
+    build_node_package
+    build_erlang_package
+    python=$(python_package)
+    export ERL_LIBS=$PWD/bindings-erlang/_build/default/lib
+}
+
+# Installs Kafka's clients for Node.js.
+kafka_node=$PWD/.setup/bench/kafka-node
+install_kafka_node() {
+    mkdir -p "$kafka_node"
+    cp dev/benches/node/package.json "$kafka_node"
+    npm install --silent --prefix "$kafka_node" >&2
+}
+
 fetch kafka
 build_server
+if [[ " $* " = *" --structured "* ]]; then
+    build_bindings
+    "$python" -m pip install -q --disable-pip-version-check -r dev/benches/python/requirements.txt
+    install_kafka_node
+    exec python3 dev/benches/compare/compare.py --server target/release/hstream-server --kafka .setup/bench/kafka \
+        --structured-rust "$(program_of_core structured)" --python "$python" --kafka-node "$kafka_node" "$@"
+fi
 cargo build -q --release --locked --manifest-path dev/benches/compare/peers/Cargo.toml --target-dir target/peers
 programs+=(--server target/release/hstream-server --yardstick "$(yardstick)" --pacer "$(program_of_core latency)"
 --peers target/peers/release/peers --kafka .setup/bench/kafka)
 if [[ " $* " = *" --cluster "* ]]; then
     exec python3 dev/benches/compare/compare.py "${programs[@]}" "$@"
 fi
-build_node_package
-build_erlang_package
-python=$(python_package)
-export ERL_LIBS=$PWD/bindings-erlang/_build/default/lib
+build_bindings
 if [[ " $* " = *" --all "* ]]; then
     programs+=(--published "$(tests/compat/python/environment.sh)")
-    kafka_node=$PWD/.setup/bench/kafka-node
-    if [ -d "$kafka_node/node_modules" ] || npm install --silent --prefix "$kafka_node" @confluentinc/kafka-javascript@^1 >&2; then
+    if install_kafka_node && [ -d "$kafka_node/node_modules/@confluentinc/kafka-javascript" ]; then
         programs+=(--kafka-node "$kafka_node")
     else
         echo "compare: Kafka's client for Node could not be installed and is left out" >&2
