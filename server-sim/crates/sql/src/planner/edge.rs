@@ -19,6 +19,8 @@ pub(super) struct Edge {
     pub(super) is_updating: bool,
     /// Whether these are the rows of a view in a finite query, which have no append time.
     pub(super) is_view: bool,
+    /// Whether all rows come from stored views, and no window has given them a time.
+    pub(super) lacks_time: bool,
     /// All sources that the rows depend on.
     pub(super) sources: Vec<usize>,
     pub(super) clocks: Clocks,
@@ -30,10 +32,12 @@ pub(super) struct Edge {
 impl Edge {
     /// Combines the inputs of one stage.
     pub(super) fn merged(inputs: &[&Edge]) -> Edge {
-        let mut edge = Edge { is_view: !inputs.is_empty(), ..Edge::default() };
+        let mut edge =
+            Edge { is_view: !inputs.is_empty(), lacks_time: !inputs.is_empty(), ..Edge::default() };
         for input in inputs {
             edge.is_updating |= input.is_updating;
             edge.is_view &= input.is_view;
+            edge.lacks_time &= input.lacks_time;
             edge.sources.extend(&input.sources);
             edge.clocks.add(&input.clocks);
             edge.disorder_ms = edge.disorder_ms.max(input.disorder_ms);

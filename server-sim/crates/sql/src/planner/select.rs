@@ -20,6 +20,7 @@ use crate::{grouped, materialize, sort};
 use hstream_query::engine::SqlError;
 
 const MISPLACED_KEEP: &str = "KEEP is for a view of final results; TTL is for rows that can still change";
+const NO_APPEND_TIME: &str = "the rows of a view have no append time, so @time and windows by append time cannot read them: use a time column of the view";
 
 /// The meaning of `*` in a block.
 fn star_of(block: &Block) -> Star {
@@ -88,6 +89,12 @@ impl Builder<'_> {
         role: Role,
         limits: &[ColumnLimit],
     ) -> Result<Edge, SqlError> {
+        let grouping = block.select.grouping.as_ref();
+        let has_append_windows =
+            grouping.is_some_and(|grouping| grouping.window.is_some() && grouping.time.is_none());
+        if input.lacks_time && (has_append_windows || block.select.columns.contains(&Column::Time)) {
+            return Err(refused(NO_APPEND_TIME));
+        }
         let (star, top) =
             (star_of(&block), find_top(&block.select, &block.calls, block.qualify.as_ref(), limits));
         let sort = if self.graph.mode == Mode::Finite { take_sort(&mut block.select)? } else { None };
@@ -183,6 +190,7 @@ impl Builder<'_> {
         };
         let windows = selected_windows(items, bound);
 
+        let lacks_time = input.lacks_time && grouping.window.is_none();
         let settings = GroupSettings { role, has_updating_input: input.is_updating, is_per_window };
         let (node, is_updating) = grouped::node(select, settings, self.graph.mode)?;
         let edge = self.add(for_role(node, role), &[input], input.clocks.clone())?;
@@ -197,6 +205,7 @@ impl Builder<'_> {
             false => Edge {
                 is_updating: is_updating || role == Role::ViewCopy,
                 is_view: self.graph.mode == Mode::Finite,
+                lacks_time,
                 ..edge
             },
         })

@@ -155,7 +155,7 @@ impl Builder<'_> {
                 self.add_scan(SourceScan { start, ..scan(*index) })?
             }
             (Some(Source::ViewRows { index, .. }), Mode::Finite) => {
-                Edge { is_view: true, ..self.add_scan(scan(*index))? }
+                Edge { is_view: true, lacks_time: true, ..self.add_scan(scan(*index))? }
             }
             (Some(Source::View { query, context }), Mode::Continuous) => {
                 let (blocks, prefix) =

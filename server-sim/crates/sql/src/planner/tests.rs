@@ -395,3 +395,17 @@ fn a_plan_names_all_window_functions_and_the_condition_of_exists() {
         assert!(plan.contains(part), "{part}: {plan}");
     }
 }
+
+#[test]
+fn the_stored_rows_of_a_view_have_no_append_time() {
+    let mut context = context();
+    context.sources = vec![Source::ViewRows { index: 0, columns: vec!["at".into(), "n".into()] }];
+    let plan = |text: &str| Sql.plan_finite(&parse(text).unwrap(), &context, 1 << 20).map(drop);
+    for text in [
+        "SELECT SUM(n) FROM TUMBLE(v, INTERVAL 1 MINUTE) GROUP BY window_start",
+        "SELECT @time FROM (SELECT n FROM v GROUP BY n) x",
+    ] {
+        assert!(plan(text).unwrap_err().to_string().contains("have no append time"), "{text}");
+    }
+    plan("SELECT SUM(n) FROM TUMBLE(v, at, INTERVAL 1 MINUTE) GROUP BY window_start").unwrap();
+}
