@@ -33,14 +33,29 @@ impl Peers {
         if !target.connection.is_clustered() {
             return Ok(Peers::default());
         }
-        for count in (replicas.max(2)..=MAX_REPLICAS).rev() {
-            if create_probe(target, count, None).await?.is_none() {
-                let peers = Peers::of_probe(target).await?;
-                target.delete(&probe_stream(target.connection.name())).await?;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        loop {
+            let (peers, has_offline) = Peers::probe(target, replicas).await?;
+            // NATS can refuse to use an offline peer for a short time. The probe then leaves that peer out.
+            if !has_offline || !peers.away.is_empty() || Instant::now() >= deadline {
                 return Ok(peers);
             }
+            target.pause(REPORT_DELAY).await?;
         }
-        Ok(Peers::default())
+    }
+
+    /// Returns the peers of the largest probe that NATS places, and whether it refused a larger one because of an offline peer.
+    async fn probe(target: &Target, replicas: u32) -> Result<(Peers, bool), BackupError> {
+        let mut has_offline = false;
+        for count in (replicas.max(2)..=MAX_REPLICAS).rev() {
+            let Some(refusal) = create_probe(target, count, None).await? else {
+                let peers = Peers::of_probe(target).await?;
+                target.delete(&probe_stream(target.connection.name())).await?;
+                return Ok((peers, has_offline));
+            };
+            has_offline |= matches!(refusal, Refusal::PeerOffline);
+        }
+        Ok((Peers::default(), has_offline))
     }
 
     async fn of_probe(target: &Target) -> Result<Peers, BackupError> {
@@ -106,7 +121,7 @@ impl Peers {
         match create_probe(target, count, Some(asked)).await? {
             None => target.delete(&probe).await.map(|()| asked == bytes || unknown),
             Some(Refusal::NoSpace) => Ok(false),
-            Some(Refusal::Other) => Ok(unknown),
+            Some(Refusal::PeerOffline | Refusal::Other) => Ok(unknown),
         }
     }
 }
@@ -114,6 +129,7 @@ impl Peers {
 /// The reason why NATS did not place the probe.
 enum Refusal {
     NoSpace,
+    PeerOffline,
     /// There are fewer peers, or the account may not have such a stream.
     Other,
 }
@@ -138,8 +154,11 @@ async fn create_probe(
         {
             Ok(_) => return Ok(None),
             Err(ApiFailure::Refused(error)) if error.err_code == NO_SUITABLE_PEERS => {
-                let is_full = error.description.contains("insufficient storage");
-                return Ok(Some(if is_full { Refusal::NoSpace } else { Refusal::Other }));
+                return Ok(Some(match &error.description {
+                    reasons if reasons.contains("insufficient storage") => Refusal::NoSpace,
+                    reasons if reasons.contains("peer offline") => Refusal::PeerOffline,
+                    _ => Refusal::Other,
+                }));
             }
             // In a cluster this error refers to the account's reservations and says nothing about the peers.
             Err(ApiFailure::Refused(error)) if error.is_full() && !target.connection.is_clustered() => {
