@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use napi_derive::napi;
 
-use crate::batch::Numbers;
+use crate::numbers::{Numbers, offset};
 
 /// Deeper objects take the path through JSON text, which has the exact limit.
 const MAX_DEPTH: usize = 30;
@@ -84,7 +84,7 @@ impl<'a> ObjectsBuilder<'a> {
         to_json: impl FnOnce() -> hstreamdb::Result<String>,
     ) -> hstreamdb::Result<()> {
         let (start, texts) = (self.values.len(), self.texts.len());
-        self.starts.push(crate::batch::offset(start));
+        self.starts.push(offset(start));
         if self.object(payload, MAX_DEPTH).is_none() {
             self.values.truncate(start);
             self.texts.truncate(texts);

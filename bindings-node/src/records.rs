@@ -4,8 +4,8 @@ use hstreamdb::{AppendOutcome, PayloadKind, Record, bindings::RecordView};
 use napi::bindgen_prelude::{Buffer, Result, Uint8Array, Uint32Array};
 use napi_derive::napi;
 
-use crate::batch::Numbers;
 use crate::errors::{invalid_argument, to_json, to_napi};
+use crate::numbers::Numbers;
 
 /// Concatenated byte strings and the end offset of each.
 #[napi(object, object_to_js = false)]

@@ -4,7 +4,7 @@ use super::api::JetStreamApi;
 use super::cache::Cache;
 use super::directory::Directory;
 use super::lane::Lane;
-use super::read_ahead::ReadAhead;
+use super::read_ahead_slots::ReadAhead;
 use super::settings::LogSettings;
 use super::shard::Shard;
 use super::snapshots::Snapshots;

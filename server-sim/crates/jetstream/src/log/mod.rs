@@ -21,7 +21,7 @@
 //! | `shard_state`, `shard` | a node's view of a shard |
 //! | `append_queue`, `precondition`, `writer` | the append path |
 //! | `stamps`, `snapshots` | load and snapshot producer stamps |
-//! | `chunk`, `cache`, `reader`, `read_ahead` | the read path |
+//! | `chunk`, `cache`, `reader`, `read_ahead`, `read_ahead_slots` | the read path |
 //! | `retention` | trimming, retention and deletion |
 //! | `sequence_repair` | skips sequences that the servers have lost |
 //! | `lane_recovery` | recovers lanes at start-up, including offline ones |
@@ -47,6 +47,7 @@ mod placement;
 mod precondition;
 mod quota;
 mod read_ahead;
+mod read_ahead_slots;
 mod reader;
 mod reads;
 mod recent;
@@ -78,7 +79,7 @@ use hstream_store::{
     Result, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
 use parking_lot::Mutex;
-use read_ahead::ReadAhead;
+use read_ahead_slots::ReadAhead;
 use shard::Shard;
 use snapshots::Snapshots;
 use std::fmt;
