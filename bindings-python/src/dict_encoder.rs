@@ -17,8 +17,6 @@ use pyo3::{
 };
 use std::{cell::Cell, ptr::null_mut};
 
-/// The maximum nesting depth of a structured record. It also ends a cycle.
-const MAX_DEPTH: usize = 30;
 /// A float represents every integer up to this magnitude.
 const MAX_EXACT_INTEGER: u64 = 1 << 53;
 /// A thread keeps its encoder's buffers only after a payload of at most this size.
@@ -33,7 +31,7 @@ thread_local! {
 pub fn with_payload<R>(dict: &Bound<'_, PyAny>, take: impl FnOnce(&[u8]) -> R) -> PyResult<R> {
     if let Ok(dict) = dict.cast_exact::<PyDict>() {
         let mut encoder = ENCODER.take().unwrap_or_default();
-        if write_dict(&mut encoder, dict, MAX_DEPTH).is_some() {
+        if write_dict(&mut encoder, dict).is_some() {
             let payload = encoder.finish();
             let (size, taken) = (payload.len(), take(payload));
             ENCODER.set((size <= MAX_KEPT_BYTES).then_some(encoder));
@@ -44,9 +42,10 @@ pub fn with_payload<R>(dict: &Bound<'_, PyAny>, take: impl FnOnce(&[u8]) -> R) -
 }
 
 /// Returns `None` if the dict needs the conversion through JSON text.
-fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>, levels: usize) -> Option<()> {
-    let (py, levels) = (dict.py(), levels.checked_sub(1)?);
-    encoder.begin_object();
+fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>) -> Option<()> {
+    let py = dict.py();
+    // The depth limit also ends a cycle.
+    encoder.can_nest().then(|| encoder.begin_object())?;
     let (mut position, mut name, mut value) = (0, null_mut(), null_mut());
     // SAFETY: `PyDict_Next` gives borrowed references. They stay valid because no Python code runs during the loop,
     // except for an error, after which they are not used.
@@ -54,13 +53,13 @@ fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>, levels: usi
         // SAFETY: as above.
         let (name, value) = unsafe { (Borrowed::from_ptr(py, name), Borrowed::from_ptr(py, value)) };
         encoder.name(&utf8::of(Bound::cast_exact::<PyString>(&name).ok()?).ok()?);
-        write_value(encoder, &value, levels)?;
+        write_value(encoder, &value)?;
     }
     encoder.end();
     Some(())
 }
 
-fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, levels: usize) -> Option<()> {
+fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Option<()> {
     if let Ok(text) = value.cast_exact::<PyString>() {
         encoder.text(&utf8::of(text).ok()?);
     } else if value.is_exact_instance_of::<PyInt>() {
@@ -73,11 +72,11 @@ fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, levels: us
     } else if value.is_none() {
         encoder.null();
     } else if let Ok(dict) = value.cast_exact::<PyDict>() {
-        write_dict(encoder, dict, levels)?;
+        write_dict(encoder, dict)?;
     } else if let Ok(list) = value.cast_exact::<PyList>() {
-        write_list(encoder, list.iter(), levels)?;
+        write_list(encoder, list.iter())?;
     } else {
-        write_list(encoder, value.cast_exact::<PyTuple>().ok()?.iter(), levels)?;
+        write_list(encoder, value.cast_exact::<PyTuple>().ok()?.iter())?;
     }
     Some(())
 }
@@ -85,12 +84,10 @@ fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, levels: us
 fn write_list<'py>(
     encoder: &mut StructEncoder,
     items: impl Iterator<Item = Bound<'py, PyAny>>,
-    levels: usize,
 ) -> Option<()> {
-    let levels = levels.checked_sub(1)?;
-    encoder.begin_list();
+    encoder.can_nest().then(|| encoder.begin_list())?;
     for item in items {
-        write_value(encoder, &item, levels)?;
+        write_value(encoder, &item)?;
     }
     encoder.end();
     Some(())

@@ -12,8 +12,6 @@ mod atoms {
     rustler::atoms! { undefined, null, nil, yes = "true", no = "false", struct_name = "__struct__" }
 }
 
-/// The nesting limit of structured records.
-const MAX_DEPTH: usize = 30;
 /// Larger integers are stored as text.
 const MAX_EXACT: u64 = 1 << 53;
 /// A thread keeps the encoder's buffers only after a record of at most this size.
@@ -29,7 +27,7 @@ thread_local! {
 pub fn encode_map(map: Term<'_>, budget: &mut Budget, out: &mut Vec<u8>) -> Result<(), Declined> {
     ENCODER.with_borrow_mut(|encoder| {
         let start = out.len();
-        let encoded = encoder.object(map, 1, budget).map(|()| out.extend_from_slice(encoder.wire.finish()));
+        let encoded = encoder.object(map, budget).map(|()| out.extend_from_slice(encoder.wire.finish()));
         if encoded.is_err() || out.len() - start > MAX_RETAINED_BYTES {
             encoder.wire = StructEncoder::default();
         }
@@ -47,7 +45,7 @@ impl MapEncoder {
         MapEncoder { wire: StructEncoder::default(), atoms: AtomTexts(vec![None; ATOM_SLOTS]) }
     }
 
-    fn object(&mut self, map: Term<'_>, depth: usize, budget: &mut Budget) -> Result<(), Declined> {
+    fn object(&mut self, map: Term<'_>, budget: &mut Budget) -> Result<(), Declined> {
         let mut key_type = None;
         self.wire.begin_object();
         for (key, value) in MapIterator::new(map).ok_or(Declined::NotPlain)? {
@@ -64,25 +62,24 @@ impl MapEncoder {
                 }
                 _ => self.wire.name(text(key, budget)?),
             }
-            self.value(value, depth, budget)?;
+            self.value(value, budget)?;
         }
         self.wire.end();
         Ok(())
     }
 
-    fn list(&mut self, mut list: Term<'_>, depth: usize, budget: &mut Budget) -> Result<(), Declined> {
+    fn list(&mut self, mut list: Term<'_>, budget: &mut Budget) -> Result<(), Declined> {
         self.wire.begin_list();
         while !list.is_empty_list() {
             let (item, rest) = list.list_get_cell()?;
-            self.value(item, depth, budget)?;
+            self.value(item, budget)?;
             list = rest;
         }
         self.wire.end();
         Ok(())
     }
 
-    /// Encodes a value whose parent is nested `depth` levels deep.
-    fn value(&mut self, term: Term<'_>, depth: usize, budget: &mut Budget) -> Result<(), Declined> {
+    fn value(&mut self, term: Term<'_>, budget: &mut Budget) -> Result<(), Declined> {
         budget.spend(0)?;
         match term.get_type() {
             TermType::Binary => self.wire.text(text(term, budget)?),
@@ -97,8 +94,8 @@ impl MapEncoder {
                 atom if [atoms::undefined(), atoms::null(), atoms::nil()].contains(&atom) => self.wire.null(),
                 atom => self.wire.text(self.atoms.text(atom, term)?),
             },
-            TermType::List if depth < MAX_DEPTH => self.list(term, depth + 1, budget)?,
-            TermType::Map if depth < MAX_DEPTH => self.object(term, depth + 1, budget)?,
+            TermType::List if self.wire.can_nest() => self.list(term, budget)?,
+            TermType::Map if self.wire.can_nest() => self.object(term, budget)?,
             _ => return Err(Declined::NotPlain),
         }
         Ok(())
