@@ -17,8 +17,8 @@ pub use crate::{
         named_parameters, plain_json, positional_parameters, rows_json, rows_of, typed_rows_of,
     },
     record::{
-        BatchContent, RecordLocation, RecordView, StructDecoder, StructEncoder, Token, plain_payload,
-        typed_payload,
+        BatchContent, InvalidRecord, RecordLocation, RecordView, StructDecoder, StructEncoder, Token,
+        plain_payload, typed_payload,
     },
     runtime::{CancelToken, LogLevel, LogLine, LogQueue, Runtime, RuntimeOptions},
     spelling::{Spelling, spell_options},

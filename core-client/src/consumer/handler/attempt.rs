@@ -211,7 +211,7 @@ impl Attempts {
         }
         let delay = match failure.reason {
             FailureReason::Error | FailureReason::Panic => next_delay(),
-            FailureReason::Unreadable | FailureReason::UnexpectedKind => None,
+            FailureReason::Unreadable | FailureReason::UnexpectedKind | FailureReason::Invalid => None,
         };
         delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
     }

@@ -3,7 +3,7 @@
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
 use crate::named_enum::named_enum;
-use crate::record::{PayloadKind, RecordId};
+use crate::record::{InvalidRecord, PayloadKind, RecordId};
 use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt;
@@ -22,6 +22,8 @@ named_enum! {
         Unreadable = "unreadable",
         /// The record's payload kind differs from [`RunOptions::expect`](super::RunOptions::expect).
         UnexpectedKind = "unexpected_kind",
+        /// The consumer's codec cannot decode the record, or the record fails validation.
+        Invalid = "invalid",
     }
 }
 
@@ -95,9 +97,13 @@ impl Failure {
         tries: u32,
         error: Box<dyn StdError + Send + Sync>,
     ) -> Self {
-        let text = format!("the handler failed on {}: {error}", name_of(ids));
+        let (reason, text) = if InvalidRecord::is_cause_of(&*error) {
+            (FailureReason::Invalid, format!("the codec refused {}: {error}", name_of(ids)))
+        } else {
+            (FailureReason::Error, format!("the handler failed on {}: {error}", name_of(ids)))
+        };
         let error = failed(shared, text).with_source(HandlerError(error));
-        Failure { reason: FailureReason::Error, error, ids: ids.to_vec(), tries }
+        Failure { reason, error, ids: ids.to_vec(), tries }
     }
 
     pub(super) fn of_panic(

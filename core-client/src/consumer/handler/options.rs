@@ -162,7 +162,10 @@ impl RunOptions {
     pub fn last_action(&self, reason: FailureReason) -> FailureAction {
         match reason {
             FailureReason::Unreadable => self.on_unreadable,
-            FailureReason::UnexpectedKind | FailureReason::Error | FailureReason::Panic => self.on_error,
+            FailureReason::UnexpectedKind
+            | FailureReason::Invalid
+            | FailureReason::Error
+            | FailureReason::Panic => self.on_error,
         }
     }
 
