@@ -9,6 +9,16 @@ use crate::api::RecordId;
 /// Maximum number of entries in a message, counted from its first directive. The server ignores the rest.
 pub const MAX_ENTRIES: usize = 4096;
 
+/// The newest version of the extension. Version 2 adds [`Directive::Nack`], [`Directive::Reject`],
+/// [`Directive::Extend`] and [`Directive::Deliveries`].
+pub const VERSION: u32 = 2;
+
+/// Maximum delay of a redelivery in milliseconds: one day.
+pub const MAX_DELAY_MS: u64 = 86_400_000;
+
+/// Maximum length of the reason for a rejection, in bytes.
+pub const MAX_REASON_BYTES: usize = 1024;
+
 /// A statement about the ids that follow, or about the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Directive {
@@ -28,6 +38,16 @@ pub enum Directive {
     LastAttempt,
     /// From the server: the unstarted records of these shards are reassigned to another consumer.
     Revoked,
+    /// From the consumer: the attempt failed. The server redelivers the records after this many milliseconds, or
+    /// after the subscription's back-off.
+    Nack(Option<u64>),
+    /// From the consumer: the records go to the dead-letter stream now. The `consumerName` of the message is the
+    /// [`reason`].
+    Reject,
+    /// From the consumer: the application is still processing the records, so their ack timeout starts again.
+    Extend,
+    /// From the server, with a batch: the number of this attempt. It is omitted for the first.
+    Deliveries(u32),
 }
 
 impl Directive {
@@ -42,6 +62,11 @@ impl Directive {
             Directive::Suspect => (6, 0),
             Directive::LastAttempt => (7, 0),
             Directive::Revoked => (8, 0),
+            Directive::Nack(None) => (9, 0),
+            Directive::Nack(Some(delay_ms)) => (9, delay_ms.saturating_add(1)),
+            Directive::Reject => (10, 0),
+            Directive::Extend => (11, 0),
+            Directive::Deliveries(count) => (12, u64::from(count)),
         };
         RecordId { shard_id: 0, batch_id: argument.saturating_add(1), batch_index }
     }
@@ -56,6 +81,10 @@ impl Directive {
             6 => Directive::Suspect,
             7 => Directive::LastAttempt,
             8 => Directive::Revoked,
+            9 => Directive::Nack(entry.batch_id.checked_sub(2)),
+            10 => Directive::Reject,
+            11 => Directive::Extend,
+            12 => Directive::Deliveries(u32::try_from(entry.batch_id.checked_sub(1)?).unwrap_or(u32::MAX)),
             _ => return None,
         })
     }
@@ -78,10 +107,31 @@ pub fn parse(ids: &[RecordId]) -> impl Iterator<Item = (Directive, &[RecordId])>
     })
 }
 
+/// Shortens the reason for a rejection to [`MAX_REASON_BYTES`], at a character boundary.
+pub fn reason(text: &str) -> &str {
+    let mut ends = (0..=text.len().min(MAX_REASON_BYTES)).rev();
+    ends.find_map(|end| text.get(..end)).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::id_runs::{self, Run};
+
+    #[test]
+    fn arguments_survive_encoding() {
+        let nacks = [None, Some(0), Some(MAX_DELAY_MS)].map(Directive::Nack);
+        let others = [Directive::Reject, Directive::Extend, Directive::Deliveries(u32::MAX)];
+        for directive in nacks.into_iter().chain(others) {
+            assert_eq!(parse(&[directive.entry()]).collect::<Vec<_>>(), [(directive, &[][..])]);
+        }
+    }
+
+    #[test]
+    fn a_long_reason_is_cut_between_characters() {
+        assert_eq!(reason("short"), "short");
+        assert_eq!(reason(&"€".repeat(400)), "€".repeat(341));
+    }
 
     #[test]
     fn directives_follow_acknowledgements_and_credit_and_unknown_kinds_are_skipped() {

@@ -5,7 +5,7 @@
 
 /// Response metadata: the comma-separated names of the extensions that the server supports.
 ///
-/// Sent with every response to `DescribeCluster`, `Echo` and `Append`, and in the headers of `StreamingFetch`.
+/// Sent with every response to `DescribeCluster`, `Echo`, `Append` and `CreateSubscription`, and in the headers of `StreamingFetch`.
 pub const CAPABILITIES: &str = "x-hstream-capabilities";
 
 /// Identity of a cluster: 32 lower-case hexadecimal digits.
@@ -34,6 +34,10 @@ pub const CAPABILITY_BATCH_CREDIT: &str = "batch-credit";
 /// Capability: the server counts an attempt, and starts its ack timeout, when a consumer reports that the application has the record.
 pub const CAPABILITY_DELIVERY_REPORTS: &str = "delivery-reports";
 
+/// Capability: the server accepts a back-off and a strict order for a subscription, and version 2 of
+/// [`directives`](crate::directives).
+pub const CAPABILITY_WORK_QUEUES: &str = "work-queues";
+
 /// Capability: the server supports `AppendBatches`.
 pub const CAPABILITY_APPEND_BATCHES: &str = "append-batches";
 
@@ -54,6 +58,10 @@ pub const BATCH_CREDIT: &str = "x-hstream-batch-credit";
 /// supports, starting at `1`. If the server accepts reports, the response metadata has the negotiated version.
 /// Requires [`ID_RUNS`].
 pub const DELIVERY_REPORTS: &str = "x-hstream-delivery-reports";
+
+/// `StreamingFetch` response metadata, from version 2 of [`DELIVERY_REPORTS`]: `1` if the subscription has a
+/// dead-letter stream, otherwise `0`.
+pub const HAS_DEAD_LETTER_STREAM: &str = "x-hstream-has-dead-letter-stream";
 
 /// `StreamingFetch` request metadata: decimal `u32`. The total number of records that the consumer accepts in this
 /// call. With 0, the call acknowledges the ids in its first message and ends.
@@ -114,6 +122,17 @@ pub const MAX_DELIVERIES: &str = "x-hstream-max-deliveries";
 
 /// `CreateSubscription` request metadata: UTF-8 name of the dead-letter stream.
 pub const DEAD_LETTER_STREAM: &str = "x-hstream-dead-letter-stream-bin";
+
+/// `CreateSubscription` request metadata: decimal milliseconds. The wait after a record's first failed attempt. It
+/// doubles with each further one.
+pub const BACKOFF_BASE_MS: &str = "x-hstream-backoff-base-ms";
+
+/// `CreateSubscription` request metadata: decimal milliseconds. The longest wait between two attempts.
+pub const BACKOFF_MAX_MS: &str = "x-hstream-backoff-max-ms";
+
+/// `CreateSubscription` request metadata: `true` to deliver a record only after all earlier records of its key are
+/// acknowledged or dead-lettered, otherwise `false`.
+pub const STRICT_ORDER: &str = "x-hstream-strict-order";
 
 /// `Append` request metadata: producer id, 32 lower-case hexadecimal digits, never all zero.
 pub const PRODUCER_ID: &str = "x-hstream-producer-id";

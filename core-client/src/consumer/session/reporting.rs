@@ -77,7 +77,7 @@ impl Session {
                 Directive::Suspect | Directive::LastAttempt => warning = Some(directive),
                 Directive::Receipt(number) => self.shared.reports.confirm(number),
                 Directive::Revoked => ids.iter().for_each(|id| self.shared.revoke(id.shard_id)),
-                Directive::Started | Directive::StartedAlone | Directive::Returned | Directive::Ready => {}
+                _ => {}
             }
         }
         warning

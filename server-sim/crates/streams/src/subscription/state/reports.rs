@@ -36,7 +36,7 @@ impl State {
                     self.reinstate(id, now);
                 }
                 Directive::Receipt(number) => consumer.outbox.receipt(number),
-                Directive::Suspect | Directive::LastAttempt | Directive::Revoked => {}
+                _ => {}
             }
         }
         if is_active && let Some(consumer) = self.consumers.get_mut(&id) {
