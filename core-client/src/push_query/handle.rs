@@ -145,6 +145,11 @@ impl PushQuery {
         self.0.remote.is_some()
     }
 
+    /// See [`Reader::is_closed`].
+    pub fn is_closed(&self) -> bool {
+        self.0.results.is_closed()
+    }
+
     /// Closes the query, ends any wait for rows and removes the server's resources. Can be retried after an
     /// error.
     ///

@@ -211,6 +211,11 @@ impl ReaderBuilder {
         self.set("probe_interval_ms", millis)
     }
 
+    /// Returns whether the reader has an end: it has `until` or `max_batches`, or it reads one key.
+    pub fn is_bounded(&self) -> bool {
+        self.until.is_some() || self.max_batches > 0 || matches!(self.target, Source::Key(_))
+    }
+
     /// Opens the reader, and resolves [`Offset::Latest`] and end times to fixed positions.
     ///
     /// # Errors

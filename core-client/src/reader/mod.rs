@@ -42,6 +42,7 @@ use crate::runtime::CallLimit;
 use futures::future::BoxFuture;
 use gap::Gaps;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -95,6 +96,8 @@ struct Inner {
     /// The runtime of the reader's tasks.
     runtime: Handle,
     outage_cause: Arc<OutageCause>,
+    /// Set by `close`. The queue also closes itself at `max_batches`.
+    is_closed: AtomicBool,
 }
 
 impl fmt::Debug for Reader {
@@ -121,6 +124,7 @@ impl Inner {
     }
 
     fn close(&self) {
+        self.is_closed.store(true, SeqCst);
         self.queue.close();
         for task in &self.tasks {
             task.abort();
@@ -154,8 +158,10 @@ impl Reader {
         queue.repeat_error();
         let position = Mutex::new(position);
         let (runtime, outage_cause) = (cluster.background().runtime().clone(), cluster.outage_cause());
+        let is_closed = AtomicBool::new(false);
         let inner =
-            Arc::new(Inner { resource, queue, gaps, position, tasks, timeout, runtime, outage_cause });
+            Inner { resource, queue, gaps, position, tasks, timeout, runtime, outage_cause, is_closed };
+        let inner = Arc::new(inner);
         let closable: Weak<Inner> = Arc::downgrade(&inner);
         cluster.register(closable)?;
         Ok(Reader(inner))
@@ -223,6 +229,12 @@ impl Reader {
     pub(crate) fn fail(&self, error: Error) {
         self.0.queue.fail(error);
         self.0.tasks.iter().for_each(AbortHandle::abort);
+    }
+
+    /// Returns whether the reader or its client was closed. If so, a `None` from [`next_batch`](Self::next_batch)
+    /// does not mean that the reader has reached its end.
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed.load(SeqCst)
     }
 
     /// Closes the reader and drops its buffered batches. Idempotent.

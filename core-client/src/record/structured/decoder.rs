@@ -59,13 +59,30 @@ impl StructDecoder {
         self.read(payload, take).map_err(|error| error.with_resource(format!("record {id}")))
     }
 
+    /// Like [`decode`](Self::decode), but the fields can have any order, and a name can repeat. This is faster for the
+    /// rows of a query, whose fields are in column order.
+    ///
+    /// # Errors
+    /// As for [`decode`](Self::decode).
+    pub fn decode_unsorted<R>(&mut self, payload: &[u8], take: impl FnOnce(&[Token<'_>]) -> R) -> Result<R> {
+        self.read_tokens::<false, R>(payload, take)
+    }
+
     pub(super) fn read<R>(&mut self, payload: &[u8], take: impl FnOnce(&[Token<'_>]) -> R) -> Result<R> {
+        self.read_tokens::<true, R>(payload, take)
+    }
+
+    fn read_tokens<const SORTED: bool, R>(
+        &mut self,
+        payload: &[u8],
+        take: impl FnOnce(&[Token<'_>]) -> R,
+    ) -> Result<R> {
         let rewritten;
         let mut tokens: Vec<Token<'_>> = std::mem::take(&mut self.spare);
-        if read_object(payload, MAX_DIRECT_DEPTH, &mut tokens).is_none() {
+        if read_object::<SORTED>(payload, MAX_DIRECT_DEPTH, &mut tokens).is_none() {
             rewritten = tree::canonical(payload)?;
             tokens.clear();
-            read_object(&rewritten, usize::MAX, &mut tokens).ok_or_else(tree::unknown_layout)?;
+            read_object::<SORTED>(&rewritten, usize::MAX, &mut tokens).ok_or_else(tree::unknown_layout)?;
         }
         let taken = take(&tokens);
         self.recycle(tokens);
@@ -75,7 +92,7 @@ impl StructDecoder {
     /// Returns whether a payload is valid and has sorted, unique fields.
     pub(super) fn is_canonical(&mut self, payload: &[u8]) -> bool {
         let mut tokens: Vec<Token<'_>> = std::mem::take(&mut self.spare);
-        let is_canonical = read_object(payload, MAX_DIRECT_DEPTH, &mut tokens).is_some();
+        let is_canonical = read_object::<true>(payload, MAX_DIRECT_DEPTH, &mut tokens).is_some();
         self.recycle(tokens);
         is_canonical
     }
@@ -87,7 +104,11 @@ impl StructDecoder {
     }
 }
 
-fn read_object<'a>(mut bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -> Option<()> {
+fn read_object<'a, const SORTED: bool>(
+    mut bytes: &'a [u8],
+    levels: usize,
+    tokens: &mut Vec<Token<'a>>,
+) -> Option<()> {
     let (levels, start, mut count) = (levels.checked_sub(1)?, tokens.len(), 0);
     let mut previous = "";
     tokens.push(Token::Object(0));
@@ -95,22 +116,26 @@ fn read_object<'a>(mut bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a
         let mut entry = read_field(&mut bytes, FIRST_FIELD)?;
         let name = text_of(read_field(&mut entry, FIRST_FIELD).unwrap_or_default())?;
         let value = read_field(&mut entry, ENTRY_VALUE).unwrap_or_default();
-        if !entry.is_empty() || (count > 0 && name.bytes().le(previous.bytes())) {
+        if !entry.is_empty() || (SORTED && count > 0 && name.bytes().le(previous.bytes())) {
             return None;
         }
         tokens.push(Token::Name(name));
-        read_value(value, levels, tokens)?;
+        read_value::<SORTED>(value, levels, tokens)?;
         (previous, count) = (name, count + 1);
     }
     tokens[start] = Token::Object(count);
     Some(())
 }
 
-fn read_list<'a>(mut bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -> Option<()> {
+fn read_list<'a, const SORTED: bool>(
+    mut bytes: &'a [u8],
+    levels: usize,
+    tokens: &mut Vec<Token<'a>>,
+) -> Option<()> {
     let (levels, start, mut count) = (levels.checked_sub(1)?, tokens.len(), 0);
     tokens.push(Token::List(0));
     while !bytes.is_empty() {
-        read_value(read_field(&mut bytes, FIRST_FIELD)?, levels, tokens)?;
+        read_value::<SORTED>(read_field(&mut bytes, FIRST_FIELD)?, levels, tokens)?;
         count += 1;
     }
     tokens[start] = Token::List(count);
@@ -118,7 +143,11 @@ fn read_list<'a>(mut bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>
 }
 
 #[inline]
-fn read_value<'a>(bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -> Option<()> {
+fn read_value<'a, const SORTED: bool>(
+    bytes: &'a [u8],
+    levels: usize,
+    tokens: &mut Vec<Token<'a>>,
+) -> Option<()> {
     let content = |tag| {
         let mut rest = bytes;
         read_field(&mut rest, tag).filter(|_| rest.is_empty())
@@ -130,8 +159,8 @@ fn read_value<'a>(bytes: &'a [u8], levels: usize, tokens: &mut Vec<Token<'a>>) -
         [] | [NULL, 0] => Token::Null,
         // `prost` keeps any number in a null value. Only rewritten payloads are read without a depth limit.
         [NULL, ..] if levels > MAX_DIRECT_DEPTH => Token::Null,
-        [OBJECT, ..] => return read_object(content(OBJECT)?, levels, tokens),
-        [LIST, ..] => return read_list(content(LIST)?, levels, tokens),
+        [OBJECT, ..] => return read_object::<SORTED>(content(OBJECT)?, levels, tokens),
+        [LIST, ..] => return read_list::<SORTED>(content(LIST)?, levels, tokens),
         _ => return None,
     };
     tokens.push(token);
