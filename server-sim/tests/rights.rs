@@ -255,6 +255,7 @@ async fn no_command_tells_or_does_anything_with_a_stream_that_the_token_does_not
         ("sub describe private-sub", true),
         ("sub create private-new --stream private-stream", true),
         ("sub lag private-sub", true),
+        ("sub redrive private-sub", true),
         ("sub seek private-sub --to earliest", true),
         ("sub policy private-sub --max-deliveries 3", true),
         ("sub delete --force private-sub", true),

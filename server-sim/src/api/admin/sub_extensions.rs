@@ -1,4 +1,4 @@
-//! The `sub lag`, `sub seek` and `sub policy` admin commands, which upstream servers do not have.
+//! The `sub lag`, `sub redrive`, `sub seek` and `sub policy` admin commands, which upstream servers do not have.
 
 use super::output::CommandOutput;
 use crate::auth::Right;
@@ -14,6 +14,14 @@ use hstreamdb_proto::parse::time::{self, Zone};
 pub(super) enum SubExtension {
     /// Show the lag of a subscription in each shard
     Lag {
+        /// Subscription id
+        id: String,
+        /// Add the append time of the oldest unacknowledged record, in milliseconds since 1970
+        #[arg(long)]
+        oldest: bool,
+    },
+    /// Return the dead letters of a subscription to it; repeat the command until it is complete
+    Redrive {
         /// Subscription id
         id: String,
     },
@@ -65,27 +73,19 @@ fn position(text: &str) -> std::result::Result<Position, String> {
 impl SubExtension {
     pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         let (right, id) = match &self {
-            SubExtension::Lag { id } => (Right::Describe, id),
-            SubExtension::Seek { id, .. } | SubExtension::Policy { id, .. } => (Right::Read, id),
+            SubExtension::Lag { id, .. } => (Right::Describe, id),
+            SubExtension::Redrive { id }
+            | SubExtension::Seek { id, .. }
+            | SubExtension::Policy { id, .. } => (Right::Read, id),
         };
         let Resources { subscriptions, .. } = node.subscription(right, id)?;
         match self {
-            SubExtension::Lag { id } => {
-                let headers = [
-                    "Shard ID",
-                    "Committed",
-                    "Delivered",
-                    "Tail",
-                    "Batches Behind",
-                    "Unacked Records",
-                    "Records Behind",
-                ];
-                let rows = subscriptions.lag(&id).await?.into_iter().map(|lag| {
-                    let ShardLag { shard, committed, delivered, tail, batches, unacked_records, lag } = lag;
-                    [shard, committed, delivered, tail, batches, unacked_records, lag.records]
-                        .map(|number| number.to_string())
-                });
-                Ok(CommandOutput::table(headers, rows))
+            SubExtension::Lag { id, oldest } => Ok(lag_table(subscriptions.lag(&id).await?, oldest)),
+            SubExtension::Redrive { id } => {
+                let may_read = |dead_letters: &str| node.stream(Right::Read, dead_letters).map(drop);
+                let redriven = subscriptions.redrive(&id, may_read).await?;
+                let row = [redriven.records.to_string(), redriven.is_complete.to_string()];
+                Ok(CommandOutput::table(["Records", "Complete"], [row]))
             }
             SubExtension::Seek { id, to, force } => {
                 let first = subscriptions.seek(&id, to, force).await?;
@@ -108,6 +108,18 @@ impl SubExtension {
             }
         }
     }
+}
+
+fn lag_table(shards: Vec<ShardLag>, with_oldest: bool) -> CommandOutput {
+    let headers =
+        ["Shard ID", "Committed", "Delivered", "Tail", "Batches Behind", "Unacked Records", "Records Behind"];
+    let headers = headers.into_iter().chain(with_oldest.then_some("Oldest Ms")).map(str::to_owned).collect();
+    let row = |ShardLag { shard, committed, delivered, tail, batches, unacked_records, lag }| {
+        let numbers = [shard, committed, delivered, tail, batches, unacked_records, lag.records];
+        let oldest = with_oldest.then(|| lag.oldest_ms.map(|ms| ms.to_string()).unwrap_or_default());
+        numbers.iter().map(u64::to_string).chain(oldest).collect()
+    };
+    CommandOutput::Table { headers, rows: shards.into_iter().map(row).collect() }
 }
 
 fn policy_table(id: String, policy: Policy) -> CommandOutput {

@@ -55,6 +55,12 @@ impl Assignment {
         self.hand_out()
     }
 
+    /// Adds a shard and returns it if a consumer now owns it.
+    pub(super) fn add(&mut self, shard: ShardId) -> Vec<ShardId> {
+        self.free.insert(shard);
+        self.hand_out()
+    }
+
     /// Forgets a shard.
     pub(super) fn remove(&mut self, shard: ShardId) {
         self.free.remove(&shard);

@@ -232,7 +232,10 @@ fn still_there(definition: &Definition) -> String {
 async fn follow(subscriptions: Weak<Subscriptions>, news: Arc<Notify>) {
     loop {
         match subscriptions.upgrade().filter(|subscriptions| !subscriptions.is_closed()) {
-            Some(subscriptions) => subscriptions.end_finished().await,
+            Some(subscriptions) => {
+                subscriptions.end_finished().await;
+                subscriptions.retire_redrives(hstream_store::now_ms()).await;
+            }
             None => return,
         }
         // The timeout triggers the periodic check.

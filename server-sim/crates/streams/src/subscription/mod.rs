@@ -24,6 +24,7 @@
 //! | `delivery` | conversion of batches to messages |
 //! | `batch_cache` | the cache of decompressed batches |
 //! | `dead_letter` | batches for the dead-letter stream |
+//! | `redrive` | the return of dead letters to their subscription |
 //! | `fetch` | one consumer's call |
 
 mod ack_window;
@@ -45,6 +46,7 @@ mod live;
 mod outbox;
 mod policy;
 mod ready_shards;
+mod redrive;
 mod registry;
 mod remove;
 mod seek;
@@ -58,6 +60,7 @@ pub use definition::Definition;
 pub use fetch::{Caller, Fetch};
 pub use lag::{ShardLag, SubscriptionLag};
 pub use policy::{DeadLetter, Policy, PolicyChange};
+pub use redrive::Redriven;
 pub use registry::Subscriptions;
 pub use seek::Position;
 pub use serving::{Claiming, NotServed, Serving};

@@ -119,7 +119,8 @@ impl Subscriptions {
         *entry.phase() = Phase::Idle;
         outcome?;
         LiveSubscription::forget_checkpoints(&definition, &*self.meta).await;
-        Ok(positions.iter().map(|(&shard, shard_position)| shard_position.record(shard)).collect())
+        let of_stream = positions.iter().filter(|(shard, _)| !self.streams.hides(**shard));
+        Ok(of_stream.map(|(&shard, shard_position)| shard_position.record(shard)).collect())
     }
 
     async fn positions(
@@ -128,7 +129,7 @@ impl Subscriptions {
         position: Position,
     ) -> Result<BTreeMap<ShardId, ShardPosition>> {
         if let Position::Record(id) = position
-            && !definition.start.contains_key(&id.shard_id)
+            && (!definition.start.contains_key(&id.shard_id) || self.streams.hides(id.shard_id))
         {
             let text = format!("shard {} does not belong to subscription {}", id.shard_id, definition.id);
             return Err(ServerError::new(Class::ShardNotExists, text));
@@ -143,14 +144,15 @@ impl Subscriptions {
         }
         let mut positions = BTreeMap::new();
         for (&shard, &first) in &definition.start {
-            let at = match position {
-                Position::Earliest => self.log.trim_point(shard).map(ShardPosition::at),
-                Position::Latest => {
+            // Redriven records are not part of the stream, so their hidden shard keeps its position.
+            let at = match Some(position).filter(|_| !self.streams.hides(shard)) {
+                Some(Position::Earliest) => self.log.trim_point(shard).map(ShardPosition::at),
+                Some(Position::Latest) => {
                     self.log.tail(shard).map(|tail| ShardPosition::at(tail.saturating_add(1)))
                 }
-                Position::Time(ms) => self.log.find_time(shard, ms).await.map(ShardPosition::at),
-                Position::Record(id) if id.shard_id == shard => self.position_of(id).await,
-                Position::Record(_) => {
+                Some(Position::Time(ms)) => self.log.find_time(shard, ms).await.map(ShardPosition::at),
+                Some(Position::Record(id)) if id.shard_id == shard => self.position_of(id).await,
+                Some(Position::Record(_)) | None => {
                     let checkpoint = checkpoints.get(&shard);
                     let first = checkpoint.map_or(first, |done| first.max(done.saturating_add(1)));
                     let mut acked = acknowledged.remove(&shard).unwrap_or_default();

@@ -206,6 +206,11 @@ impl Streams {
         }
     }
 
+    /// Returns the log without the layer that counts appends, and that rejects those to hidden shards.
+    pub(crate) fn uncounted_log(&self) -> &dyn LogStore {
+        &*self.log
+    }
+
     /// Returns whether a shard belongs to a hidden, internal stream.
     pub fn hides(&self, shard: ShardId) -> bool {
         self.read().hides(shard)

@@ -4,6 +4,7 @@ mod attached;
 mod consumers;
 mod new_records;
 mod reports;
+mod temporary_shards;
 
 pub(super) use attached::ConsumerSettings;
 
