@@ -8,6 +8,7 @@ use std::{
         Arc, Condvar, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
+    task::Wake,
     time::{Duration, Instant},
 };
 
@@ -67,6 +68,12 @@ impl<T: Send> ResultSlot<T> {
             }
             py.check_signals()?;
         }
+    }
+}
+
+impl Wake for ResultSlot<()> {
+    fn wake(self: Arc<Self>) {
+        self.put(());
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
 };
 use hstreamdb::{
     CloseReport, Completion, Posted, Producer as CoreProducer, ProducerBuilder, RecordBatch,
-    bindings::{RecordView, append_now, post_views},
+    bindings::{RecordView, append_now, post_views, try_append_view},
 };
 use pyo3::{
     IntoPyObjectExt, PyTraverseError, PyVisit,
@@ -407,7 +407,11 @@ impl SyncProducer {
     ) -> PyResult<Receipt> {
         let (py, this) = (slf.py(), slf.as_super().get());
         arguments::with_single(payload, key, attributes, |record| {
-            this.submit_with_receipt(py, record, only_id)
+            // This short call keeps the GIL. A record that must wait or is rejected takes the general path.
+            match try_append_view(&this.core(py)?, &record) {
+                Ok(receipt) => Ok(Receipt::of_record(&this.caller, receipt)),
+                Err(_) => this.submit_with_receipt(py, record, only_id),
+            }
         })
     }
 

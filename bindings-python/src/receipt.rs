@@ -1,9 +1,15 @@
 //! `Receipt`: the pending result of an append in the blocking API.
 
 use crate::{blocking::ResultSlot, caller::Caller, errors, fork_guard::ForkGuard, gate};
-use hstreamdb::AppendOutcome;
+use hstreamdb::{
+    AppendOutcome, Receipt as CoreReceipt,
+    bindings::{poll_receipt, receipt_result},
+};
 use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 /// Converts an append outcome to a Python value.
 pub type Convert = fn(Python<'_>, AppendOutcome) -> PyResult<Py<PyAny>>;
@@ -14,21 +20,58 @@ pub type Convert = fn(Python<'_>, AppendOutcome) -> PyResult<Py<PyAny>>;
 #[pyclass(frozen, module = "hstreamdb.sync")]
 pub struct Receipt {
     caller: Caller,
-    outcome: ForkGuard<Arc<ResultSlot<AppendOutcome>>>,
+    source: ForkGuard<Source>,
     convert: Convert,
     /// The value or exception, converted on first access.
     result: PyOnceLock<Result<Py<PyAny>, PyErr>>,
 }
 
-impl Receipt {
-    /// Creates a receipt for a pending outcome.
-    pub fn new(caller: &Caller, outcome: Arc<ResultSlot<AppendOutcome>>, convert: Convert) -> Self {
-        Receipt {
-            caller: caller.clone(),
-            outcome: ForkGuard::new(outcome),
-            convert,
-            result: PyOnceLock::new(),
+/// Where the outcome arrives.
+enum Source {
+    /// The completion of a call fills this slot.
+    Call(Arc<ResultSlot<AppendOutcome>>),
+    /// One record shares the result of its batch. The slot is created when the first thread waits.
+    Record(CoreReceipt, OnceLock<Arc<ResultSlot<()>>>),
+}
+
+impl Source {
+    /// Waits for the outcome; returns `false` on timeout.
+    fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<bool> {
+        match self {
+            Source::Call(slot) => slot.wait(py, timeout),
+            Source::Record(receipt, slot) => {
+                let slot = slot.get_or_init(Arc::default);
+                Ok(poll_receipt(receipt, &slot.clone().into()).is_ready() || slot.wait(py, timeout)?)
+            }
         }
+    }
+
+    fn take(&self) -> AppendOutcome {
+        match self {
+            // The empty outcome stays in the slot, where it marks the append as done.
+            Source::Call(slot) => slot.value().as_mut().map(std::mem::take).unwrap_or_default(),
+            Source::Record(receipt, _) => match receipt_result(receipt) {
+                Some(Ok(id)) => AppendOutcome { ids: vec![Some(id)], errors: Vec::new() },
+                Some(Err(error)) => AppendOutcome { ids: vec![None], errors: vec![(0..1, error)] },
+                None => AppendOutcome::default(),
+            },
+        }
+    }
+}
+
+impl Receipt {
+    /// Creates a receipt for the pending outcome of a call.
+    pub fn new(caller: &Caller, outcome: Arc<ResultSlot<AppendOutcome>>, convert: Convert) -> Self {
+        Receipt::of(caller, Source::Call(outcome), convert)
+    }
+
+    /// Wraps the core's receipt for one record.
+    pub fn of_record(caller: &Caller, receipt: CoreReceipt) -> Self {
+        Receipt::of(caller, Source::Record(receipt, OnceLock::new()), only_id)
+    }
+
+    fn of(caller: &Caller, source: Source, convert: Convert) -> Self {
+        Receipt { caller: caller.clone(), source: ForkGuard::new(source), convert, result: PyOnceLock::new() }
     }
 
     /// Waits for the outcome and converts it.
@@ -39,16 +82,12 @@ impl Receipt {
         if !self.done() {
             // In a forked child the outcome would never arrive.
             self.caller.check(py)?;
-            if !self.outcome.wait(py, timeout)? {
+            if !self.source.wait(py, timeout)? {
                 return Err(PyTimeoutError::new_err("the append is not resolved yet"));
             }
         }
         let _staying = gate::stay(py);
-        Ok(self.result.get_or_init(py, || {
-            // The empty outcome stays in the slot, where it marks the append as done.
-            let outcome = self.outcome.value().as_mut().map(std::mem::take);
-            (self.convert)(py, outcome.unwrap_or_default())
-        }))
+        Ok(self.result.get_or_init(py, || (self.convert)(py, self.source.take())))
     }
 }
 
@@ -59,7 +98,15 @@ impl Receipt {
     /// Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case.
     #[pyo3(signature = (timeout = None))]
     fn result(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
-        match self.wait(py, seconds(timeout)?)? {
+        let timeout = seconds(timeout)?;
+        // Creating an id is cheaper than caching it, which releases the GIL.
+        if let Source::Record(receipt, _) = &*self.source
+            && let Some(Ok(id)) = receipt_result(receipt)
+        {
+            let _staying = gate::stay(py);
+            return crate::record_id::make(py, id);
+        }
+        match self.wait(py, timeout)? {
             Ok(value) => Ok(value.clone_ref(py)),
             Err(error) => Err(error.clone_ref(py)),
         }
@@ -76,7 +123,11 @@ impl Receipt {
 
     /// Returns whether the append is stored or has failed. Never blocks.
     fn done(&self) -> bool {
-        if self.outcome.is_same_process() { self.outcome.value().is_some() } else { self.outcome.was_there() }
+        match &*self.source {
+            Source::Call(slot) if self.source.is_same_process() => slot.value().is_some(),
+            Source::Call(slot) => slot.was_there(),
+            Source::Record(receipt, _) => receipt_result(receipt).is_some(),
+        }
     }
 
     fn __repr__(&self) -> &'static str {

@@ -11,6 +11,7 @@ import textwrap
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import hstreamdb
 import hstreamdb.sync
@@ -73,6 +74,29 @@ class Calls(Sync):
             waiting.result(0.05)
         producer.close()
         self.assertIsInstance(waiting.result(), hstreamdb.RecordId)
+
+    def test_threads_wait_for_the_same_receipt(self):
+        stream, _ = self.stream()
+        producer = self.client.producer(stream, batch_max_age_ms=60000).open()
+        first, second = producer.submit(b"x"), producer.submit({"n": 1})
+        with ThreadPoolExecutor(4) as threads:
+            results = [threads.submit(receipt.result, 30) for receipt in (first, first, second, second)]
+            with self.assertRaises(TimeoutError):
+                first.result(0.05)
+            self.assertFalse(first.done())
+            producer.close()
+            self.assertEqual([result.result().batch_index for result in results], [0, 0, 1, 1])
+        self.assertIsNone(first.exception())
+
+    def test_a_submitted_record_reports_its_failure_in_the_receipt(self):
+        stream, _ = self.stream()
+        with self.client.producer(stream) as producer:
+            self.assertIsInstance(producer.submit(b"x" * (9 << 20)).exception(30), hstreamdb.InvalidArgumentError)
+            self.client.delete_stream(stream, force=True)
+            receipt = producer.submit(b"x")
+            with self.assertRaises(hstreamdb.NotFoundError) as raised:
+                receipt.result(30)
+            self.assertIs(receipt.exception(), raised.exception)
 
     def test_append_nowait_refuses_what_has_no_room(self):
         stream, _ = self.stream()

@@ -31,9 +31,10 @@ use crate::{
     client::Client,
     consumer::{Consumer, HandlerContext},
     error::{Error, Result},
-    producer::{AppendOutcome, Completion, Posted, Producer},
+    producer::{AppendOutcome, Completion, Posted, Producer, Receipt},
     record::{RecordBatch, RecordId},
 };
+use std::task::{Poll, Waker};
 
 /// Like [`Producer::post`], for records that borrow the application's memory, such as the buffers of another
 /// language.
@@ -42,6 +43,24 @@ use crate::{
 /// for flow control. They have no [`tag`](RecordBatch::with_tag).
 pub fn post_views(producer: &Producer, records: &[RecordView<'_>], done: Completion) -> Posted {
     producer.post_in_place(records, done)
+}
+
+/// Like [`Producer::try_append`], for a borrowed record. Unlike [`post_views`], it allocates nothing per record.
+///
+/// # Errors
+/// Those of [`Producer::try_append`].
+pub fn try_append_view(producer: &Producer, record: &RecordView<'_>) -> Result<Receipt> {
+    producer.try_append_view(record)
+}
+
+/// Returns the result of a receipt if its record is resolved. Takes no lock.
+pub fn receipt_result(receipt: &Receipt) -> Option<Result<RecordId>> {
+    receipt.result()
+}
+
+/// Polls a receipt that threads share. Only the most recent waker is woken.
+pub fn poll_receipt(receipt: &Receipt, waker: &Waker) -> Poll<Result<RecordId>> {
+    receipt.poll_result(waker)
 }
 
 /// Appends records only if flow control admits them immediately, regardless of the producer's `when_full` option.

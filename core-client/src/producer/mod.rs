@@ -151,11 +151,14 @@ impl Producer {
     /// As for [`append`](Self::append); `Overloaded` if no capacity is available or earlier appends are
     /// waiting. After a `Routing` error, the producer refreshes its shard map in the background.
     pub fn try_append(&self, record: Record) -> Result<Receipt> {
-        let view = record.view();
-        let layout = self.measure(&view)?;
+        self.try_append_view(&record.view())
+    }
+
+    pub(crate) fn try_append_view(&self, view: &RecordView<'_>) -> Result<Receipt> {
+        let layout = self.measure(view)?;
         let mut permit =
             self.shared().flow.try_acquire(1, view.flow_bytes()).map_err(|error| self.named(error))?;
-        let handed_over = self.hand_over_one(&view, layout, &mut permit);
+        let handed_over = self.hand_over_one(view, layout, &mut permit);
         if handed_over.as_ref().is_err_and(|error| error.kind() == ErrorKind::Routing) {
             self.shared().refresh_shards_later();
         }

@@ -61,12 +61,24 @@ struct SharedResult {
 }
 
 impl Receipt {
-    fn result(&self) -> Poll<Result<RecordId>> {
-        match self.shared.ids.get() {
-            Some(Ok(ids)) => Poll::Ready(ids.get(self.index).copied().ok_or_else(closed)),
-            Some(Err(error)) => Poll::Ready(Err(error.clone())),
-            None => Poll::Pending,
+    /// Returns the result if the record is resolved. Takes no lock.
+    pub(crate) fn result(&self) -> Option<Result<RecordId>> {
+        Some(match self.shared.ids.get()? {
+            Ok(ids) => ids.get(self.index).copied().ok_or_else(closed),
+            Err(error) => Err(error.clone()),
+        })
+    }
+
+    /// Like [`Future::poll`]. Only the most recent waker is woken.
+    pub(crate) fn poll_result(&self, waker: &Waker) -> Poll<Result<RecordId>> {
+        if let Some(result) = self.result() {
+            return Poll::Ready(result);
         }
+        let waker = waker.clone();
+        // Dropped after the lock is released.
+        let _replaced = self.shared.wakers.lock().insert(self.index, waker);
+        // The result may have been set before the waker was registered.
+        self.result().map_or(Poll::Pending, Poll::Ready)
     }
 }
 
@@ -74,14 +86,7 @@ impl Future for Receipt {
     type Output = Result<RecordId>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if let ready @ Poll::Ready(_) = self.result() {
-            return ready;
-        }
-        let waker = context.waker().clone();
-        // Dropped after the lock is released.
-        let _replaced = self.shared.wakers.lock().insert(self.index, waker);
-        // The result may have been set before the waker was registered.
-        self.result()
+        self.poll_result(context.waker())
     }
 }
 

@@ -5,12 +5,13 @@ use super::{
     model::{Faults, Model, producer, producer_with_map, small_batches},
 };
 use crate::{
+    allocations,
     error::ErrorKind,
     producer::{
         AppendOutcome, Posted, Producer, WhenFull,
         settings::{OnBatch, ProducerSettings},
     },
-    record::{Record, RecordBatch},
+    record::{Record, RecordBatch, RecordView},
     routing::ShardMap,
 };
 use futures::{
@@ -488,4 +489,20 @@ fn a_runtime_that_ends_resolves_posts_outside_of_the_call() {
     for posted in posts.iter().skip(1).chain(&late[..1]) {
         assert_eq!(posted.accepted().unwrap().unwrap_err().kind(), ErrorKind::Closed);
     }
+}
+
+#[tokio::test]
+async fn borrowed_records_allocate_nothing_in_an_open_batch() {
+    let model = Model::new(1, 1, Faults::default(), true);
+    let producer = producer(&model, ProducerSettings::default());
+    let append = || {
+        let (receipt, allocations) =
+            allocations::count(|| producer.try_append_view(&RecordView::raw("key", b"payload")));
+        assert!(receipt.unwrap().result().is_none());
+        allocations
+    };
+    (0..100).for_each(|_| _ = append());
+    producer.flush().await.unwrap();
+    append();
+    assert_eq!((0..99).map(|_| append()).sum::<usize>(), 0);
 }
