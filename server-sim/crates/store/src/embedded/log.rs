@@ -12,6 +12,7 @@ use crate::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
+use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -123,9 +124,9 @@ impl LogStore for SegmentLog {
         }
         let bytes = shards.len() * 12;
         let exclusive = Arc::clone(&self.shared.exclusive).lock_owned().await;
-        for (at, spec) in shards.iter().enumerate() {
-            let twice = shards.iter().take(at).any(|other| other.shard == spec.shard);
-            if twice || self.shared.find(spec.shard).is_some() {
+        let mut seen = HashSet::with_capacity(shards.len());
+        for spec in shards {
+            if !seen.insert(spec.shard) || self.shared.find(spec.shard).is_some() {
                 return Err(StoreError::ShardExists(spec.shard));
             }
         }
