@@ -2,28 +2,47 @@
 //!
 //! `dev/benches/compare/peers` also includes this file, so it has no dependencies.
 
-use std::time::Instant;
+use std::{iter::successors, time::Instant};
 
 /// Records per batch append, as in the benchmarks of the other languages.
 pub const CALL: usize = 500;
 
 pub fn payloads(count: usize, size: usize) -> Vec<Vec<u8>> {
-    (0..count).map(|number| payload(number, size)).collect()
+    let padding = Padding::new(size);
+    (0..count).map(|number| [format!("{number:010}").as_bytes(), padding.of(number)].concat()).collect()
 }
 
 /// Digits in a record's number.
 const DIGITS: usize = 10;
 
-/// Builds a payload from the record's number and padding.
-fn payload(number: usize, size: usize) -> Vec<u8> {
-    let mut bytes = format!("{number:010}:").into_bytes();
-    bytes.resize(size, b'x');
-    bytes
+/// The padding repeats after this many bytes, which is more than a batch holds.
+const PADDING_PERIOD: usize = 1 << 20;
+
+/// Pseudo-random bytes that follow a record's number. A store that compresses gains nothing from them.
+struct Padding {
+    bytes: Vec<u8>,
+    len: usize,
+}
+
+impl Padding {
+    fn new(record_size: usize) -> Self {
+        let len = record_size.saturating_sub(DIGITS);
+        let states =
+            successors(Some(1u64), |state| Some(state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1)));
+        Padding {
+            bytes: states.map(|state| state.to_be_bytes()[0]).take(PADDING_PERIOD + len).collect(),
+            len,
+        }
+    }
+
+    fn of(&self, number: usize) -> &[u8] {
+        &self.bytes[number * self.len % PADDING_PERIOD..][..self.len]
+    }
 }
 
 /// Verifies records as they arrive. Storing them for a later check would distort the measurement.
 pub struct Received {
-    filling: Vec<u8>,
+    padding: Padding,
     seen: Vec<bool>,
     left: usize,
 }
@@ -31,15 +50,15 @@ pub struct Received {
 impl Received {
     /// Starts with no records received.
     pub fn of(payloads: &[Vec<u8>]) -> Self {
-        let filling = payloads.first().map(|first| first[DIGITS..].to_vec()).unwrap_or_default();
-        Received { filling, seen: vec![false; payloads.len()], left: payloads.len() }
+        let padding = Padding::new(payloads.first().map_or(0, Vec::len));
+        Received { padding, seen: vec![false; payloads.len()], left: payloads.len() }
     }
 
     /// Panics if the record was never appended or is a duplicate.
     pub fn add(&mut self, payload: &[u8]) {
-        let (number, filling) = payload.split_at(DIGITS);
-        assert!(filling == self.filling, "a record was changed");
+        let (number, padding) = payload.split_at(DIGITS);
         let number: usize = std::str::from_utf8(number).unwrap_or_default().parse().expect("its number");
+        assert!(padding == self.padding.of(number), "record {number} was changed");
         assert!(!std::mem::replace(&mut self.seen[number], true), "record {number} came twice");
         self.left -= 1;
     }
