@@ -96,8 +96,8 @@ pub async fn append_batch(
 
 /// Returns whether a handler call that was queued for another language's thread or event loop may still run.
 ///
-/// If not, the consumer has stopped in the meantime. The binding then completes the call with any result, and the
-/// records go back to the server as unseen.
+/// If not, the consumer was stopped or paused in the meantime, and the binding completes the call with any result.
+/// After a stop, the records go back to the server as unseen. After a pause, the core repeats the call.
 pub fn admit_handler(context: &HandlerContext) -> bool {
     context.admit()
 }

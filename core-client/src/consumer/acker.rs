@@ -1,12 +1,13 @@
 //! [`Acker`]: a lightweight handle for acknowledging records from any task.
 
-use super::shared::{ConsumerShared, closed_for_acks};
+use super::shared::{ConsumerShared, closed_for};
 use crate::error::Result;
 use crate::record::{ReceivedBatch, RecordId};
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-/// A handle that acknowledges the records of one consumer.
+/// A handle that acknowledges, nacks and rejects the records of one consumer.
 ///
 /// Cloning copies two reference counts, so each task that handles a batch can have its own. An `Acker` does
 /// not keep the consumer alive: once the consumer is gone, acknowledging fails with `Closed`.
@@ -62,10 +63,39 @@ impl Acker {
     /// # Errors
     /// As for [`Consumer::ack`](super::Consumer::ack).
     pub fn ack(&self, ids: &[RecordId]) -> Result<()> {
+        self.call("ack", ids, |shared| shared.ack(ids))
+    }
+
+    /// Asks for a redelivery, like [`Consumer::nack`](super::Consumer::nack).
+    ///
+    /// # Errors
+    /// As for [`Consumer::nack`](super::Consumer::nack).
+    pub fn nack(&self, ids: &[RecordId], delay: Option<Duration>) -> Result<()> {
+        self.call("nack", ids, |shared| shared.nack(ids, delay, ""))
+    }
+
+    /// Moves records to the dead-letter stream, like [`Consumer::reject`](super::Consumer::reject).
+    ///
+    /// # Errors
+    /// As for [`Consumer::reject`](super::Consumer::reject).
+    pub fn reject(&self, ids: &[RecordId], reason: &str) -> Result<()> {
+        self.call("reject", ids, |shared| shared.reject(ids, reason))
+    }
+
+    pub(super) fn subscription(&self) -> &str {
+        &self.subscription
+    }
+
+    fn call(
+        &self,
+        operation: &'static str,
+        ids: &[RecordId],
+        call: impl FnOnce(&ConsumerShared) -> Result<()>,
+    ) -> Result<()> {
         match self.shared.upgrade() {
-            Some(shared) => shared.ack(ids),
+            Some(shared) => call(&shared),
             None if ids.is_empty() => Ok(()),
-            None => Err(closed_for_acks(&self.subscription)),
+            None => Err(closed_for(operation, &self.subscription)),
         }
     }
 

@@ -1,20 +1,20 @@
 //! Passes a batch to the application, whole or record by record, and reports the progress to the server.
 
-use super::reports::Cursor;
+use super::cursor::Cursor;
 use super::shared::ConsumerShared;
-use crate::record::ReceivedBatch;
+use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::directives::Directive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// A batch on its way from the buffer to the application. Dropping it returns the undelivered records to the
 /// server.
 pub(crate) struct Handover {
     shared: Arc<ConsumerShared>,
-    batch: ReceivedBatch,
     /// Number of records passed to the application.
     handed: usize,
-    cursor: Option<Arc<Cursor>>,
+    cursor: Arc<Cursor>,
     /// Whether the application handles no other record at the same time.
     alone: bool,
     /// Whether the start of its records must be reported in advance.
@@ -22,21 +22,19 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
-    pub(super) fn new(shared: &Arc<ConsumerShared>, batch: ReceivedBatch) -> Self {
+    /// Wraps a batch for a handler. The ack deadline of running records is extended for up to `max_extension`.
+    pub(super) fn new(shared: &Arc<ConsumerShared>, batch: ReceivedBatch, max_extension: Duration) -> Self {
         let announces = batch.warning().is_some();
-        Handover { shared: Arc::clone(shared), batch, handed: 0, cursor: None, alone: false, announces }
+        let cursor = Arc::new(Cursor::new(batch, max_extension));
+        shared.reports.open(&cursor);
+        Handover { shared: Arc::clone(shared), handed: 0, cursor, alone: false, announces }
     }
 
     /// Wraps a pulled batch. If it is a suspect, the server has already counted the attempt.
     pub(super) fn announced(shared: &Arc<ConsumerShared>, batch: ReceivedBatch) -> Self {
-        Handover {
-            shared: Arc::clone(shared),
-            batch,
-            handed: 0,
-            cursor: None,
-            alone: false,
-            announces: false,
-        }
+        let mut handover = Handover::new(shared, batch, Duration::ZERO);
+        handover.announces = false;
+        handover
     }
 
     /// Records that no other handler runs concurrently.
@@ -45,16 +43,21 @@ impl Handover {
     }
 
     pub(super) fn batch(&self) -> &ReceivedBatch {
-        &self.batch
+        &self.cursor.batch
     }
 
     /// Starts the attempt of the next `count` records. Returns false if the consumer is stopping or the
-    /// server has revoked them. For suspects, waits until the server has counted the attempt.
+    /// server has revoked them. Waits while the consumer is paused, and for suspects until the server has
+    /// counted the attempt.
     pub(crate) async fn begin(&mut self, count: usize) -> bool {
+        self.cursor.finish();
+        if !self.shared.resumed().await {
+            return false;
+        }
         let (reports, handlers) = (&self.shared.reports, &self.shared.handlers);
         let end = self.handed + count;
-        let ids = self.batch.ids().get(self.handed..end).unwrap_or_default();
         if self.announces && !self.is_over() {
+            let ids = self.batch().ids().get(self.handed..end).unwrap_or_default();
             tokio::select! {
                 () = reports.received(reports.announce(ids, self.alone)) => {}
                 () = handlers.stopping.cancelled() => {}
@@ -63,14 +66,15 @@ impl Handover {
         if self.is_over() {
             return false;
         }
-        if count < self.batch.len() {
-            let cursor = self.cursor.get_or_insert_with(|| reports.open(&self.batch));
-            cursor.handed.store(end, Ordering::Relaxed);
-        } else if !self.announces {
-            reports.add(Directive::Started, ids);
-        }
+        self.cursor.handed.store(end, Ordering::Relaxed);
         self.handed = end;
         true
+    }
+
+    /// Returns the running `ids` that the application has not nacked or rejected, or `None` if that is all of
+    /// them.
+    pub(super) fn unreleased(&self, ids: &[RecordId]) -> Option<Vec<RecordId>> {
+        self.cursor.unreleased(ids)
     }
 
     /// Marks the last `count` records as undelivered and ends the handover.
@@ -83,18 +87,16 @@ impl Handover {
     }
 
     fn is_revoked(&self) -> bool {
-        self.cursor.as_ref().is_some_and(|cursor| cursor.revoked.load(Ordering::Relaxed))
+        self.cursor.revoked.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for Handover {
     fn drop(&mut self) {
-        if let Some(cursor) = &self.cursor {
-            self.shared.reports.close(cursor);
-        }
-        if !self.is_revoked() {
-            let unseen = self.batch.ids().get(self.handed..).unwrap_or_default();
-            self.shared.reports.add(Directive::Returned, unseen);
-        }
+        self.shared.reports.close(&self.cursor);
+        // The server has taken back the revoked records that had not started.
+        let ids = self.batch().ids();
+        let end = if self.is_revoked() { self.cursor.handed.load(Ordering::Relaxed) } else { ids.len() };
+        self.shared.reports.add(Directive::Returned, ids.get(self.handed..end).unwrap_or_default());
     }
 }

@@ -73,7 +73,7 @@ impl ConsumerShared {
             self.suspects.is_active.store(false, Ordering::SeqCst);
             return Step::Take;
         };
-        if self.paused.load(Ordering::Acquire) {
+        if self.is_paused() {
             held.return_announced(&self.reports);
             return Step::Wait(None, None);
         }

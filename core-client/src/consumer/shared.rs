@@ -18,7 +18,7 @@ use hstreamdb_proto::directives::Directive;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -78,6 +78,10 @@ pub(super) struct ConsumerShared {
     pub handlers: HandlerTracker,
     /// Whether delivery is paused.
     pub paused: AtomicBool,
+    /// Wakes the handlers that wait for the end of a pause.
+    pub resumes: Notify,
+    /// The deadlines of the stop that follows a drain, once the drain has begun.
+    pub drain: OnceLock<Deadlines>,
     pub metrics: Arc<Metrics>,
     pub redelivered: AtomicU64,
     pub redelivered_acked: AtomicU64,
@@ -143,6 +147,8 @@ impl ConsumerShared {
             flush_wanted: AtomicU64::new(0),
             handlers: HandlerTracker::default(),
             paused: AtomicBool::new(false),
+            resumes: Notify::new(),
+            drain: OnceLock::new(),
             metrics,
             redelivered: AtomicU64::new(0),
             redelivered_acked: AtomicU64::new(0),
@@ -171,6 +177,10 @@ impl ConsumerShared {
 
     pub fn name(&self) -> String {
         self.name.lock().clone()
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::Acquire)
     }
 
     pub fn rename(&self, name: String) {
@@ -240,6 +250,7 @@ impl ConsumerShared {
                 ack_state.pending_acks.clear();
                 ack_state.seen.clear();
                 ack_state.replaced = true;
+                self.reports.clear();
             }
             replaced
         };
@@ -266,6 +277,12 @@ impl ConsumerShared {
         (seconds > 0).then(|| Duration::from_secs(u64::from(seconds)))
     }
 
+    /// The interval between extensions of an ack deadline. If the ack timeout is unknown, it suits the
+    /// shortest one.
+    pub fn extension_interval(&self) -> Duration {
+        self.ack_timeout().unwrap_or(Duration::from_secs(1)) / 3
+    }
+
     /// How long a record in its last attempt and other records wait for each other.
     pub fn isolation_limit(&self) -> Duration {
         self.ack_timeout().map_or(MAX_ISOLATION, |timeout| timeout.min(MAX_ISOLATION))
@@ -281,11 +298,10 @@ impl ConsumerShared {
         free: impl Fn(u64) -> bool,
         reach: usize,
     ) -> Result<Option<ReceivedBatch>> {
-        let is_paused = || self.paused.load(Ordering::Acquire);
-        let free = |shard| !is_paused() && free(shard);
+        let free = |shard| !self.is_paused() && free(shard);
         // Called on every check of the buffer.
         let reach = || {
-            if is_paused() {
+            if self.is_paused() {
                 return 1;
             }
             self.reports.note_demand();
@@ -341,7 +357,7 @@ impl ConsumerShared {
         let mut ack_state = self.ack_state();
         if ack_state.closed {
             drop(ack_state);
-            return Err(closed_for_acks(&self.subscription));
+            return Err(closed_for("ack", &self.subscription));
         }
         let before = ack_state.pending_acks.unsent();
         let result = if ack_state.replaced {
@@ -408,9 +424,9 @@ impl ConsumerShared {
     }
 }
 
-/// Returns the error for an acknowledgement after the consumer has stopped.
-pub(super) fn closed_for_acks(subscription: &str) -> Error {
-    Error::new(ErrorKind::Closed, "ack")
+/// Returns the error for an acknowledgement, nack or rejection after the consumer has stopped.
+pub(super) fn closed_for(operation: &'static str, subscription: &str) -> Error {
+    Error::new(ErrorKind::Closed, operation)
         .with_resource(subscription)
         .with_message("the consumer has stopped; the records will be delivered again to the next one")
 }

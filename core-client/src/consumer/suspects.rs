@@ -3,7 +3,7 @@
 
 use super::reports::{Receipt, Reports};
 use crate::lock::Mutex;
-use crate::record::ReceivedBatch;
+use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::directives::Directive;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,6 +39,14 @@ impl Suspects {
     /// Wakes waiting calls after an acknowledgement or a resume.
     pub fn wake_waiters(&self) {
         if self.is_active.load(Ordering::SeqCst) {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Ends the isolation of a last attempt that the application has nacked or rejected.
+    pub fn release(&self, ids: &[RecordId]) {
+        if self.is_active.load(Ordering::SeqCst) {
+            self.held.lock().isolated.take_if(|(batch, _)| batch.ids().iter().all(|id| ids.contains(id)));
             self.changed.notify_waiters();
         }
     }

@@ -6,13 +6,14 @@ use super::idle_probe::{IdleProbe, ProbeKind};
 use super::incarnation_check::IncarnationCheck;
 use super::name;
 use super::owner::{Owner, ProbeResponse};
+use super::reports::Support;
 use super::session::{End, Incoming, Session, first_message, note_subscription};
 use super::settings::Settings;
 use super::shared::{ConsumerShared, Control};
 use crate::cluster::{AdmissionKind, Cluster, NodeAddress, SessionOutageGuard, unresponsive_error};
 use crate::error::{Error, ErrorKind, Result};
 use futures::FutureExt as _;
-use hstreamdb_proto::metadata;
+use hstreamdb_proto::{directives, metadata};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -239,7 +240,7 @@ impl Worker {
         let mut request = Request::new(ReceiverStream::new(outgoing));
         request.metadata_mut().insert(metadata::ACK_CONFIRMATION, MetadataValue::from_static("1"));
         request.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
-        request.metadata_mut().insert(metadata::DELIVERY_REPORTS, MetadataValue::from_static("1"));
+        request.metadata_mut().insert(metadata::DELIVERY_REPORTS, directives::VERSION.into());
         // Lets the server end this consumer's previous session if it still holds it.
         if let Ok(instance) = shared.instance.parse() {
             request.metadata_mut().insert(metadata::CONSUMER_INSTANCE, instance);
@@ -270,7 +271,8 @@ impl Worker {
             cluster: self.cluster.clone(),
             confirms: false,
             short_ids: false,
-            takes_reports: false,
+            support: Support::None,
+            has_strict_order: false,
             reports_due: None,
             delivered: false,
             idle_probe,

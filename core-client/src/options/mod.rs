@@ -213,6 +213,9 @@ static TABLE: &[OptionSpec] = &[
     spec(Subscription, "redeliver_on_disconnect", Bool, "", "false", "When a consumer leaves or loses its connection, redeliver its unacknowledged records to other consumers immediately instead of after the ack timeout. Requires server support."),
     spec(Subscription, "max_deliveries", integer(0, MAX_U32), "deliveries", "0", "After this many deliveries without an acknowledgement, the server moves a record to dead_letter_stream, which must be set. 0: no limit. Requires server support."),
     spec(Subscription, "dead_letter_stream", Text, "", "", "Stream for records that have reached max_deliveries. It must exist."),
+    spec(Subscription, "backoff_base_ms", integer(0, 86_400_000), "milliseconds", "0", "Delay before the server redelivers a record after its first failed attempt. The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server support."),
+    spec(Subscription, "backoff_max_ms", integer(0, 86_400_000), "milliseconds", "0", "Maximum delay before a redelivery. It needs backoff_base_ms, and must not be less. 0: 10 minutes, or backoff_base_ms if that is longer."),
+    spec(Subscription, "strict_order", Bool, "", "false", "Deliver a record only when all earlier records of its key are acknowledged or dead-lettered, so that no record overtakes a failed one. Records without a key share one key. Requires server support."),
 
     spec(Producer, "batch_max_records", integer(1, MAX_I32), "records", "5000", "Maximum number of records in a batch. The producer sends a batch when it is full."),
     spec(Producer, "batch_max_bytes", integer(1, MAX_I32), "bytes", "524288", "Maximum encoded size of a batch. The producer sends a batch when it is full. By default, servers reject batches above 1 MiB."),
@@ -246,9 +249,10 @@ static TABLE: &[OptionSpec] = &[
     spec(Handler, "retries", integer(0, MAX_I32), "", "0", "Number of retries after the handler fails for a batch or record."),
     spec(Handler, "retry_base_ms", integer(0, MAX_MS), "milliseconds", "100", "Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off."),
     spec(Handler, "retry_max_ms", integer(0, MAX_MS), "milliseconds", "5000", "Maximum back-off between retries."),
-    spec(Handler, "on_error", Choice(&["skip", "acknowledge", "stop"]), "", "skip", "Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer."),
-    spec(Handler, "on_unreadable", Choice(&["acknowledge", "skip", "stop"]), "", "acknowledge", "Action for a batch that cannot be decoded. The choices are those of on_error."),
+    spec(Handler, "on_error", Choice(&["skip", "acknowledge", "stop", "nack", "reject"]), "", "skip", "Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason."),
+    spec(Handler, "on_unreadable", Choice(&["acknowledge", "skip", "stop", "nack", "reject"]), "", "acknowledge", "Action for a batch that cannot be decoded. The choices are those of on_error."),
     spec(Handler, "expect", Choice(&["any", "raw", "hrecord"]), "", "any", "Payload kind that a per-record handler accepts. A record of another kind counts as a failure."),
+    spec(Handler, "max_ack_extension_ms", integer(0, MAX_MS), "milliseconds", "3600000", "How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. 0: no extension. Requires server support."),
     spec(Handler, "stop_timeout_ms", integer(0, MAX_MS), "milliseconds", "30000", "Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended."),
 
     spec(Reader, "from", Text, "", "earliest", "Start position: earliest, latest, a record id, a time, or the position of an earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time if it has no Z or UTC offset), or milliseconds since the Unix epoch."),

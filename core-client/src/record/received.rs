@@ -48,6 +48,7 @@ struct Inner {
     encoded_bytes: usize,
     limit: usize,
     redelivered: bool,
+    delivery_count: Option<u32>,
     warning: Option<Directive>,
     watch: Option<Weak<dyn DecodeWatch>>,
     content: OnceLock<Result<BatchContent>>,
@@ -185,6 +186,7 @@ impl ReceivedBatch {
             encoded,
             limit,
             redelivered: false,
+            delivery_count: None,
             warning: None,
             watch: None,
             content: OnceLock::new(),
@@ -206,6 +208,7 @@ impl ReceivedBatch {
             encoded: api::BatchedRecord::default(),
             limit: 0,
             redelivered: false,
+            delivery_count: None,
             warning: None,
             watch: None,
             content: OnceLock::new(),
@@ -219,11 +222,13 @@ impl ReceivedBatch {
     pub(crate) fn delivered(
         mut self,
         redelivered: bool,
+        delivery_count: Option<u32>,
         warning: Option<Directive>,
         watch: Weak<dyn DecodeWatch>,
     ) -> Self {
         if let Some(inner) = Arc::get_mut(&mut self.0) {
             inner.redelivered = redelivered;
+            inner.delivery_count = delivery_count;
             inner.warning = warning;
             inner.watch = Some(watch);
         }
@@ -250,13 +255,20 @@ impl ReceivedBatch {
         &self.0.ids
     }
 
-    /// Returns whether this consumer has received all or part of the batch before, because its acknowledgement was
+    /// Returns whether all or part of the batch was delivered before, for example because its acknowledgement was
     /// late or lost.
     ///
-    /// This is best effort. The consumer does not know about deliveries to other consumers, or from before it
-    /// started.
+    /// This is best effort. Without a [`delivery_count`](Self::delivery_count), the consumer does not know about
+    /// deliveries to other consumers, or from before it started.
     pub fn is_redelivered(&self) -> bool {
         self.0.redelivered
+    }
+
+    /// Returns the server's count of delivery attempts for these records, including this one. The first is 1.
+    ///
+    /// It is `None` for a reader's batch, and if the server lacks the capability `work-queues`.
+    pub fn delivery_count(&self) -> Option<u32> {
+        self.0.delivery_count
     }
 
     /// Returns the shard that the records come from.

@@ -58,9 +58,11 @@ impl Attempts {
         if !handover.begin(batch.len()).await {
             return Outcome::Unseen;
         }
-        let outcome = self.tries(batch.ids(), Some(&batch), |context| handler(batch.clone(), context)).await;
+        let outcome = self.tries(&handover, batch.ids(), |context| handler(batch.clone(), context)).await;
         match outcome {
-            Outcome::Acknowledge => self.acknowledge(batch.ids()).await,
+            Outcome::Acknowledge => {
+                self.acknowledge(handover.unreleased(batch.ids()).as_deref().unwrap_or(batch.ids())).await;
+            }
             Outcome::Unseen => handover.withdraw(batch.len()),
             Outcome::Leave | Outcome::Stop(_) => {}
         }
@@ -81,7 +83,7 @@ impl Attempts {
                 if !handover.begin(batch.len()).await {
                     return Outcome::Unseen;
                 }
-                let outcome = self.give_up_on(Failure::unreadable(batch.ids(), error)).await;
+                let outcome = self.give_up_on(Failure::unreadable(&self.shared, batch.ids(), error)).await;
                 if matches!(outcome, Outcome::Acknowledge) {
                     self.acknowledge(batch.ids()).await;
                 }
@@ -90,21 +92,27 @@ impl Attempts {
         };
         let mut done = UnackedRecords::default();
         for record in records {
-            if self.shared.handlers.stopping.is_cancelled() || !handover.begin(1).await {
+            if self.shared.handlers.stopping.is_cancelled() {
                 break;
             }
             let handled = async {
-                match self.options.expect {
+                // Earlier records are acknowledged while this waits for the end of a pause.
+                if !handover.begin(1).await {
+                    return None;
+                }
+                Some(match self.options.expect {
                     Some(kind) if kind != record.kind => {
                         self.give_up_on(Failure::unexpected(&self.shared, record.id, kind, record.kind)).await
                     }
-                    _ => self.tries(&[record.id], None, |context| handler(record.clone(), context)).await,
-                }
+                    _ => {
+                        self.tries(&handover, &[record.id], |context| handler(record.clone(), context)).await
+                    }
+                })
             };
-            let outcome = self.with_timely_acks(&mut done, handled).await;
+            let Some(outcome) = self.with_timely_acks(&mut done, handled).await else { break };
             match outcome {
-                Outcome::Acknowledge => done.ids.push(record.id),
-                Outcome::Leave => {}
+                Outcome::Acknowledge if !is_released(&handover, &[record.id]) => done.ids.push(record.id),
+                Outcome::Acknowledge | Outcome::Leave => {}
                 Outcome::Unseen => {
                     handover.withdraw(1);
                     break;
@@ -124,11 +132,7 @@ impl Attempts {
     }
 
     /// Awaits `handled`, and acknowledges earlier records when they become due in the meantime.
-    async fn with_timely_acks(
-        &self,
-        done: &mut UnackedRecords,
-        handled: impl Future<Output = Outcome>,
-    ) -> Outcome {
+    async fn with_timely_acks<T>(&self, done: &mut UnackedRecords, handled: impl Future<Output = T>) -> T {
         tokio::pin!(handled);
         while let Some(due) = done.due() {
             tokio::select! {
@@ -148,8 +152,8 @@ impl Attempts {
     /// Calls the handler until it succeeds or no retry is left.
     async fn tries<F, E>(
         &self,
+        handover: &Handover,
         ids: &[RecordId],
-        batch: Option<&ReceivedBatch>,
         call: impl Fn(HandlerContext) -> F + Send + Sync,
     ) -> Outcome
     where
@@ -157,15 +161,18 @@ impl Attempts {
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
         let mut backoff = self.options.backoff();
-        let mut tries = 0u32;
+        let mut tries = 1u32;
         loop {
-            tries = tries.saturating_add(1);
+            if !self.shared.resumed().await || self.shared.handlers.is_stop_requested() {
+                return if tries == 1 { Outcome::Unseen } else { Outcome::Leave };
+            }
             let at_work = Arc::new(AtomicBool::new(false));
             let scope = HandlerScope::new(&self.shared, &at_work);
             let context = HandlerContext {
                 acker: Acker::new(&self.shared),
                 stopping: self.shared.handlers.stopping.clone(),
                 tries,
+                delivery_count: handover.batch().delivery_count(),
                 scope: scope.clone(),
             };
             let result = {
@@ -176,20 +183,29 @@ impl Attempts {
             let is_declined = at_work.load(Ordering::Acquire);
             drop(at_work);
             if is_declined {
-                return if tries == 1 { Outcome::Unseen } else { Outcome::Leave };
+                // The consumer was paused or stopped while the call waited for another language's thread.
+                continue;
             }
             let mut failure = match result {
                 Ok(Ok(())) => return Outcome::Acknowledge,
                 Ok(Err(error)) => Failure::of_handler(&self.shared, ids, tries, error.into()),
                 Err(panic) => Failure::of_panic(&self.shared, ids, tries, &*panic),
             };
-            if batch.is_some_and(ReceivedBatch::is_known_unreadable) {
+            if handover.batch().is_known_unreadable() {
                 failure.reason = FailureReason::Unreadable;
             }
-            let action = self.decide(&failure, || backoff.next());
-            if let Some(outcome) = self.follow(failure, action).await {
+            // The handler's own nack or rejection takes precedence over the options.
+            let unreleased = handover.unreleased(ids);
+            let unreleased = unreleased.as_deref().unwrap_or(ids);
+            let action = if unreleased.is_empty() {
+                FailureAction::Skip
+            } else {
+                self.decide(&failure, || backoff.next())
+            };
+            if let Some(outcome) = self.follow(failure, action, unreleased).await {
                 return outcome;
             }
+            tries = tries.saturating_add(1);
         }
     }
 
@@ -197,17 +213,18 @@ impl Attempts {
     async fn give_up_on(&self, failure: Failure) -> Outcome {
         loop {
             let action = self.decide(&failure, || None);
-            if let Some(outcome) = self.follow(failure.clone(), action).await {
+            if let Some(outcome) = self.follow(failure.clone(), action, &failure.ids).await {
                 return outcome;
             }
         }
     }
 
     fn decide(&self, failure: &Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
-        self.shared.metrics.consumer_handler_failures.add(1);
-        self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
-        if let Some(decide) = &self.options.on_failure {
-            return catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop);
+        let chosen = self.options.on_failure.as_ref().map_or(FailureAction::Default, |decide| {
+            catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop)
+        });
+        if chosen != FailureAction::Default {
+            return chosen;
         }
         let delay = match failure.reason {
             FailureReason::Error | FailureReason::Panic => next_delay(),
@@ -216,31 +233,38 @@ impl Attempts {
         delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
     }
 
-    /// Applies a failure action. Returns `None` to retry.
-    async fn follow(&self, failure: Failure, action: FailureAction) -> Option<Outcome> {
-        let stopping = &self.shared.handlers.stopping;
-        let error = &failure.error;
-        match action {
+    fn report(&self, failure: &Failure, action: FailureAction) {
+        self.shared.metrics.consumer_handler_failures.add(1);
+        self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
+        let report = self.options.report_failures.as_ref();
+        if report.is_none_or(|report| catch_unwind(AssertUnwindSafe(|| report(failure, action))).is_err()) {
+            failure.log(action);
+        }
+    }
+
+    /// Reports a failure and applies its action to `ids`. Returns `None` to retry.
+    async fn follow(&self, failure: Failure, action: FailureAction, ids: &[RecordId]) -> Option<Outcome> {
+        self.report(&failure, action);
+        let applied = match action {
             FailureAction::Retry(delay) => {
-                tracing::debug!(subscription = %self.shared.subscription, %error, pause = ?delay, "retrying the handler");
                 // Always yield, even with a zero delay.
                 tokio::task::yield_now().await;
-                tokio::select! {
+                return tokio::select! {
                     biased;
-                    () = stopping.cancelled() => Some(Outcome::Leave),
+                    () = self.shared.handlers.stopping.cancelled() => Some(Outcome::Leave),
                     () = tokio::time::sleep(delay) => None,
-                }
+                };
             }
-            FailureAction::Skip => {
-                tracing::warn!(subscription = %self.shared.subscription, %error, "handling failed; left unacknowledged");
-                Some(Outcome::Leave)
-            }
-            FailureAction::Acknowledge => {
-                tracing::warn!(subscription = %self.shared.subscription, %error, "handling failed; acknowledged anyway");
-                Some(Outcome::Acknowledge)
-            }
-            FailureAction::Stop => Some(Outcome::Stop(failure.error)),
+            FailureAction::Acknowledge => return Some(Outcome::Acknowledge),
+            FailureAction::Stop => return Some(Outcome::Stop(failure.error)),
+            FailureAction::Skip | FailureAction::Default => Ok(()),
+            FailureAction::Nack(delay) => self.shared.nack(ids, delay, &failure.cause()),
+            FailureAction::Reject => self.shared.reject(ids, &failure.cause()),
+        };
+        if let Err(refusal) = applied {
+            failure.log_refusal(&refusal);
         }
+        Some(Outcome::Leave)
     }
 
     /// Acknowledges `ids`, waiting while the pending-ack store is full. If the consumer has ended, the server
@@ -254,6 +278,11 @@ impl Attempts {
             tokio::time::sleep(ACKS_FULL_DELAY).await;
         }
     }
+}
+
+/// Whether the handler has nacked or rejected all `ids`.
+fn is_released(handover: &Handover, ids: &[RecordId]) -> bool {
+    handover.unreleased(ids).is_some_and(|ids| ids.is_empty())
 }
 
 /// Records that are handled but not yet acknowledged.

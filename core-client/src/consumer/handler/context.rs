@@ -45,6 +45,7 @@ pub struct HandlerContext {
     pub(super) acker: Acker,
     pub(super) stopping: CancelToken,
     pub(super) tries: u32,
+    pub(super) delivery_count: Option<u32>,
     pub(super) scope: HandlerScope,
 }
 
@@ -69,16 +70,27 @@ impl HandlerContext {
 
     /// Returns a handle for acknowledging records before the handler returns, for example in a large batch.
     /// Acknowledging a record twice is harmless.
+    ///
+    /// Records that the handler nacks or rejects with it are not acknowledged when the handler returns.
     pub fn acker(&self) -> &Acker {
         &self.acker
     }
 
     /// Returns the attempt number for this batch or record, starting at 1.
     ///
-    /// Redeliveries by the server are not counted; see
-    /// [`ReceivedBatch::is_redelivered`](crate::ReceivedBatch::is_redelivered).
+    /// Redeliveries by the server are not counted; see [`delivery_count`](Self::delivery_count).
     pub fn tries(&self) -> u32 {
         self.tries
+    }
+
+    /// Returns the [`delivery_count`](crate::ReceivedBatch::delivery_count) of this batch or record.
+    pub fn delivery_count(&self) -> Option<u32> {
+        self.delivery_count
+    }
+
+    /// Returns the id of the consumer's subscription.
+    pub fn subscription(&self) -> &str {
+        self.acker.subscription()
     }
 
     /// See [`admit_handler`](crate::bindings::admit_handler).

@@ -91,7 +91,7 @@ pub(super) async fn run(
                         busy.insert(batch.shard_id());
                     }
                     let is_last_attempt = batch.warning() == Some(Directive::LastAttempt);
-                    let handover = Handover::new(shared, batch);
+                    let handover = Handover::new(shared, batch, options.max_ack_extension);
                     if is_last_attempt {
                         parked = Some(handover);
                         isolated_until = Some(Instant::now() + shared.isolation_limit());

@@ -6,8 +6,14 @@ use crate::named_enum::named_enum;
 use crate::record::{InvalidRecord, PayloadKind, RecordId};
 use std::any::Any;
 use std::error::Error as StdError;
-use std::fmt;
+use std::fmt::{self, Write as _};
+use std::io::{self, Write as _};
+use std::sync::Arc;
 use std::time::Duration;
+use tracing::subscriber::NoSubscriber;
+
+/// Maximum number of causes in the description of a failure.
+const MAX_CAUSES: usize = 16;
 
 named_enum! {
     /// The reason why a batch or record could not be handled.
@@ -40,24 +46,52 @@ pub enum FailureAction {
     Stop,
     /// Call the handler again after this delay. A stop during the delay leaves it unacknowledged.
     Retry(Duration),
+    /// [`nack`](crate::Consumer::nack) it with this delay, or with the subscription's back-off, and continue.
+    Nack(Option<Duration>),
+    /// [`reject`](crate::Consumer::reject) it with the error as the reason, and continue. If that fails, it
+    /// stays unacknowledged.
+    Reject,
+    /// As the result of [`on_failure`](super::RunOptions::on_failure): apply `retries`, `on_error` and
+    /// `on_unreadable`.
+    Default,
 }
 
 impl FailureAction {
-    /// Returns `skip`, `acknowledge`, `stop` or `retry`.
+    /// Returns `skip`, `acknowledge`, `stop`, `retry`, `nack`, `reject` or `default`.
     pub fn name(self) -> &'static str {
         match self {
             FailureAction::Skip => "skip",
             FailureAction::Acknowledge => "acknowledge",
             FailureAction::Stop => "stop",
             FailureAction::Retry(_) => "retry",
+            FailureAction::Nack(_) => "nack",
+            FailureAction::Reject => "reject",
+            FailureAction::Default => "default",
         }
     }
 
     /// Parses an action name. `retry` is not accepted, because it needs a delay.
     pub fn from_name(name: &str) -> Option<FailureAction> {
-        [FailureAction::Skip, FailureAction::Acknowledge, FailureAction::Stop]
+        use FailureAction::{Acknowledge, Nack, Reject, Skip, Stop};
+        [Skip, Acknowledge, Stop, Nack(None), Reject, FailureAction::Default]
             .into_iter()
             .find(|action| action.name() == name)
+    }
+
+    /// Replaces `Default` with `default`.
+    pub(super) fn or(self, default: FailureAction) -> FailureAction {
+        if self == FailureAction::Default { default } else { self }
+    }
+
+    fn consequence(self) -> String {
+        match self {
+            FailureAction::Skip | FailureAction::Default => "left unacknowledged".into(),
+            FailureAction::Acknowledge => "acknowledged anyway".into(),
+            FailureAction::Stop => "stopping the consumer".into(),
+            FailureAction::Retry(delay) => format!("retrying in {} ms", delay.as_millis()),
+            FailureAction::Nack(_) => "nacked".into(),
+            FailureAction::Reject => "rejected".into(),
+        }
     }
 }
 
@@ -68,6 +102,7 @@ pub struct Failure {
     pub(super) error: Error,
     pub(super) ids: Vec<RecordId>,
     pub(super) tries: u32,
+    subscription: Arc<str>,
 }
 
 impl Failure {
@@ -91,6 +126,60 @@ impl Failure {
         self.tries
     }
 
+    /// Logs the failure with its chain of causes and the action that follows: as a `tracing` warning if it is
+    /// retried, otherwise as an error. If the program has no `tracing` subscriber, the line goes to stderr.
+    pub fn log(&self, action: FailureAction) {
+        let text = with_causes(self.summary(), self.error.source());
+        let text = format!("{text} (attempt {}, {})", self.tries, action.consequence());
+        self.write(&text, matches!(action, FailureAction::Retry(_)));
+    }
+
+    /// Logs that a failure action could not be applied.
+    pub(super) fn log_refusal(&self, refusal: &Error) {
+        self.write(&format!("{} is left unacknowledged instead: {refusal}", name_of(&self.ids)), false);
+    }
+
+    fn write(&self, text: &str, is_retried: bool) {
+        let subscription = &*self.subscription;
+        if tracing::dispatcher::get_default(tracing::Dispatch::is::<NoSubscriber>) {
+            // Unlike `eprintln`, this does not panic if stderr is closed.
+            let _ = writeln!(io::stderr(), "hstreamdb: subscription {subscription:?}: {text}");
+        } else if is_retried {
+            tracing::warn!(subscription, "{text}");
+        } else {
+            tracing::error!(subscription, "{text}");
+        }
+    }
+
+    /// Returns the reason for a dead letter: the handler's own error with its causes, if there is one.
+    pub(super) fn cause(&self) -> String {
+        match (self.reason, self.error.source()) {
+            (FailureReason::Error | FailureReason::Invalid, Some(error)) => {
+                with_causes(error.to_string(), error.source())
+            }
+            _ => self.summary(),
+        }
+    }
+
+    fn summary(&self) -> String {
+        match self.reason {
+            FailureReason::Unreadable => {
+                format!("cannot decode {}: {}", name_of(&self.ids), self.error.message())
+            }
+            _ => self.error.message().to_owned(),
+        }
+    }
+
+    fn new(
+        shared: &ConsumerShared,
+        reason: FailureReason,
+        error: Error,
+        ids: &[RecordId],
+        tries: u32,
+    ) -> Self {
+        Failure { reason, error, ids: ids.to_vec(), tries, subscription: Arc::clone(&shared.subscription) }
+    }
+
     pub(super) fn of_handler(
         shared: &ConsumerShared,
         ids: &[RecordId],
@@ -103,7 +192,7 @@ impl Failure {
             (FailureReason::Error, format!("the handler failed on {}: {error}", name_of(ids)))
         };
         let error = failed(shared, text).with_source(HandlerError(error));
-        Failure { reason, error, ids: ids.to_vec(), tries }
+        Failure::new(shared, reason, error, ids, tries)
     }
 
     pub(super) fn of_panic(
@@ -115,11 +204,11 @@ impl Failure {
         let words = panic.downcast_ref::<&str>().copied();
         let words = words.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or_default();
         let error = failed(shared, format!("the handler panicked on {}: {words}", name_of(ids)));
-        Failure { reason: FailureReason::Panic, error, ids: ids.to_vec(), tries }
+        Failure::new(shared, FailureReason::Panic, error, ids, tries)
     }
 
-    pub(super) fn unreadable(ids: &[RecordId], error: Error) -> Self {
-        Failure { reason: FailureReason::Unreadable, error, ids: ids.to_vec(), tries: 1 }
+    pub(super) fn unreadable(shared: &ConsumerShared, ids: &[RecordId], error: Error) -> Self {
+        Failure::new(shared, FailureReason::Unreadable, error, ids, 1)
     }
 
     pub(super) fn unexpected(
@@ -129,13 +218,19 @@ impl Failure {
         found: PayloadKind,
     ) -> Self {
         let text = format!("record {id} is {}, {} was expected", found.name(), expected.name());
-        Failure {
-            reason: FailureReason::UnexpectedKind,
-            error: failed(shared, text),
-            ids: vec![id],
-            tries: 1,
+        Failure::new(shared, FailureReason::UnexpectedKind, failed(shared, text), &[id], 1)
+    }
+}
+
+/// Appends the chain of causes to `text`, except for those that it already quotes.
+fn with_causes(mut text: String, first: Option<&(dyn StdError + 'static)>) -> String {
+    for cause in std::iter::successors(first, |&cause| cause.source()).take(MAX_CAUSES) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            let _ = write!(text, ": {cause}");
         }
     }
+    text
 }
 
 /// The kind is `Closed`, because the consumer has stopped by the time `run` returns this error.

@@ -34,6 +34,9 @@ impl Consumer {
     /// unacknowledged for redelivery. A batch that cannot be decoded also reaches the handler, where
     /// [`ReceivedBatch::decoded`] fails. If the handler then fails, [`RunOptions::on_unreadable`] applies.
     ///
+    /// Each failure is logged with its cause; see [`Failure::log`]. The consumer extends the ack deadline while a
+    /// handler runs; see [`RunOptions::max_ack_extension`].
+    ///
     /// Stopping the consumer waits for running handlers; see [`stop`](Self::stop) for the time limit. They
     /// can observe the stop through [`HandlerContext::stopping`]. Dropping this future aborts them at their
     /// current await point and leaves their batches unacknowledged.
@@ -65,7 +68,8 @@ impl Consumer {
     /// # Errors
     /// The error that ended the consumer, as for [`next_batch`](Self::next_batch). If a failure stopped the
     /// consumer: `Closed` with the handler's error as its source, or `Codec` for an undecodable batch.
-    /// `FailedPrecondition` if the consumer was started with a sink.
+    /// `FailedPrecondition` if the consumer was started with a sink, or if a failure action is
+    /// [`FailureAction::Reject`] and [`reject`](Self::reject) is not available.
     pub async fn run<H, F, E>(&self, handler: H) -> Result<()>
     where
         H: Fn(ReceivedBatch, HandlerContext) -> F + Send + Sync + 'static,
@@ -173,9 +177,15 @@ impl Consumer {
                 .error(ErrorKind::FailedPrecondition, "run consumer")
                 .with_message("its batches go to a sink; start it without one"));
         }
+        if options.on_error == FailureAction::Reject || options.on_unreadable == FailureAction::Reject {
+            shared.check_reject()?;
+        }
         let attempts = Attempts::new(shared, &options);
         let job: Job = Arc::new(move |batch| handle(attempts.clone(), batch));
         let ended = with_timers(&self.0.runtime, dispatch::run(shared, &options, &job)).await;
+        if let Some(deadlines) = shared.drain.get() {
+            shared.request_stop(*deadlines);
+        }
         // The program may exit as soon as `run` returns, so finish the stop first.
         shared.left_if_stopping().await;
         shared.handlers.calls_completed().await;

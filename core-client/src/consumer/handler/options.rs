@@ -13,6 +13,8 @@ use std::time::Duration;
 /// A callback that chooses the action for each failed attempt.
 pub type OnFailure = Arc<dyn Fn(&Failure) -> FailureAction + Send + Sync>;
 
+type ReportFailure = Arc<dyn Fn(&Failure, FailureAction) + Send + Sync>;
+
 /// Options for [`Consumer::run_with`](crate::Consumer::run_with).
 ///
 /// By default, one handler runs at a time, without retries. A failed batch is skipped, and redelivered after
@@ -55,6 +57,8 @@ pub struct RunOptions {
     pub(super) on_error: FailureAction,
     pub(super) on_unreadable: FailureAction,
     pub(super) on_failure: Option<OnFailure>,
+    pub(super) report_failures: Option<ReportFailure>,
+    pub(super) max_ack_extension: Duration,
     pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
 }
@@ -70,6 +74,8 @@ impl Default for RunOptions {
             on_error: FailureAction::Skip,
             on_unreadable: FailureAction::Acknowledge,
             on_failure: None,
+            report_failures: None,
+            max_ack_extension: Duration::from_secs(3600),
             expect: None,
             stop_timeout: Duration::from_secs(30),
         }
@@ -104,6 +110,7 @@ impl RunOptions {
                     _ => None,
                 }
             }
+            "max_ack_extension_ms" => self.max_ack_extension = setting.millis()?,
             "stop_timeout_ms" => self.stop_timeout = setting.millis()?,
             _ => return Err(setting.refuse("this version does not use the option")),
         }
@@ -143,7 +150,7 @@ impl RunOptions {
     /// Sets the action for a handler that fails or panics with no retry left, and for a record of an
     /// unexpected kind. Default: [`FailureAction::Skip`]. `Retry` retries indefinitely.
     pub fn on_error(mut self, action: FailureAction) -> Self {
-        self.on_error = action;
+        self.on_error = action.or(FailureAction::Skip);
         self
     }
 
@@ -154,7 +161,7 @@ impl RunOptions {
     /// unacknowledged would block the checkpoint and occupy part of the ack window indefinitely. Its records
     /// stay in the stream, and the event identifies them.
     pub fn on_unreadable(mut self, action: FailureAction) -> Self {
-        self.on_unreadable = action;
+        self.on_unreadable = action.or(FailureAction::Acknowledge);
         self
     }
 
@@ -170,11 +177,31 @@ impl RunOptions {
     }
 
     /// Sets a callback that chooses the action for every failed attempt. It overrides `retries`, `on_error`
-    /// and `on_unreadable`.
+    /// and `on_unreadable`, unless it returns [`FailureAction::Default`].
     ///
     /// The callback must not block. A panic in it counts as [`FailureAction::Stop`].
     pub fn on_failure(mut self, decide: impl Fn(&Failure) -> FailureAction + Send + Sync + 'static) -> Self {
         self.on_failure = Some(Arc::new(decide));
+        self
+    }
+
+    /// Sets a callback that receives every failure with the action that follows, instead of [`Failure::log`].
+    ///
+    /// The callback must not block. If it panics, the failure is logged.
+    pub fn report_failures(
+        mut self,
+        report: impl Fn(&Failure, FailureAction) + Send + Sync + 'static,
+    ) -> Self {
+        self.report_failures = Some(Arc::new(report));
+        self
+    }
+
+    /// Sets how long the consumer keeps extending the ack deadline of a batch or record, while its handler runs
+    /// or waits for a retry. Default: 1 hour; zero disables the extension.
+    ///
+    /// A server without the capability `work-queues` does not extend deadlines.
+    pub fn max_ack_extension(mut self, limit: Duration) -> Self {
+        self.max_ack_extension = limit.min(MAX_WAIT);
         self
     }
 
@@ -211,6 +238,8 @@ impl fmt::Debug for RunOptions {
             .field("on_error", &self.on_error)
             .field("on_unreadable", &self.on_unreadable)
             .field("on_failure", &self.on_failure.is_some())
+            .field("report_failures", &self.report_failures.is_some())
+            .field("max_ack_extension", &self.max_ack_extension)
             .field("expect", &self.expect)
             .field("stop_timeout", &self.stop_timeout)
             .finish()
@@ -218,7 +247,7 @@ impl fmt::Debug for RunOptions {
 }
 
 fn action(setting: Setting) -> Result<FailureAction> {
-    let refused = setting.refuse("skip, acknowledge or stop is expected");
+    let refused = setting.refuse("skip, acknowledge, stop, nack or reject is expected");
     FailureAction::from_name(&setting.text()?).ok_or(refused)
 }
 

@@ -29,14 +29,16 @@ impl HandlerScope {
         HandlerScope { consumer: Arc::downgrade(consumer), running: Arc::downgrade(running) }
     }
 
-    /// Whether the application's handler may start. After a stop it may not, and the call is marked as
-    /// declined.
+    /// Whether the application's handler may start. After a stop or during a pause it may not, and the call is
+    /// marked as declined.
     pub fn admit(&self) -> bool {
-        let is_stopped = self.consumer.upgrade().is_none_or(|shared| shared.handlers.is_stop_requested());
-        if is_stopped && let Some(declined) = self.running.upgrade() {
+        let may_start =
+            |shared: Arc<ConsumerShared>| !shared.handlers.is_stop_requested() && !shared.is_paused();
+        let is_admitted = self.consumer.upgrade().is_some_and(may_start);
+        if !is_admitted && let Some(declined) = self.running.upgrade() {
             declined.store(true, Ordering::Release);
         }
-        !is_stopped
+        is_admitted
     }
 
     /// Runs calls as part of the handler.

@@ -9,7 +9,7 @@ use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
 use super::incarnation_check::IncarnationCheck;
 use super::owner::{Owner, ProbeResponse};
 use super::pending_acks::Delivery;
-use super::reports::Urgency;
+use super::reports::{Support, Urgency};
 use super::shared::{ConsumerShared, Control, Deadlines};
 use crate::cluster::{Capabilities, Cluster, NodeAddress, ProbeAction, SessionOutageGuard};
 use crate::error::{Error, ErrorKind, Result};
@@ -19,7 +19,7 @@ use hstreamdb_proto::api::{
     self, GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
 };
 use hstreamdb_proto::id_runs;
-use hstreamdb_proto::metadata::{DELIVERY_REPORTS, ID_RUNS, SUBSCRIPTION_OWNER};
+use hstreamdb_proto::metadata::{ID_RUNS, STRICT_ORDER, SUBSCRIPTION_OWNER};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -95,8 +95,10 @@ pub(super) struct Session {
     pub confirms: bool,
     /// Whether record ids are run-encoded in both directions.
     pub short_ids: bool,
-    /// Whether the server supports delivery reports.
-    pub takes_reports: bool,
+    /// The delivery reports that the server understands.
+    pub support: Support,
+    /// Whether the server holds back a record until the earlier records of its key are finished.
+    pub has_strict_order: bool,
     /// When the next delivery reports are due.
     pub reports_due: Option<Instant>,
     /// Set once a batch has arrived, which marks the session as healthy.
@@ -300,8 +302,9 @@ impl Session {
         self.confirms = able.ack_confirmation;
         self.credit.is_kept = able.batch_credit;
         self.short_ids = keys.get(ID_RUNS).is_some_and(|value| value == "1");
-        self.takes_reports = keys.get(DELIVERY_REPORTS).is_some_and(|version| version == "1");
-        self.shared.reports.session_began(self.takes_reports);
+        self.has_strict_order = keys.get(STRICT_ORDER).is_some_and(|value| value == "true");
+        self.support = reporting::support_in(keys);
+        self.shared.reports.session_began(self.support);
     }
 
     /// Returns the owner: the called node, or the node that it forwards to.
@@ -335,7 +338,7 @@ impl Session {
     fn receive(&mut self, message: StreamingFetchResponse) {
         self.idle_probe.on_activity(Instant::now());
         let Some(mut received) = message.received_records else { return };
-        let warning = self.take_directives(&mut received);
+        let (warning, delivery_count) = self.take_directives(&mut received);
         if self.note_confirmation(&received) {
             return;
         }
@@ -347,16 +350,17 @@ impl Session {
         metrics.consumer_batches.add(1);
         metrics.consumer_records.add(batch.len() as u64);
         metrics.consumer_bytes.add(batch.encoded_bytes() as u64);
-        let (delivery, again) = {
-            let mut ack_state = self.shared.ack_state();
-            ack_state.session.note(batch.ids());
-            (ack_state.pending_acks.delivered(batch.ids()), ack_state.seen.note(batch.ids()))
+        let (delivery, is_behind, is_behind_in_session) = {
+            let (ack_state, ids) = (&mut *self.shared.ack_state(), batch.ids());
+            (ack_state.pending_acks.delivered(ids), ack_state.seen.note(ids), ack_state.session.note(ids))
         };
         let acked = match delivery {
             Delivery::Fresh => 0,
             Delivery::Partly(records) | Delivery::Known(records) => records,
         };
-        let again = again || acked > 0;
+        // With a strict order, first deliveries are not in id order either.
+        let is_repeated = is_behind && !(self.has_strict_order && is_behind_in_session);
+        let again = is_repeated || acked > 0 || delivery_count.is_some_and(|count| count > 1);
         if again {
             let records = batch.len() as u64;
             self.shared.redelivered.fetch_add(records, Ordering::Relaxed);
@@ -366,11 +370,11 @@ impl Session {
             self.shared.event(ConsumerEvent::Redelivered { records, acked });
         }
         // Do not queue a batch that is still buffered.
-        let waiting = again && self.shared.prefetch.renew(0, batch.ids());
+        let waiting = (again || is_behind) && self.shared.prefetch.renew(0, batch.ids());
         if !waiting && !matches!(delivery, Delivery::Known(_)) {
             let shared: Arc<dyn DecodeWatch> = Arc::clone(&self.shared) as Arc<dyn DecodeWatch>;
             let watch: Weak<dyn DecodeWatch> = Arc::downgrade(&shared);
-            self.shared.prefetch.push(0, batch.delivered(again, warning, watch));
+            self.shared.prefetch.push(0, batch.delivered(again, delivery_count, warning, watch));
         }
     }
 
@@ -426,20 +430,25 @@ impl Session {
                 }
                 unsent
             };
+            // Running handlers still need their ack deadlines extended.
+            let now = Instant::now();
+            let report_at = self.next_report(now).filter(|_| !settled);
+            let report_now = report_at.is_some_and(|at| at <= now);
             // Dropped after this iteration: the request stream ends only when its last sender is dropped.
             let requests = self.requests.clone();
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
                 _ = self.control.changed() => {}
-                permit = requests.reserve(), if unsent => match permit {
-                    Ok(permit) => {
-                        self.send_acks(permit, Vec::new());
-                    }
+                permit = requests.reserve(), if unsent || report_now => match permit {
+                    Ok(permit) if report_now => _ = self.send_reports(permit),
+                    Ok(permit) => _ = self.send_acks(permit, Vec::new()),
                     Err(_) => return self.drain_responses().await,
                 },
                 () = shared.handlers.settle(deadlines.handlers), if !settled => {}
                 () = shared.acks.notified(), if !unsent => {}
+                () = sleep_until(report_at), if !report_now => {}
+                () = shared.reports.changed.notified(), if !settled && !report_now => {}
                 // Batches read now are discarded, so do not read until the handlers have finished.
                 () = sleep_until(awaited), if settled && !unsent => {}
                 arrival = self.incoming.next(), if settled => match self.discard(arrival) {
@@ -455,7 +464,7 @@ impl Session {
         // the last message.
         let understands = self.confirms || shared.ack_state().identity.incarnation.is_some();
         // The server treats all records that are unreported at the end as undelivered.
-        let mut has_reports = self.takes_reports && shared.reports.urgency() != Urgency::None;
+        let mut has_reports = self.takes_reports() && shared.reports.urgency() != Urgency::None;
         while has_reports {
             let requests = self.requests.clone();
             tokio::select! {
