@@ -198,8 +198,8 @@ impl RecordBatch {
         self.payloads.len() + self.keys.len() + self.attribute_bytes
     }
 
-    /// All records in order.
-    pub(crate) fn views(&self) -> impl Iterator<Item = RecordView<'_>> {
+    /// Returns all records in order.
+    pub fn views(&self) -> impl Iterator<Item = RecordView<'_>> {
         let mut attributes = self.attributes.iter().peekable();
         let mut payload_start = 0;
         let mut key_start = 0;
