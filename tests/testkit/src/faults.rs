@@ -90,9 +90,14 @@ impl Fault {
                 &[metadata::PRODUCER_ID, metadata::PRODUCER_EPOCH, metadata::PRODUCER_SEQUENCE]
             }
             Fault::DropReports => &[metadata::DELIVERY_REPORTS],
-            Fault::DropPolicies => {
-                &[metadata::REDELIVER_ON_DISCONNECT, metadata::MAX_DELIVERIES, metadata::DEAD_LETTER_STREAM]
-            }
+            Fault::DropPolicies => &[
+                metadata::REDELIVER_ON_DISCONNECT,
+                metadata::MAX_DELIVERIES,
+                metadata::DEAD_LETTER_STREAM,
+                metadata::BACKOFF_BASE_MS,
+                metadata::BACKOFF_MAX_MS,
+                metadata::STRICT_ORDER,
+            ],
             Fault::Published => &[
                 metadata::CLUSTER_ID,
                 metadata::PRODUCER_ID,
@@ -101,6 +106,9 @@ impl Fault {
                 metadata::REDELIVER_ON_DISCONNECT,
                 metadata::MAX_DELIVERIES,
                 metadata::DEAD_LETTER_STREAM,
+                metadata::BACKOFF_BASE_MS,
+                metadata::BACKOFF_MAX_MS,
+                metadata::STRICT_ORDER,
                 metadata::ACK_CONFIRMATION,
                 metadata::SUBSCRIPTION_INCARNATION,
                 metadata::READ_GAPS,

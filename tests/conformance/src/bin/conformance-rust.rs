@@ -2,12 +2,16 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hstreamdb::{
-    Client, ClientBuilder, Consumer, ConsumerBuilder, Error, ErrorKind, Offset, OptionValue, Parameters,
-    PolledReader, PolledReaderBuilder, Producer, ProducerBuilder, Reader, ReaderBuilder, ReceivedBatch,
-    Record, RecordBatch, RecordId, Rows,
+    Client, ClientBuilder, Consumer, ConsumerBuilder, Error, ErrorKind, HandlerContext, Offset, OptionValue,
+    Parameters, PolledReader, PolledReaderBuilder, Producer, ProducerBuilder, Reader, ReaderBuilder,
+    ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId, Rows, RunOptions,
 };
 use serde_json::{Map, Value, json};
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, stdin, stdout},
     time::{Instant, timeout_at},
@@ -123,7 +127,12 @@ fn texts(ids: &[RecordId]) -> Value {
 
 fn records(batch: &ReceivedBatch) -> Result<Value, Error> {
     let records = batch.decoded()?.iter().map(|record| {
-        json!({ "id": record.id.to_string(), "key": record.key, "payload": BASE64.encode(&record.payload) })
+        json!({
+            "id": record.id.to_string(),
+            "key": record.key,
+            "payload": BASE64.encode(&record.payload),
+            "delivery_count": batch.delivery_count(),
+        })
     });
     Ok(records.collect())
 }
@@ -151,6 +160,12 @@ impl Adapter {
             }
             "receive" => return self.receive(command).await,
             "ack" => self.consumer(command)?.ack(&ids(command)?)?,
+            "nack" => {
+                let delay = command["delay_ms"].as_u64().map(Duration::from_millis);
+                self.consumer(command)?.nack(&ids(command)?, delay)?;
+            }
+            "reject" => self.consumer(command)?.reject(&ids(command)?, text(command, "reason"))?,
+            "handle" => return handle(&self.client()?, command).await,
             "detach" => {
                 let consumer = self.consumers.remove(text(command, "consumer"));
                 let report = consumer.ok_or_else(|| missing("consumer"))?.stop(CLOSE).await?;
@@ -318,6 +333,44 @@ impl Adapter {
         }
         Ok(json!({ "records": all, "end": false }))
     }
+}
+
+/// Runs a record handler that follows the command's script, and returns the log of its calls.
+async fn handle(client: &Client, command: &Value) -> Result<Value, Error> {
+    let options = set_all(RunOptions::new(), command, RunOptions::set)?;
+    let consumer = client.consumer(text(command, "subscription")).start().await?;
+    let (log, mut logged) = tokio::sync::mpsc::unbounded_channel();
+    let (itself, script, number) = (consumer.clone(), command["script"].clone(), AtomicUsize::new(0));
+    let handler = move |record: ReceivedRecord, context: HandlerContext| {
+        let (consumer, log) = (itself.clone(), log.clone());
+        let action = script[number.fetch_add(1, Ordering::Relaxed)].as_str().unwrap_or_default().to_owned();
+        let count = Value::from(context.delivery_count());
+        // The channel is open as long as this function lives.
+        let _ = log.send(format!("{}:{count}", String::from_utf8_lossy(&record.payload)));
+        async move {
+            match &*action {
+                "nack" => context.acker().nack(&[record.id], Some(Duration::from_millis(100)))?,
+                "reject" => context.acker().reject(&[record.id], "not wanted")?,
+                "slow" => tokio::time::sleep(Duration::from_millis(2500)).await,
+                "stop" => drop(consumer.stop(HANDLER_TIMEOUT)),
+                "pause" | "pause_fail" => {
+                    consumer.pause();
+                    tokio::spawn(async move {
+                        tokio::time::sleep(Duration::from_millis(300)).await;
+                        let _ = log.send("resumed".to_owned());
+                        consumer.resume();
+                    });
+                }
+                _ => {}
+            }
+            match &*action {
+                "fail" | "pause_fail" => Err("bad record".into()),
+                _ => Ok::<_, Box<dyn std::error::Error + Send + Sync>>(()),
+            }
+        }
+    };
+    consumer.run_records_with(options, handler).await?;
+    Ok(json!({ "calls": std::iter::from_fn(|| logged.try_recv().ok()).collect::<Vec<_>>() }))
 }
 
 async fn select(client: &Client, command: &Value) -> Result<Value, Error> {
