@@ -18,6 +18,7 @@ import type {
   StreamInfo,
   SubscriptionDetails,
   SubscriptionInfo,
+  SubscriptionLag,
   ViewInfo,
 } from './resources.js'
 
@@ -182,6 +183,45 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   subscriptionOffsets(subscription: string, options?: CallOptions): Promise<Map<bigint, bigint>> {
     return this.call('subscription_offsets', { subscription }, options)
+  }
+
+  /**
+   * Returns the number and the age of the records that a subscription has not acknowledged yet, in total and
+   * for each shard.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server.
+   */
+  subscriptionLag(subscription: string, options?: CallOptions): Promise<SubscriptionLag> {
+    return this.call('subscription_lag', { subscription }, options)
+  }
+
+  /**
+   * Moves a subscription to another position and discards its acknowledgements. A record id moves only its own
+   * shard. With `force`, attached consumers reconnect at the new position. Returns the id of the next record of
+   * each shard, which may not exist yet.
+   *
+   * Rejects with `NotFoundError` also if the record is not in the subscription's stream; `InvalidArgumentError`;
+   * `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on an upstream
+   * server; `OutcomeUnknownError`.
+   */
+  seekSubscription(
+    subscription: string,
+    to: Offset,
+    options?: { force?: boolean | undefined } & CallOptions,
+  ): Promise<RecordId[]> {
+    return this.call('seek_subscription', { subscription, to }, options)
+  }
+
+  /**
+   * Returns the dead letters of a subscription to it, and returns their number. No other subscription receives
+   * them again. They remain in the dead-letter stream, and later calls skip them.
+   *
+   * Rejects with `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
+   * `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an upstream server
+   * or an earlier release; `OutcomeUnknownError`.
+   */
+  redriveSubscription(subscription: string, options?: CallOptions): Promise<number> {
+    return this.call('redrive_subscription', { subscription }, options)
   }
 
   /** Returns whether a subscription exists. */

@@ -95,6 +95,12 @@ export interface SubscriptionOptions {
   maxDeliveries?: number | undefined
   /** Stream for records that have reached `maxDeliveries`. It must exist. */
   deadLetterStream?: string | undefined
+  /** Delay before the server redelivers a record after its first failed attempt. The delay doubles with each further failure, up to `backoffMaxMs`. 0: no back-off. Requires server support. Unit: milliseconds. Default: 0. */
+  backoffBaseMs?: number | undefined
+  /** Maximum delay before a redelivery. It needs `backoffBaseMs`, and must not be less. 0: 10 minutes, or `backoffBaseMs` if that is longer. Unit: milliseconds. Default: 0. */
+  backoffMaxMs?: number | undefined
+  /** Deliver a record only when all earlier records of its key are acknowledged or dead-lettered, so that no record overtakes a failed one. Records without a key share one key. Requires server support. Default: false. */
+  strictOrder?: boolean | undefined
 }
 
 /** Options of `client.producer`. */
@@ -167,12 +173,14 @@ export interface HandlerOptions {
   retryBaseMs?: number | undefined
   /** Maximum back-off between retries. Unit: milliseconds. Default: 5000. */
   retryMaxMs?: number | undefined
-  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer. Default: skip. */
-  onError?: 'skip' | 'acknowledge' | 'stop' | undefined
+  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. Default: skip. */
+  onError?: 'skip' | 'acknowledge' | 'stop' | 'nack' | 'reject' | undefined
   /** Action for a batch that cannot be decoded. The choices are those of `onError`. Default: acknowledge. */
-  onUnreadable?: 'acknowledge' | 'skip' | 'stop' | undefined
+  onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
   /** Payload kind that a per-record handler accepts. A record of another kind counts as a failure. Default: any. */
   expect?: 'any' | 'raw' | 'hrecord' | undefined
+  /** How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. 0: no extension. Requires server support. Unit: milliseconds. Default: 3600000. */
+  maxAckExtensionMs?: number | undefined
   /** Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */
   stopTimeoutMs?: number | undefined
 }

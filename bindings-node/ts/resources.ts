@@ -35,6 +35,22 @@ export interface ShardInfo {
   active: boolean
 }
 
+/** The settings of a subscription that control redelivery. Each field is the option of the same name. */
+export interface SubscriptionPolicy {
+  /** Whether the records of a disconnected consumer are redelivered without waiting for the ack timeout. */
+  redeliverOnDisconnect: boolean
+  /** Number of deliveries after which a record moves to the dead-letter stream, or 0 if there is no limit. */
+  maxDeliveries: number
+  /** The dead-letter stream, if there is one. */
+  deadLetterStream?: string
+  /** Milliseconds before the first redelivery of a failed record, or 0 if there is no back-off. */
+  backoffBaseMs: number
+  /** Maximum milliseconds before a redelivery, or 0 for the default. */
+  backoffMaxMs: number
+  /** Whether a record waits until all earlier records of its key are acknowledged or dead-lettered. */
+  strictOrder: boolean
+}
+
 /** The settings of a subscription. */
 export interface SubscriptionInfo {
   /** Id, unique in the cluster. */
@@ -49,6 +65,8 @@ export interface SubscriptionInfo {
   offset: 'earliest' | 'latest'
   /** Creation time in milliseconds since the Unix epoch, if the server reports it. */
   createdMs?: number
+  /** The settings that control redelivery, if the server reports them. */
+  policy?: SubscriptionPolicy
 }
 
 /** The settings and the position of a subscription. */
@@ -65,8 +83,34 @@ export interface SubscriptionDetails {
   offset: 'earliest' | 'latest'
   /** Creation time in milliseconds since the Unix epoch, if the server reports it. */
   createdMs?: number
+  /** The settings that control redelivery, if the server reports them. */
+  policy?: SubscriptionPolicy
   /** For each shard, the last batch up to which all records are acknowledged. */
   checkpoints: Map<bigint, bigint>
+}
+
+/** The lag of a subscription in one shard. */
+export interface ShardLag {
+  /** Id of the shard. */
+  shardId: bigint
+  /** Number of records that are not acknowledged, delivered or not. */
+  records: number
+  /** Number of those records that have been delivered. */
+  unackedRecords: number
+  /** Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one. */
+  oldestMs?: number
+}
+
+/** The records of a subscription that are not acknowledged yet. */
+export interface SubscriptionLag {
+  /** Number of records that are not acknowledged, delivered or not. */
+  records: number
+  /** Number of those records that have been delivered. */
+  unackedRecords: number
+  /** Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one. */
+  oldestMs?: number
+  /** The lag in each shard, in ascending order of shard id. */
+  shards: ShardLag[]
 }
 
 /** A consumer attached to a subscription. */

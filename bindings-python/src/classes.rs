@@ -4,7 +4,10 @@
 pub const CLASSES: &[(&str, &str)] = &[
     ("StreamInfo", "Stream"),
     ("ShardInfo", "Shard"),
+    ("SubscriptionPolicy", "SubscriptionPolicy"),
     ("SubscriptionInfo", "Subscription"),
+    ("ShardLag", "ShardLag"),
+    ("SubscriptionLag", "SubscriptionLag"),
     ("ConsumerInfo", "ConsumerInfo"),
     ("QueryInfo", "Query"),
     ("ViewInfo", "View"),

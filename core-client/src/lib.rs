@@ -34,9 +34,9 @@ mod value;
 pub use admin::{
     AdminAnswer, ClusterDescription, ClusterRates, ClusterStats, Column, ConnectorInfo, ConnectorKind,
     ConnectorState, ConsumerInfo, DeleteStreamOptions, NodeFailure, NodeStats, ParsedSql, QueryInfo,
-    QueryKind, ResourceKind, Row, Schema, ShardInfo, StartFrom, Stat, StatRefusal, StatSubject, StatUnit,
-    StatValues, StreamInfo, StreamOptions, StreamRate, SubscriptionInfo, SubscriptionOptions, TaskState,
-    ViewInfo,
+    QueryKind, ResourceKind, Row, Schema, ShardInfo, ShardLag, StartFrom, Stat, StatRefusal, StatSubject,
+    StatUnit, StatValues, StreamInfo, StreamOptions, StreamRate, SubscriptionInfo, SubscriptionLag,
+    SubscriptionOptions, SubscriptionPolicy, TaskState, ViewInfo,
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::{AuthToken, ClientEvent, Events, Node, NodeAddress, NodeState};

@@ -32,6 +32,12 @@
     get_subscription/3,
     subscription_offsets/2,
     subscription_offsets/3,
+    subscription_lag/2,
+    subscription_lag/3,
+    seek_subscription/3,
+    seek_subscription/4,
+    redrive_subscription/2,
+    redrive_subscription/3,
     subscription_exists/2,
     subscription_exists/3,
     list_subscriptions/1,
@@ -138,10 +144,13 @@
     query_info/0,
     schema/0,
     shard_info/0,
+    shard_lag/0,
     stat_refusal/0,
     stream_info/0,
     subscription_details/0,
     subscription_info/0,
+    subscription_lag/0,
+    subscription_policy/0,
     view_info/0
 ]).
 
@@ -325,6 +334,21 @@
 %% <li>`active': Whether the shard accepts appends.</li>
 %% </ul>
 
+-type shard_lag() :: #{
+    shard_id := non_neg_integer(),
+    records := integer(),
+    unacked_records := integer(),
+    oldest_ms := integer() | undefined
+}.
+%% The lag of a subscription in one shard.
+%% <ul>
+%% <li>`shard_id': Id of the shard.</li>
+%% <li>`records': Number of records that are not acknowledged, delivered or not.</li>
+%% <li>`unacked_records': Number of those records that have been delivered.</li>
+%% <li>`oldest_ms': Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports
+%% one.</li>
+%% </ul>
+
 -type stat_refusal() :: #{
     node := binary(),
     stat := binary(),
@@ -360,6 +384,7 @@
     max_unacked_records := integer(),
     offset := earliest | latest,
     created_ms := integer() | undefined,
+    policy := subscription_policy() | undefined,
     checkpoints := #{non_neg_integer() => non_neg_integer()}
 }.
 %% The settings and the position of a subscription.
@@ -370,6 +395,7 @@
 %% <li>`max_unacked_records': Number of unacknowledged records at which the server suspends delivery.</li>
 %% <li>`offset': Where the subscription started.</li>
 %% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
+%% <li>`policy': The settings that control redelivery, if the server reports them.</li>
 %% <li>`checkpoints': For each shard, the last batch up to which all records are acknowledged.</li>
 %% </ul>
 
@@ -379,7 +405,8 @@
     ack_timeout_secs := integer(),
     max_unacked_records := integer(),
     offset := earliest | latest,
-    created_ms := integer() | undefined
+    created_ms := integer() | undefined,
+    policy := subscription_policy() | undefined
 }.
 %% The settings of a subscription.
 %% <ul>
@@ -389,6 +416,44 @@
 %% <li>`max_unacked_records': Number of unacknowledged records at which the server suspends delivery.</li>
 %% <li>`offset': Where the subscription started.</li>
 %% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
+%% <li>`policy': The settings that control redelivery, if the server reports them.</li>
+%% </ul>
+
+-type subscription_lag() :: #{
+    records := integer(),
+    unacked_records := integer(),
+    oldest_ms := integer() | undefined,
+    shards := [shard_lag()]
+}.
+%% The records of a subscription that are not acknowledged yet.
+%% <ul>
+%% <li>`records': Number of records that are not acknowledged, delivered or not.</li>
+%% <li>`unacked_records': Number of those records that have been delivered.</li>
+%% <li>`oldest_ms': Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports
+%% one.</li>
+%% <li>`shards': The lag in each shard, in ascending order of shard id.</li>
+%% </ul>
+
+-type subscription_policy() :: #{
+    redeliver_on_disconnect := boolean(),
+    max_deliveries := integer(),
+    dead_letter_stream := binary() | undefined,
+    backoff_base_ms := integer(),
+    backoff_max_ms := integer(),
+    strict_order := boolean()
+}.
+%% The settings of a subscription that control redelivery. Each field is the option of the same name.
+%% <ul>
+%% <li>`redeliver_on_disconnect': Whether the records of a disconnected consumer are redelivered without waiting for
+%% the ack timeout.</li>
+%% <li>`max_deliveries': Number of deliveries after which a record moves to the dead-letter stream, or 0 if there is
+%% no limit.</li>
+%% <li>`dead_letter_stream': The dead-letter stream, if there is one.</li>
+%% <li>`backoff_base_ms': Milliseconds before the first redelivery of a failed record, or 0 if there is no
+%% back-off.</li>
+%% <li>`backoff_max_ms': Maximum milliseconds before a redelivery, or 0 for the default.</li>
+%% <li>`strict_order': Whether a record waits until all earlier records of its key are acknowledged or
+%% dead-lettered.</li>
 %% </ul>
 
 -type view_info() :: #{
@@ -586,7 +651,8 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 %% @doc Creates a subscription to a stream.
 %%
 %% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (latest), `redeliver_on_disconnect'
-%% (false), `max_deliveries' (0), `dead_letter_stream'.
+%% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `strict_order'
+%% (false).
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream does not exist; `invalid_argument'; `not_found' if
 %% the dead-letter stream does not exist; `unimplemented' if the server does not support one of the options;
@@ -642,6 +708,66 @@ subscription_offsets(Client, Subscription, Options) ->
     manage(
         Client,
         subscription_offsets,
+        [
+            {subscription, hstreamdb_term:text(Subscription)}
+        ],
+        named,
+        Options
+    ).
+
+%% @equiv subscription_lag(Client, Subscription, #{})
+-spec subscription_lag(client(), text()) -> {ok, subscription_lag()} | {error, error()}.
+subscription_lag(Client, Subscription) -> subscription_lag(Client, Subscription, #{}).
+
+%% @doc Returns the number and the age of the records that a subscription has not acknowledged yet, in total and for
+%% each shard.
+%%
+%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server.
+-spec subscription_lag(client(), text(), options()) -> {ok, subscription_lag()} | {error, error()}.
+subscription_lag(Client, Subscription, Options) ->
+    manage(Client, subscription_lag, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
+
+%% @equiv seek_subscription(Client, Subscription, To, #{})
+-spec seek_subscription(client(), text(), offset()) -> {ok, [#record_id{}]} | {error, error()}.
+seek_subscription(Client, Subscription, To) -> seek_subscription(Client, Subscription, To, #{}).
+
+%% @doc Moves a subscription to another position and discards its acknowledgements. A record id moves only its own
+%% shard. With `force', attached consumers reconnect at the new position. Returns the id of the next record of each
+%% shard, which may not exist yet.
+%%
+%% Options: `force' (false).
+%%
+%% Errors: `not_found' also if the record is not in the subscription's stream; `invalid_argument';
+%% `failed_precondition' if consumers are attached and `force' is not set; `unimplemented' on an upstream server;
+%% `outcome_unknown'.
+-spec seek_subscription(client(), text(), offset(), options()) -> {ok, [#record_id{}]} | {error, error()}.
+seek_subscription(Client, Subscription, To, Options) ->
+    manage(
+        Client,
+        seek_subscription,
+        [
+            {subscription, hstreamdb_term:text(Subscription)},
+            {to, hstreamdb_term:offset(To)}
+        ],
+        named,
+        Options
+    ).
+
+%% @equiv redrive_subscription(Client, Subscription, #{})
+-spec redrive_subscription(client(), text()) -> {ok, integer()} | {error, error()}.
+redrive_subscription(Client, Subscription) -> redrive_subscription(Client, Subscription, #{}).
+
+%% @doc Returns the dead letters of a subscription to it, and returns their number. No other subscription receives
+%% them again. They remain in the dead-letter stream, and later calls skip them.
+%%
+%% Errors: `not_found' also if the dead-letter stream was deleted; `invalid_argument'; `failed_precondition' if the
+%% subscription has no dead-letter stream; `unimplemented' on an upstream server or an earlier release;
+%% `outcome_unknown'.
+-spec redrive_subscription(client(), text(), options()) -> {ok, integer()} | {error, error()}.
+redrive_subscription(Client, Subscription, Options) ->
+    manage(
+        Client,
+        redrive_subscription,
         [
             {subscription, hstreamdb_term:text(Subscription)}
         ],

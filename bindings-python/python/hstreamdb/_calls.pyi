@@ -161,6 +161,9 @@ class ClientCalls:
         redeliver_on_disconnect: bool = ...,
         max_deliveries: int = ...,
         dead_letter_stream: str = ...,
+        backoff_base_ms: Union[int, timedelta] = ...,
+        backoff_max_ms: Union[int, timedelta] = ...,
+        strict_order: bool = ...,
     ) -> Awaitable[resources.Subscription]:
         """Creates a subscription to a stream and returns it.
 
@@ -184,6 +187,14 @@ class ClientCalls:
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that have reached max_deliveries. It must exist.
+        - `backoff_base_ms=0`: Delay before the server redelivers a record after its first failed attempt.
+          The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server
+          support.
+        - `backoff_max_ms=0`: Maximum delay before a redelivery. It needs backoff_base_ms, and must not be
+          less. 0: 10 minutes, or backoff_base_ms if that is longer.
+        - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
+          or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
+          Requires server support.
         """
 
     def delete_subscription(
@@ -220,6 +231,55 @@ class ClientCalls:
         Result: `Dict[int, int]`.
 
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_lag(
+        self,
+        subscription: str,
+        *,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[resources.SubscriptionLag]:
+        """Returns the number and the age of the records that a subscription has not acknowledged yet, in total
+        and for each shard.
+
+        Result: `SubscriptionLag`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def seek_subscription(
+        self,
+        subscription: str,
+        to: Offset,
+        *,
+        force: bool = False,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[List[RecordId]]:
+        """Moves a subscription to another position and discards its acknowledgements. A record id moves only
+        its own shard. With `force`, attached consumers reconnect at the new position. Returns the id of the
+        next record of each shard, which may not exist yet.
+
+        `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970.
+
+        Result: `List[RecordId]`.
+
+        Raises `NotFoundError` also if the record is not in the subscription's stream;
+        `InvalidArgumentError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
+        `UnimplementedError` on an upstream server; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def redrive_subscription(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[int]:
+        """Returns the dead letters of a subscription to it, and returns their number. No other subscription
+        receives them again. They remain in the dead-letter stream, and later calls skip them.
+
+        Result: `int`.
+
+        Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
+        `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
+        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_exists(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[bool]:
@@ -900,6 +960,9 @@ class SyncClientCalls:
         redeliver_on_disconnect: bool = ...,
         max_deliveries: int = ...,
         dead_letter_stream: str = ...,
+        backoff_base_ms: Union[int, timedelta] = ...,
+        backoff_max_ms: Union[int, timedelta] = ...,
+        strict_order: bool = ...,
     ) -> resources.Subscription:
         """Creates a subscription to a stream and returns it.
 
@@ -923,6 +986,14 @@ class SyncClientCalls:
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that have reached max_deliveries. It must exist.
+        - `backoff_base_ms=0`: Delay before the server redelivers a record after its first failed attempt.
+          The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server
+          support.
+        - `backoff_max_ms=0`: Maximum delay before a redelivery. It needs backoff_base_ms, and must not be
+          less. 0: 10 minutes, or backoff_base_ms if that is longer.
+        - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
+          or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
+          Requires server support.
         """
 
     def delete_subscription(self, subscription: str, *, force: bool = False, timeout: Optional[float] = None) -> None:
@@ -953,6 +1024,50 @@ class SyncClientCalls:
         Result: `Dict[int, int]`.
 
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_lag(self, subscription: str, *, timeout: Optional[float] = None) -> resources.SubscriptionLag:
+        """Returns the number and the age of the records that a subscription has not acknowledged yet, in total
+        and for each shard.
+
+        Result: `SubscriptionLag`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def seek_subscription(
+        self,
+        subscription: str,
+        to: Offset,
+        *,
+        force: bool = False,
+        timeout: Optional[float] = None,
+    ) -> List[RecordId]:
+        """Moves a subscription to another position and discards its acknowledgements. A record id moves only
+        its own shard. With `force`, attached consumers reconnect at the new position. Returns the id of the
+        next record of each shard, which may not exist yet.
+
+        `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970.
+
+        Result: `List[RecordId]`.
+
+        Raises `NotFoundError` also if the record is not in the subscription's stream;
+        `InvalidArgumentError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
+        `UnimplementedError` on an upstream server; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def redrive_subscription(self, subscription: str, *, timeout: Optional[float] = None) -> int:
+        """Returns the dead letters of a subscription to it, and returns their number. No other subscription
+        receives them again. They remain in the dead-letter stream, and later calls skip them.
+
+        Result: `int`.
+
+        Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
+        `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
+        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_exists(self, subscription: str, *, timeout: Optional[float] = None) -> bool:

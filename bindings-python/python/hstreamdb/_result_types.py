@@ -6,6 +6,49 @@ from typing import Any, Dict, List, NamedTuple, Optional
 from .errors import HStreamError
 
 
+class SubscriptionPolicy(NamedTuple):
+    """The settings of a subscription that control redelivery. Each field is the option of the same name."""
+
+    #: Whether the records of a disconnected consumer are redelivered without waiting for the ack timeout.
+    redeliver_on_disconnect: bool
+    #: Number of deliveries after which a record moves to the dead-letter stream, or 0 if there is no limit.
+    max_deliveries: int
+    #: The dead-letter stream, if there is one.
+    dead_letter_stream: Optional[str]
+    #: Milliseconds before the first redelivery of a failed record, or 0 if there is no back-off.
+    backoff_base_ms: int
+    #: Maximum milliseconds before a redelivery, or 0 for the default.
+    backoff_max_ms: int
+    #: Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    strict_order: bool
+
+
+class ShardLag(NamedTuple):
+    """The lag of a subscription in one shard."""
+
+    #: Id of the shard.
+    shard_id: int
+    #: Number of records that are not acknowledged, delivered or not.
+    records: int
+    #: Number of those records that have been delivered.
+    unacked_records: int
+    #: Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one.
+    oldest_ms: Optional[int]
+
+
+class SubscriptionLag(NamedTuple):
+    """The records of a subscription that are not acknowledged yet."""
+
+    #: Number of records that are not acknowledged, delivered or not.
+    records: int
+    #: Number of those records that have been delivered.
+    unacked_records: int
+    #: Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one.
+    oldest_ms: Optional[int]
+    #: The lag in each shard, in ascending order of shard id.
+    shards: List[ShardLag]
+
+
 class ConsumerInfo(NamedTuple):
     """A consumer attached to a subscription."""
 
@@ -210,7 +253,10 @@ __all__ = [
     "NodeStats",
     "Query",
     "Schema",
+    "ShardLag",
     "StatRefusal",
+    "SubscriptionLag",
+    "SubscriptionPolicy",
     "View",
 ]
 

@@ -14,7 +14,10 @@ from ._result_types import (
     NodeStats,
     Query,
     Schema,
+    ShardLag,
     StatRefusal,
+    SubscriptionLag,
+    SubscriptionPolicy,
     View,
 )
 from .errors import HStreamError
@@ -34,9 +37,12 @@ __all__ = [
     "ReadGap",
     "Schema",
     "Shard",
+    "ShardLag",
     "StatRefusal",
     "Stream",
     "Subscription",
+    "SubscriptionLag",
+    "SubscriptionPolicy",
     "View",
 ]
 
@@ -103,6 +109,8 @@ class Subscription(_Subscription):
     offset: Optional[str] = None
     #: Creation time in milliseconds since 1970, if the server reports it.
     created_ms: Optional[int] = None
+    #: The settings that control redelivery, if the server reports them.
+    policy: Optional[SubscriptionPolicy] = None
 
     def __new__(
         cls,
@@ -112,10 +120,12 @@ class Subscription(_Subscription):
         max_unacks: int,
         offset: Optional[str] = None,
         created_ms: Optional[int] = None,
+        policy: Optional[SubscriptionPolicy] = None,
     ) -> "Subscription":
         subscription = super().__new__(cls, subscription_id, stream_name, ack_timeout, max_unacks)
         subscription.offset = offset
         subscription.created_ms = created_ms
+        subscription.policy = policy
         return subscription
 
     def as_dict(self) -> Dict[str, Any]:

@@ -220,6 +220,14 @@ impl ClientBase {
     /// - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
     ///   record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
     /// - `dead_letter_stream`: Stream for records that have reached max_deliveries. It must exist.
+    /// - `backoff_base_ms=0`: Delay before the server redelivers a record after its first failed attempt.
+    ///   The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server
+    ///   support.
+    /// - `backoff_max_ms=0`: Maximum delay before a redelivery. It needs backoff_base_ms, and must not be
+    ///   less. 0: 10 minutes, or backoff_base_ms if that is longer.
+    /// - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
+    ///   or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
+    ///   Requires server support.
     #[pyo3(signature = (subscription, stream, *, timeout = None, **options))]
     fn create_subscription<'py>(
         &self,
@@ -277,6 +285,66 @@ impl ClientBase {
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "subscription_offsets", timeout, named_values![subscription])
+    }
+
+    /// Returns the number and the age of the records that a subscription has not acknowledged yet, in total
+    /// and for each shard.
+    ///
+    /// Result: `SubscriptionLag`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server; or, like
+    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (subscription, *, timeout = None))]
+    fn subscription_lag<'py>(
+        &self,
+        py: Python<'py>,
+        subscription: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "subscription_lag", timeout, named_values![subscription])
+    }
+
+    /// Moves a subscription to another position and discards its acknowledgements. A record id moves only
+    /// its own shard. With `force`, attached consumers reconnect at the new position. Returns the id of the
+    /// next record of each shard, which may not exist yet.
+    ///
+    /// `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970.
+    ///
+    /// Result: `List[RecordId]`.
+    ///
+    /// Raises `NotFoundError` also if the record is not in the subscription's stream;
+    /// `InvalidArgumentError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
+    /// `UnimplementedError` on an upstream server; `OutcomeUnknownError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (subscription, to, *, force = false, timeout = None))]
+    fn seek_subscription<'py>(
+        &self,
+        py: Python<'py>,
+        subscription: String,
+        to: Offset,
+        force: bool,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "seek_subscription", timeout, named_values![subscription, to, force])
+    }
+
+    /// Returns the dead letters of a subscription to it, and returns their number. No other subscription
+    /// receives them again. They remain in the dead-letter stream, and later calls skip them.
+    ///
+    /// Result: `int`.
+    ///
+    /// Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
+    /// `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
+    /// upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (subscription, *, timeout = None))]
+    fn redrive_subscription<'py>(
+        &self,
+        py: Python<'py>,
+        subscription: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "redrive_subscription", timeout, named_values![subscription])
     }
 
     /// Returns whether a subscription exists.

@@ -87,12 +87,15 @@ impl Client {
     }
 }
 
-/// Marks a usage error as not applied. Servers respond to a command that they cannot parse with INTERNAL and the
-/// usage text.
-fn mark_usage_error(error: Error) -> Error {
+/// Whether the server could not parse an admin command. It then responds with INTERNAL and the usage text.
+pub(super) fn is_usage_error(error: &Error) -> bool {
     let text = error.message();
-    let is_usage = error.kind() == ErrorKind::Internal
+    error.kind() == ErrorKind::Internal
         && error.code().is_none()
-        && (text.starts_with("error: ") || text.contains("Usage: "));
-    if is_usage { error.with_may_have_been_applied(false) } else { error }
+        && (text.starts_with("error: ") || text.contains("Usage: "))
+}
+
+/// Marks a usage error as not applied.
+fn mark_usage_error(error: Error) -> Error {
+    if is_usage_error(&error) { error.with_may_have_been_applied(false) } else { error }
 }

@@ -1,24 +1,30 @@
 //! Management calls for streams, subscriptions, queries, views, schemas, connectors, statistics and the cluster.
 
 mod answer;
+mod backlog;
 mod cluster;
 mod connectors;
 mod lookups;
 mod names;
+mod policy;
 mod queries;
 mod readers;
 mod row;
 mod schemas;
 mod stats;
 mod streams;
+mod sub_command;
+pub(crate) mod subscription_results;
 mod subscriptions;
 mod trims;
 mod views;
 
 pub use answer::AdminAnswer;
+pub use backlog::{ShardLag, SubscriptionLag};
 pub use cluster::ClusterDescription;
 pub use connectors::{ConnectorInfo, ConnectorKind, ConnectorState};
 pub use lookups::ResourceKind;
+pub use policy::SubscriptionPolicy;
 pub use queries::{ParsedSql, QueryInfo, QueryKind, TaskState};
 pub use row::Row;
 pub use schemas::{Column, Schema};
@@ -27,7 +33,6 @@ pub use stats::{
     StreamRate,
 };
 pub use streams::{DeleteStreamOptions, ShardInfo, StreamInfo, StreamOptions};
-pub(crate) use subscriptions::SubscriptionDetails;
 pub use subscriptions::{ConsumerInfo, StartFrom, SubscriptionInfo, SubscriptionOptions};
 pub use views::ViewInfo;
 

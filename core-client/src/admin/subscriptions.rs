@@ -1,6 +1,6 @@
 //! Management of subscriptions, and listing of their consumers.
 
-use super::timestamp_ms;
+use super::{policy::SubscriptionPolicy, timestamp_ms};
 use crate::{
     client::Client,
     cluster::{Target, unary},
@@ -10,15 +10,8 @@ use crate::{
     retry::Operation,
     value::{described, words},
 };
-use hstreamdb_proto::{
-    api::{self, SpecialOffset},
-    metadata,
-};
-use std::collections::BTreeMap;
-use tonic::{
-    Request,
-    metadata::{BinaryMetadataValue, MetadataMap, MetadataValue},
-};
+use hstreamdb_proto::api::{self, SpecialOffset};
+use tonic::Request;
 
 named_enum! {
     /// Where a new subscription starts.
@@ -59,9 +52,7 @@ pub struct SubscriptionOptions {
     ack_timeout_secs: i32,
     max_unacked_records: i32,
     offset: StartFrom,
-    redeliver_on_disconnect: bool,
-    max_deliveries: u32,
-    dead_letter_stream: Option<String>,
+    pub(super) policy: SubscriptionPolicy,
 }
 
 impl Default for SubscriptionOptions {
@@ -70,9 +61,7 @@ impl Default for SubscriptionOptions {
             ack_timeout_secs: 600,
             max_unacked_records: 10_000,
             offset: StartFrom::Latest,
-            redeliver_on_disconnect: false,
-            max_deliveries: 0,
-            dead_letter_stream: None,
+            policy: SubscriptionPolicy::default(),
         }
     }
 }
@@ -106,7 +95,7 @@ impl SubscriptionOptions {
     /// Sets whether a consumer's unacknowledged records go to other consumers as soon as it disconnects, instead of
     /// after the ack timeout. Default: false. Requires server support.
     pub fn redeliver_on_disconnect(mut self, at_once: bool) -> Self {
-        self.redeliver_on_disconnect = at_once;
+        self.policy.redeliver_on_disconnect = at_once;
         self
     }
 
@@ -115,25 +104,30 @@ impl SubscriptionOptions {
     /// A record that is still unacknowledged after `max_deliveries` deliveries (at least 1) moves to that stream and
     /// counts as acknowledged. By default there is no limit.
     pub fn dead_letter(mut self, stream: impl Into<String>, max_deliveries: u32) -> Self {
-        self.dead_letter_stream = Some(stream.into());
-        self.max_deliveries = max_deliveries;
+        self.policy.dead_letter_stream = Some(stream.into());
+        self.policy.max_deliveries = max_deliveries;
         self
     }
 
-    /// Encodes the options that the upstream protocol lacks as metadata. Empty by default.
-    fn policy(&self) -> MetadataMap {
-        let mut keys = MetadataMap::new();
-        if self.redeliver_on_disconnect {
-            keys.insert(metadata::REDELIVER_ON_DISCONNECT, MetadataValue::from_static("true"));
-        }
-        if self.max_deliveries > 0 {
-            keys.insert(metadata::MAX_DELIVERIES, self.max_deliveries.into());
-        }
-        if let Some(stream) = &self.dead_letter_stream {
-            let name = BinaryMetadataValue::from_bytes(stream.as_bytes());
-            keys.insert_bin(metadata::DEAD_LETTER_STREAM, name);
-        }
-        keys
+    /// Sets the delay in milliseconds before a failed record is redelivered. It doubles with each further failure, up
+    /// to [`backoff_max_ms`](Self::backoff_max_ms). Default: 0, no back-off; maximum: 24 hours. Requires server support.
+    pub fn backoff_base_ms(mut self, ms: u32) -> Self {
+        self.policy.backoff_base_ms = ms;
+        self
+    }
+
+    /// Sets the maximum delay in milliseconds before a redelivery, from [`backoff_base_ms`](Self::backoff_base_ms) to
+    /// 24 hours. Default: 0, which means 10 minutes, or the base if that is longer. Requires server support.
+    pub fn backoff_max_ms(mut self, ms: u32) -> Self {
+        self.policy.backoff_max_ms = ms;
+        self
+    }
+
+    /// Sets whether the server holds a record back until all earlier records of its key are acknowledged or
+    /// dead-lettered, so that no record overtakes a failed one. Default: false. Requires server support.
+    pub fn strict_order(mut self, is_strict: bool) -> Self {
+        self.policy.strict_order = is_strict;
+        self
     }
 
     /// Sets an option by name, in snake case or camel case.
@@ -151,12 +145,15 @@ impl SubscriptionOptions {
                     _ => StartFrom::Latest,
                 }
             }
-            "redeliver_on_disconnect" => self.redeliver_on_disconnect = setting.bool()?,
-            "max_deliveries" => self.max_deliveries = setting.integer()?,
+            "redeliver_on_disconnect" => self.policy.redeliver_on_disconnect = setting.bool()?,
+            "max_deliveries" => self.policy.max_deliveries = setting.integer()?,
             // An empty name is not a valid stream name, so it unsets the option.
             "dead_letter_stream" => {
-                self.dead_letter_stream = Some(setting.text()?).filter(|name| !name.is_empty());
+                self.policy.dead_letter_stream = Some(setting.text()?).filter(|name| !name.is_empty());
             }
+            "backoff_base_ms" => self.policy.backoff_base_ms = setting.integer()?,
+            "backoff_max_ms" => self.policy.backoff_max_ms = setting.integer()?,
+            "strict_order" => self.policy.strict_order = setting.bool()?,
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
         Ok(self)
@@ -184,41 +181,6 @@ described! {
 
 words! {
     StartFrom: StartFrom::NAMES;
-}
-
-described! {
-    /// The settings and the position of a subscription.
-    #[derive(Debug)]
-    pub struct SubscriptionDetails {
-        /// Id, unique in the cluster.
-        pub id: String,
-        /// The stream that the subscription reads.
-        pub stream: String,
-        /// Seconds after which the server redelivers an unacknowledged record.
-        pub ack_timeout_secs: i32,
-        /// Number of unacknowledged records at which the server suspends delivery.
-        pub max_unacked_records: i32,
-        /// Where the subscription started.
-        pub offset: StartFrom,
-        /// Creation time in milliseconds since the Unix epoch, if the server reports it.
-        pub created_ms: Option<i64>,
-        /// For each shard, the last batch up to which all records are acknowledged.
-        pub checkpoints: BTreeMap<u64, u64>,
-    }
-}
-
-impl From<(SubscriptionInfo, Vec<(u64, u64)>)> for SubscriptionDetails {
-    fn from((info, checkpoints): (SubscriptionInfo, Vec<(u64, u64)>)) -> Self {
-        SubscriptionDetails {
-            id: info.id,
-            stream: info.stream,
-            ack_timeout_secs: info.ack_timeout_secs,
-            max_unacked_records: info.max_unacked_records,
-            offset: info.offset,
-            created_ms: info.created_ms,
-            checkpoints: checkpoints.into_iter().collect(),
-        }
-    }
 }
 
 impl From<api::Subscription> for SubscriptionInfo {
@@ -278,8 +240,8 @@ impl Client {
             offset: offset as i32,
             creation_time: None,
         };
-        let policy = options.policy();
-        let target = if policy.is_empty() { Target::Any } else { self.node_with_policies(id).await? };
+        let policy = options.policy.to_metadata();
+        let target = if policy.is_empty() { Target::Any } else { self.node_for(&options.policy, id).await? };
         let created = self
             .cluster
             .call(Operation::once("create subscription"), Some(id), target, |mut client| {
@@ -291,8 +253,8 @@ impl Client {
         Ok(created.into())
     }
 
-    /// Finds a node that supports redelivery policies. Other nodes would silently ignore the policy.
-    async fn node_with_policies(&self, id: &str) -> Result<Target<'static>> {
+    /// Finds a node that supports the policy.
+    async fn node_for(&self, policy: &SubscriptionPolicy, id: &str) -> Result<Target<'static>> {
         let describe = Operation::read("create subscription");
         let (node, response) = self
             .cluster
@@ -301,16 +263,13 @@ impl Client {
             })
             .await?;
         self.cluster.note_capabilities(&node, response.metadata());
-        if self.cluster.capabilities(&node).await?.subscription_policy {
-            return Ok(Target::Node(node));
+        match policy.unsupported_by(self.cluster.capabilities(&node).await?) {
+            None => Ok(Target::Node(node)),
+            Some(reason) => Err(Error::new(ErrorKind::Unimplemented, "create subscription")
+                .with_resource(id)
+                .with_node(&node)
+                .with_message(reason)),
         }
-        Err(Error::new(ErrorKind::Unimplemented, "create subscription")
-            .with_resource(id)
-            .with_node(&node)
-            .with_message(
-                "the server has no redelivery policies; leave out redeliver_on_disconnect, max_deliveries and \
-                 dead_letter_stream",
-            ))
     }
 
     /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
@@ -446,6 +405,9 @@ mod tests {
             .max_unacked_records(u32::MAX)
             .offset(StartFrom::Earliest)
             .redeliver_on_disconnect(true)
+            .backoff_base_ms(5)
+            .backoff_max_ms(6)
+            .strict_order(true)
             .dead_letter("dead", 3);
         assert_eq!(from_table.max_unacked_records, i32::MAX);
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Subscription) {

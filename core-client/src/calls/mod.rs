@@ -17,15 +17,15 @@ use crate::{
     admin::{
         ClusterDescription, ClusterRates, ClusterStats, ConnectorInfo, ConnectorKind, ConsumerInfo,
         DeleteStreamOptions, NodeStats, ParsedSql, QueryInfo, ResourceKind, Row, Schema, ShardInfo, Stat,
-        StreamInfo, StreamOptions, StreamRate, SubscriptionDetails, SubscriptionInfo, SubscriptionOptions,
-        ViewInfo,
+        StreamInfo, StreamOptions, StreamRate, SubscriptionLag, SubscriptionOptions, ViewInfo,
+        subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
     cluster::{Node, NodeAddress},
     error::{Error, ErrorKind, Result},
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
-    value::{IntoValue as _, Shape, Value},
+    value::{Count, IntoValue as _, Shape, Value},
 };
 use argument::JsonText;
 use futures::future::BoxFuture;
@@ -305,7 +305,7 @@ calls! {
             NotFound "if the dead-letter stream does not exist",
             Unimplemented "if the server does not support one of the options", OutcomeUnknown
         ],
-        |client| client.create_subscription(&subscription, &stream, options);
+        |client| subscription_results::create(client, &subscription, &stream, options);
 
         /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
         delete_subscription(subscription: String; force: bool = false) -> (),
@@ -315,7 +315,7 @@ calls! {
         /// Returns the settings and the position of a subscription.
         get_subscription(subscription: String) -> SubscriptionDetails,
         [NotFound],
-        |client| async { client.get_subscription(&subscription).await.map(SubscriptionDetails::from) };
+        |client| subscription_results::get(client, &subscription);
 
         /// Returns the position of a subscription: for each shard, the last batch up to which all records are
         /// acknowledged.
@@ -323,18 +323,40 @@ calls! {
         [NotFound],
         |client| async { Ok(client.subscription_offsets(&subscription).await?.into_iter().collect()) };
 
+        /// Returns the number and the age of the records that a subscription has not acknowledged yet, in total and
+        /// for each shard.
+        subscription_lag(subscription: String) -> SubscriptionLag,
+        [NotFound, InvalidArgument, Unimplemented "on an upstream server"],
+        |client| client.subscription_lag(&subscription);
+
+        /// Moves a subscription to another position and discards its acknowledgements. A record id moves only its own
+        /// shard. With `force`, attached consumers reconnect at the new position. Returns the id of the next record of
+        /// each shard, which may not exist yet.
+        seek_subscription(subscription: String, to: Offset; force: bool = false) -> Vec<RecordId>,
+        [
+            NotFound "also if the record is not in the subscription's stream", InvalidArgument,
+            FailedPrecondition "if consumers are attached and `force` is not set",
+            Unimplemented "on an upstream server", OutcomeUnknown
+        ],
+        |client| client.seek_subscription(&subscription, to, force);
+
+        /// Returns the dead letters of a subscription to it, and returns their number. No other subscription receives
+        /// them again. They remain in the dead-letter stream, and later calls skip them.
+        redrive_subscription(subscription: String) -> Count,
+        [
+            NotFound "also if the dead-letter stream was deleted", InvalidArgument,
+            FailedPrecondition "if the subscription has no dead-letter stream",
+            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+        ],
+        |client| async { client.redrive_subscription(&subscription).await.map(Count::from) };
+
         /// Returns whether a subscription exists.
         subscription_exists(subscription: String) -> bool,
         |client| client.subscription_exists(&subscription);
 
         /// Lists all subscriptions, or those whose id begins with `prefix`.
         list_subscriptions(; prefix: Option<String>) -> Vec<SubscriptionInfo>,
-        |client| async {
-            match prefix {
-                Some(prefix) => client.list_subscriptions_with_prefix(&prefix).await,
-                None => client.list_subscriptions().await,
-            }
-        };
+        |client| subscription_results::list(client, prefix.as_deref());
 
         /// Lists the consumers that are currently attached to a subscription.
         list_consumers(subscription: String) -> Vec<ConsumerInfo>,

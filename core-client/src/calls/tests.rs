@@ -17,6 +17,7 @@ const WITHOUT_ROW: &[&str] = &[
     "admin_command_at",
     "list_streams_with_prefix",
     "list_subscriptions_with_prefix",
+    "subscription_policy",
     "create_query_with_namespace",
     "execute_view_query_with_namespace",
 ];

@@ -69,7 +69,7 @@ use futures::future::{BoxFuture, join_all, pending};
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_APPEND_BATCHES, CAPABILITY_BATCH_CREDIT,
     CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT,
-    CAPABILITY_SUBSCRIPTION_POLICY,
+    CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
 };
 use identity::Identity;
 use members::Members;
@@ -114,6 +114,8 @@ pub(crate) struct Capabilities {
     pub push_query: bool,
     /// Supports the `Select` call.
     pub select: bool,
+    /// Accepts back-off and strict order for a subscription, and reports policies.
+    pub work_queues: bool,
 }
 
 impl Capabilities {
@@ -130,6 +132,7 @@ impl Capabilities {
             read_shards: has(CAPABILITY_READ_SHARDS),
             push_query: has(CAPABILITY_PUSH_QUERY),
             select: has(CAPABILITY_SELECT),
+            work_queues: has(CAPABILITY_WORK_QUEUES),
         })
     }
 }

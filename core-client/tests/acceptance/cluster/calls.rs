@@ -103,6 +103,10 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "list_subscriptions" => |client| client.list_subscriptions();
         "list_subscriptions_with_prefix" => |client| client.list_subscriptions_with_prefix("c");
         "subscription_offsets" => |client| client.subscription_offsets("c");
+        "subscription_lag" => |client| client.subscription_lag("c");
+        "seek_subscription" => |client| client.seek_subscription("c", Offset::Latest, false);
+        "redrive_subscription" => |client| client.redrive_subscription("c");
+        "subscription_policy" => |client| client.subscription_policy("c");
         "list_consumers" => |client| client.list_consumers("c");
         "lookup_shard" => |client| client.lookup_shard(1);
         "lookup_shard_reader" => |client| client.lookup_shard_reader("r");

@@ -108,7 +108,11 @@ impl Shared {
         request: Request<DynamicMessage>,
     ) -> Result<Response<DynamicMessage>, Status> {
         let mut response = Response::new(self.message(&method.output(), request.get_ref()));
-        let capabilities = metadata::CAPABILITY_SUBSCRIPTION_POLICY.parse();
+        if let Some(table) = sub_command_table(request.get_ref()) {
+            response.get_mut().set_field_by_name("result", Value::String(table));
+        }
+        let capabilities = [metadata::CAPABILITY_SUBSCRIPTION_POLICY, metadata::CAPABILITY_WORK_QUEUES];
+        let capabilities = capabilities.join(",").parse();
         response
             .metadata_mut()
             .insert(metadata::CAPABILITIES, capabilities.map_err(|_| Status::internal("a capability"))?);
@@ -227,6 +231,32 @@ fn text(field: &str) -> String {
         "status" => "RUNNING".into(),
         other => format!("{other} é"),
     }
+}
+
+/// Responds to any `sub` admin command with one row that has the columns of all of them.
+fn sub_command_table(request: &DynamicMessage) -> Option<String> {
+    let command = request.get_field_by_name("command")?;
+    let mut words = command.as_str()?.strip_prefix("server sub ")?.split(' ');
+    let id = words.nth(1).map_or_else(|| text("subscriptionId"), str::to_owned);
+    let (headers, row): (Vec<&str>, Vec<&str>) = [
+        ("Shard ID", "18446744073709551614"),
+        ("Records Behind", "5"),
+        ("Unacked Records", "3"),
+        ("Oldest Ms", "1769864400000"),
+        ("First Record", "7-8-9"),
+        ("Records", "4"),
+        ("Complete", "true"),
+        ("Subscription ID", &id),
+        ("Redeliver On Disconnect", "true"),
+        ("Max Deliveries", "6"),
+        ("Dead Letter Stream", "dead-é"),
+        ("Backoff Base Ms", "100"),
+        ("Backoff Max Ms", "200"),
+        ("Strict Order", "true"),
+    ]
+    .into_iter()
+    .unzip();
+    Some(serde_json::json!({ "type": "table", "content": { "headers": headers, "rows": [row] } }).to_string())
 }
 
 /// Builds a query row with a value of every type.

@@ -1,0 +1,128 @@
+//! The redelivery policy of a subscription: the settings that the upstream protocol lacks.
+
+use super::sub_command::CommandRow;
+use crate::{
+    client::Client,
+    cluster::{Capabilities, Target},
+    error::{Error, ErrorKind, Result},
+    retry::Operation,
+    value::described,
+};
+use hstreamdb_proto::metadata;
+use std::collections::HashMap;
+use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
+
+described! {
+    /// The settings of a subscription that control redelivery. Each field is the option of the same name.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct SubscriptionPolicy {
+        /// Whether the records of a disconnected consumer are redelivered without waiting for the ack timeout.
+        pub redeliver_on_disconnect: bool,
+        /// Number of deliveries after which a record moves to the dead-letter stream, or 0 if there is no limit.
+        pub max_deliveries: u32,
+        /// The dead-letter stream, if there is one.
+        pub dead_letter_stream: Option<String>,
+        /// Milliseconds before the first redelivery of a failed record, or 0 if there is no back-off.
+        pub backoff_base_ms: u32,
+        /// Maximum milliseconds before a redelivery, or 0 for the default.
+        pub backoff_max_ms: u32,
+        /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+        pub strict_order: bool,
+    }
+}
+
+impl SubscriptionPolicy {
+    /// Encodes the settings that differ from the default as metadata of `CreateSubscription`.
+    pub(super) fn to_metadata(&self) -> MetadataMap {
+        let mut keys = MetadataMap::new();
+        for (key, is_set) in [
+            (metadata::REDELIVER_ON_DISCONNECT, self.redeliver_on_disconnect),
+            (metadata::STRICT_ORDER, self.strict_order),
+        ] {
+            if is_set {
+                keys.insert(key, MetadataValue::from_static("true"));
+            }
+        }
+        for (key, number) in [
+            (metadata::MAX_DELIVERIES, self.max_deliveries),
+            (metadata::BACKOFF_BASE_MS, self.backoff_base_ms),
+            (metadata::BACKOFF_MAX_MS, self.backoff_max_ms),
+        ] {
+            if number > 0 {
+                keys.insert(key, number.into());
+            }
+        }
+        if let Some(stream) = &self.dead_letter_stream {
+            keys.insert_bin(metadata::DEAD_LETTER_STREAM, BinaryMetadataValue::from_bytes(stream.as_bytes()));
+        }
+        keys
+    }
+
+    /// Explains why a node cannot apply a policy that is not the default. It would silently ignore the settings.
+    pub(super) fn unsupported_by(&self, node: Capabilities) -> Option<&'static str> {
+        let needs_work_queues = self.backoff_base_ms > 0 || self.backoff_max_ms > 0 || self.strict_order;
+        if needs_work_queues && !node.work_queues {
+            return Some(
+                "the server has no back-off and no strict order; upgrade it, or leave out backoff_base_ms, \
+                 backoff_max_ms and strict_order",
+            );
+        }
+        (!node.subscription_policy).then_some(
+            "the server has no redelivery policies; leave out redeliver_on_disconnect, max_deliveries and \
+             dead_letter_stream",
+        )
+    }
+
+    fn from_row(row: &CommandRow) -> Result<Self> {
+        Ok(SubscriptionPolicy {
+            redeliver_on_disconnect: row.get("Redeliver On Disconnect")?,
+            max_deliveries: row.get("Max Deliveries")?,
+            dead_letter_stream: row.optional("Dead Letter Stream")?,
+            backoff_base_ms: row.get("Backoff Base Ms")?,
+            backoff_max_ms: row.get("Backoff Max Ms")?,
+            strict_order: row.get("Strict Order")?,
+        })
+    }
+}
+
+/// A selection of subscriptions.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Selection<'a> {
+    One(&'a str),
+    /// Those whose id begins with the prefix, or all.
+    Prefix(Option<&'a str>),
+}
+
+impl Client {
+    /// Returns the redelivery policy of a subscription. In the other languages, it is the field `policy` of a
+    /// subscription.
+    ///
+    /// # Errors
+    /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server or an earlier release.
+    pub async fn subscription_policy(&self, id: &str) -> Result<SubscriptionPolicy> {
+        self.policies(Selection::One(id)).await?.remove(id).ok_or_else(|| {
+            Error::new(ErrorKind::Unimplemented, "get subscription policy")
+                .with_resource(id)
+                .with_message("the server does not report policies; this call needs a current hstream-server")
+        })
+    }
+
+    /// Returns policies by subscription id. The result is empty if the server does not report policies.
+    pub(super) async fn policies(&self, of: Selection<'_>) -> Result<HashMap<String, SubscriptionPolicy>> {
+        if !self.cluster.any_node_has(|node| node.work_queues).await? {
+            return Ok(HashMap::new());
+        }
+        let (name, flags) = match of {
+            Selection::One(id) => (Some(id), "--exact"),
+            Selection::Prefix(prefix) => (prefix, ""),
+        };
+        let operation = Operation::read("get subscription policy");
+        let rows = match self.sub_command(operation, Target::Any, ("policies", name, flags)).await {
+            // The node has not been upgraded yet.
+            Err(error) if error.kind() == ErrorKind::Unimplemented => Vec::new(),
+            rows => rows?,
+        };
+        rows.iter().map(|row| Ok((row.get("Subscription ID")?, SubscriptionPolicy::from_row(row)?))).collect()
+    }
+}
