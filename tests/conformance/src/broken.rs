@@ -77,6 +77,8 @@ pub const BROKEN: &[(Fault, &str)] = &[
         "records of a killed consumer come again one by one, and only the one that fails alone is a dead letter",
     ),
     (Fault::IgnoreCommands, "a subscription that was moved back delivers again what was acknowledged"),
+    (Fault::DropAcks, "the lag follows appends and acks, and a seek moves the subscription"),
+    (Fault::DropPolicies, "a subscription reports its policy, and a redrive returns its dead letters once"),
     (Fault::SkipPoison, "an unreadable batch is reported and passed over"),
     (
         Fault::SkipPoison,
