@@ -6,7 +6,10 @@ use crate::named_enum::named_enum;
 use std::{
     collections::VecDeque,
     fmt::{self, Write as _},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU8, Ordering},
+    },
 };
 use tokio::sync::Notify;
 use tracing::{
@@ -69,7 +72,8 @@ struct Shared {
     /// Wakes a thread that is blocked in `wait_next`.
     awake: Condvar,
     capacity: usize,
-    min_level: LogLevel,
+    /// A `LogLevel` as a number.
+    min_level: AtomicU8,
     /// The replacement queue in a forked child.
     in_child: OnceLock<LogQueue>,
 }
@@ -89,7 +93,7 @@ impl LogQueue {
             arrived: Notify::new(),
             awake: Condvar::new(),
             capacity: capacity.max(1),
-            min_level,
+            min_level: AtomicU8::new(min_level as u8),
             in_child: OnceLock::new(),
         }))
     }
@@ -98,8 +102,16 @@ impl LogQueue {
     /// because a thread of the parent may have held the old queue's lock.
     pub fn after_fork(&self) {
         let old = self.shared();
+        let new = LogQueue::new(old.capacity, LogLevel::Error);
+        new.0.min_level.store(old.min_level.load(Ordering::Relaxed), Ordering::Relaxed);
         // Only the forking thread exists in the child, so the cell is still empty.
-        let _ = old.in_child.set(LogQueue::new(old.capacity, old.min_level));
+        let _ = old.in_child.set(new);
+    }
+
+    /// Changes the lowest level that the installed queue receives. Lines below it are not even formatted.
+    pub fn set_min_level(&self, min_level: LogLevel) {
+        self.shared().min_level.store(min_level as u8, Ordering::Relaxed);
+        tracing::callsite::rebuild_interest_cache();
     }
 
     fn shared(&self) -> &Shared {
@@ -202,7 +214,7 @@ impl LogQueue {
     fn wants(&self, metadata: &Metadata<'_>) -> bool {
         let level = LogLevel::of(metadata.level());
         let ours = metadata.target().starts_with("hstreamdb");
-        level >= self.shared().min_level && (ours || level >= LogLevel::Warn)
+        level as u8 >= self.shared().min_level.load(Ordering::Relaxed) && (ours || level >= LogLevel::Warn)
     }
 }
 
@@ -325,6 +337,18 @@ mod tests {
             assert_eq!(queue.try_next(), None);
         }
         drop(held);
+    }
+
+    #[test]
+    fn the_level_can_change() {
+        let queue = LogQueue::new(10, LogLevel::Warn);
+        tracing::subscriber::with_default(Receiver(queue.clone()), || {
+            for (level, message) in [(LogLevel::Warn, "a"), (LogLevel::Info, "b"), (LogLevel::Error, "c")] {
+                queue.set_min_level(level);
+                tracing::info!(target: "hstreamdb", "{message}");
+            }
+        });
+        assert_eq!([queue.try_next(), queue.try_next()], [Some(line("b")), None]);
     }
 
     #[test]
