@@ -14,7 +14,7 @@ await client.createSubscription('invoices', 'events', { offset: 'earliest' }).ca
 })
 const consumer = await client.consumer('invoices')
 consumer.on('reconnecting', ({ error }) => console.error(`connection lost: ${error.message}`))
-process.once('SIGTERM', () => void consumer.stop())
+consumer.stopOnSignal()
 
 // Runs until the consumer is stopped. An event is acknowledged when its handler returns. A failed event is retried five
 // times and then left for redelivery.

@@ -42,6 +42,7 @@ pub struct Batch {
     pub shard_id: BigInt,
     pub publish_time_ms: f64,
     pub is_redelivered: bool,
+    pub delivery_count: Option<u32>,
     pub content: Content,
     /// Start and end offset of every payload.
     pub payloads: Numbers<u32>,
@@ -60,9 +61,9 @@ impl Batch {
     /// be decoded keeps its ids, so that it can be acknowledged.
     pub fn decode(batch: &ReceivedBatch) -> Batch {
         let decoded = Parts::of_batch(batch).and_then(|parts| Ok((parts, objects_of(batch)?)));
-        let is_redelivered = batch.is_redelivered();
         Batch {
-            is_redelivered,
+            is_redelivered: batch.is_redelivered(),
+            delivery_count: batch.delivery_count(),
             ..Batch::new(batch.ids(), batch.shard_id(), batch.publish_time_ms(), decoded)
         }
     }
@@ -96,6 +97,7 @@ impl Batch {
             shard_id: shard_id.into(),
             publish_time_ms: publish_time_ms as f64,
             is_redelivered: false,
+            delivery_count: None,
             content: Content(parts.bytes),
             payloads: parts.payloads.into(),
             keys: parts.keys.map(Numbers::from),

@@ -1,4 +1,4 @@
-//! Calls from the core to application callbacks: token provider, name resolver and handlers.
+//! Calls from the core to application callbacks: token provider, name resolver, logger and handlers.
 
 use std::time::Duration;
 use std::{io, net::IpAddr};
@@ -18,7 +18,7 @@ use crate::port::Port;
 pub struct Question {
     /// Receives the callback's result.
     pub reply: NativeReply,
-    /// The host to resolve.
+    /// The host to resolve, or the lines to log.
     pub text: Option<String>,
     /// The batch to handle. `tries` is the attempt number.
     pub batch: Option<Batch>,
@@ -39,7 +39,13 @@ impl NativeReply {
 
     /// Reports an exception. `action` is an action name, or a retry delay in milliseconds.
     #[napi]
-    pub fn fail(&mut self, message: String, exception: Unknown<'_>, action: Option<Either<f64, String>>) {
+    pub fn fail(
+        &mut self,
+        message: String,
+        exception: Unknown<'_>,
+        action: Option<Either<f64, String>>,
+        is_invalid: Option<bool>,
+    ) {
         let exception = Some(napi::Error::from_unknown_without_coercion(exception));
         let action = action.and_then(|action| match action {
             Either::A(ms) => {
@@ -47,7 +53,7 @@ impl NativeReply {
             }
             Either::B(name) => FailureAction::from_name(&name),
         });
-        self.send(Err(Thrown { message, exception, action }));
+        self.send(Err(Thrown { message, exception, action, is_invalid_record: is_invalid.unwrap_or(false) }));
     }
 
     fn send(&mut self, answer: Result<String, Thrown>) {
@@ -68,6 +74,10 @@ pub struct Callback {
 impl Callback {
     pub fn new(port: &Port, to: f64) -> Self {
         Callback { port: port.clone(), to }
+    }
+
+    pub fn has_port_of(&self, other: &Callback) -> bool {
+        self.port.is(&other.port)
     }
 
     /// Calls the callback and waits for its result. `question` fills in the request.

@@ -12,9 +12,9 @@ use napi_derive::napi;
 use crate::batch::Batch;
 use crate::callbacks::Callback;
 use crate::consumer::{NativeConsumer, event_json};
-use crate::errors::{invalid_argument, to_napi};
+use crate::errors::to_napi;
 use crate::parameters::parameters_of;
-use crate::port::{Limits, NativePort, Port};
+use crate::port::{Limits, NativePort, Port, milliseconds};
 use crate::producer::{NativeProducer, Observer};
 use crate::reader::{NativeReader, Source};
 use crate::records::{Appended, InvalidRecord, Records};
@@ -271,9 +271,7 @@ impl NativeClient {
         max_batches: u32,
         wait_ms: f64,
     ) -> Result<()> {
-        let wait = Duration::try_from_secs_f64(wait_ms / 1000.0).map_err(|_| {
-            invalid_argument(format!("waitMs: {wait_ms} is not a valid number of milliseconds"))
-        })?;
+        let wait = milliseconds("waitMs", wait_ms)?;
         let client = self.inner.clone();
         let read = async move {
             let batches = client.read_shard_reader(&reader_id, max_batches, wait).await?;

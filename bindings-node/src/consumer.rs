@@ -1,18 +1,19 @@
 //! The native consumer: receiving batches, running handlers and acknowledging.
 
+use std::error::Error as StdError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hstreamdb::bindings::{Value, admit_handler};
-use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, RunOptions};
+use hstreamdb::bindings::{InvalidRecord, Value, admit_handler};
+use hstreamdb::{Acker, Consumer, ConsumerEvent, FailureAction, HandlerContext, RunOptions};
 use napi::bindgen_prelude::{BigUint64Array, Env, Result};
 use napi_derive::napi;
 
 use crate::batch::{Batch, unflatten};
 use crate::callbacks::{Callback, Question};
 use crate::errors::{Thrown, to_napi};
-use crate::port::{Limits, Port};
+use crate::port::{Limits, Port, milliseconds};
 use crate::runtime::runtime;
 use crate::value::{event, fields, set_all};
 
@@ -33,6 +34,17 @@ impl NativeAcker {
     pub fn ack(&self, ids: BigUint64Array) -> Result<()> {
         self.0.ack(&unflatten(&ids)?).map_err(|error| to_napi(&error))
     }
+
+    #[napi]
+    pub fn nack(&self, ids: BigUint64Array, delay_ms: Option<f64>) -> Result<()> {
+        let delay = delay_ms.map(|ms| milliseconds("delayMs", ms)).transpose()?;
+        self.0.nack(&unflatten(&ids)?, delay).map_err(|error| to_napi(&error))
+    }
+
+    #[napi]
+    pub fn reject(&self, ids: BigUint64Array, reason: String) -> Result<()> {
+        self.0.reject(&unflatten(&ids)?, &reason).map_err(|error| to_napi(&error))
+    }
 }
 
 /// The result of stopping a consumer.
@@ -50,8 +62,6 @@ pub struct Handling {
     pub options: String,
     /// Single records instead of batches.
     pub records: bool,
-    /// Whether exceptions come with an action from `onFailure`.
-    pub decides: bool,
 }
 
 #[napi]
@@ -99,9 +109,9 @@ impl NativeConsumer {
     /// Runs the handler on every batch until the consumer ends.
     #[napi]
     pub fn run(&self, env: &Env, to: f64, limits: Option<&Limits>, by: Handling) -> Result<()> {
-        let Handling { handler, options, records, decides } = by;
+        let Handling { handler, options, records } = by;
         let options = set_all(RunOptions::new(), &options, |options, name, value| options.set(name, value))?;
-        let options = if decides { decided_by_handlers(options) } else { options };
+        let options = with_exceptions(options);
         let (consumer, handlers) = (self.inner.clone(), Handlers::new(&self.port, handler));
         let run = async move {
             if records {
@@ -128,6 +138,17 @@ impl NativeConsumer {
         self.inner.resume();
     }
 
+    #[napi(getter)]
+    pub fn is_paused(&self) -> bool {
+        self.inner.is_paused()
+    }
+
+    #[napi]
+    pub fn drain(&self, timeout_ms: f64) -> Result<()> {
+        self.inner.drain(milliseconds("timeoutMs", timeout_ms)?);
+        Ok(())
+    }
+
     #[napi]
     pub fn acker(&self) -> NativeAcker {
         NativeAcker(self.inner.acker())
@@ -149,13 +170,17 @@ impl NativeConsumer {
     }
 }
 
-/// Uses the action that came with a handler's exception. The options decide all other failures.
-fn decided_by_handlers(options: RunOptions) -> RunOptions {
-    let settings = options.clone();
-    options.on_failure(move |failure| {
-        let decided = Thrown::of(failure.error()).and_then(|thrown| thrown.action);
-        decided.unwrap_or_else(|| settings.last_action(failure.reason()))
-    })
+/// Uses the action that came with a handler's exception, which TypeScript has reported already.
+fn with_exceptions(options: RunOptions) -> RunOptions {
+    options
+        .on_failure(|failure| {
+            Thrown::of(failure.error()).and_then(|thrown| thrown.action).unwrap_or(FailureAction::Default)
+        })
+        .report_failures(|failure, action| {
+            if Thrown::of(failure.error()).is_none_or(|thrown| thrown.exception.is_none()) {
+                failure.log(action);
+            }
+        })
 }
 
 /// The handlers of one run.
@@ -177,11 +202,12 @@ impl Handlers {
         self,
         context: HandlerContext,
         decode: impl FnOnce() -> Batch + Send + 'static,
-    ) -> std::result::Result<(), Thrown> {
+    ) -> std::result::Result<(), Box<dyn StdError + Send + Sync>> {
         if !self.is_watched.swap(true, Ordering::Relaxed) {
             self.watch(&context);
         }
-        let (batch, tries) = (decode(), context.tries());
+        let batch = Batch { delivery_count: context.delivery_count(), ..decode() };
+        let tries = context.tries();
         // Runs on the JavaScript thread just before the handler. Without a batch, TypeScript replies without calling
         // it.
         let question = move |question| Question {
@@ -189,7 +215,11 @@ impl Handlers {
             tries: Some(tries),
             ..question
         };
-        self.asked.ask(question).await.map(|_| ())
+        match self.asked.ask(question).await {
+            Ok(_) => Ok(()),
+            Err(thrown) if thrown.is_invalid_record => Err(InvalidRecord::new(thrown).into()),
+            Err(thrown) => Err(thrown.into()),
+        }
     }
 
     fn watch(&self, context: &HandlerContext) {

@@ -50,12 +50,14 @@ pub struct Thrown {
     pub exception: Option<napi::Error>,
     /// The action that `onFailure` chose.
     pub action: Option<FailureAction>,
+    /// Whether the codec refused the record.
+    pub is_invalid_record: bool,
 }
 
 impl Thrown {
     /// A callback failure without an exception, such as an invalid result.
     pub fn without_exception(message: &str) -> Thrown {
-        Thrown { message: message.to_owned(), exception: None, action: None }
+        Thrown { message: message.to_owned(), exception: None, action: None, is_invalid_record: false }
     }
 
     /// Finds the application exception among the sources of an error.

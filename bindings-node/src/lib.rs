@@ -11,6 +11,7 @@ mod callbacks;
 mod client;
 mod consumer;
 mod errors;
+mod logs;
 mod numbers;
 mod objects;
 mod parameters;

@@ -38,6 +38,10 @@ impl ToNapiValue for DeferredValue {
 pub struct Port(Arc<Dispatcher>);
 
 impl Port {
+    pub fn is(&self, other: &Port) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Sends the value that `make` creates on the JavaScript thread.
     pub fn notify<T: ToNapiValue + 'static>(&self, to: f64, make: impl FnOnce() -> T + Send + 'static) {
         self.send(to, None, DeferredValue::by(make));
@@ -150,11 +154,7 @@ pub struct Limits {
 impl Limits {
     #[napi(constructor)]
     pub fn new(env: Env, timeout_ms: Option<f64>) -> Result<Self> {
-        let timeout = timeout_ms.map(|ms| {
-            Duration::try_from_secs_f64(ms / 1000.0).map_err(|_| {
-                invalid_argument(format!("timeoutMs: {ms} is not a valid number of milliseconds"))
-            })
-        });
+        let timeout = timeout_ms.map(|ms| milliseconds("timeoutMs", ms));
         Ok(Limits { token: end_of(&env)?.child(), timeout: timeout.transpose()? })
     }
 
@@ -167,4 +167,10 @@ impl Limits {
     pub(crate) fn timeout(&self) -> Option<Duration> {
         self.timeout
     }
+}
+
+/// Converts the argument `name` to a duration.
+pub fn milliseconds(name: &str, ms: f64) -> Result<Duration> {
+    Duration::try_from_secs_f64(ms / 1000.0)
+        .map_err(|_| invalid_argument(format!("{name}: {ms} is not a valid number of milliseconds")))
 }

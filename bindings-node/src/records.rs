@@ -114,6 +114,13 @@ fn record(&RecordView { key, payload, kind, .. }: &RecordView<'_>, extra: Record
     })
 }
 
+/// Encodes the text of a JSON object, for a test record.
+#[napi]
+pub fn hrecord_payload(json: String) -> Result<Buffer> {
+    let record = Record::hrecord_json_of_doubles(&json).map_err(|error| to_napi(&error))?;
+    Ok(record.payload.to_vec().into())
+}
+
 /// An error of the records `start..end` of a call.
 #[napi(object, object_from_js = false)]
 pub struct RangeError {

@@ -164,3 +164,8 @@ test('a bundle whose library is missing says what to do', async () => {
     /leave hstreamdb out of the bundle \(esbuild: --external:hstreamdb\)/,
   )
 })
+
+test('without OpenTelemetry, the option tracing names the missing package', async () => {
+  const connect = `require('hstreamdb').connect(${JSON.stringify(server.url)}, { tracing: true })`
+  await assert.rejects(project.node('--eval', connect), /run "npm install @opentelemetry\/api"/)
+})

@@ -2,30 +2,9 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { after, before, test } from 'node:test'
+import { test } from 'node:test'
 
-import { connect } from '../dist/index.js'
-import { startServer } from './server.mjs'
-
-let server
-let client
-
-before(async () => {
-  server = await startServer()
-  client = await connect(server.url)
-})
-after(async () => {
-  await client?.close()
-  await server?.stop()
-})
-
-/** A stream and a subscription of this name, with one batch of these payloads. Dead letters go to `NAME-dead`. */
-async function queue(name, payloads, options) {
-  await client.createStream(name)
-  await client.createStream(`${name}-dead`)
-  await client.createSubscription(name, name, { offset: 'earliest', deadLetterStream: `${name}-dead`, ...options })
-  await client.appendMany(name, payloads)
-}
+import { client, queue, server } from './queue.mjs'
 
 async function deadLetters(name) {
   const payloads = []

@@ -167,6 +167,8 @@ test('no rejection goes unhandled when the application handles its own', async (
   const { child, ended, output } = startScript(
     doomed.url,
     `process.on('unhandledRejection', (error) => { console.log('unhandled', error); process.exit(3) })
+    // The outage causes warnings.
+    setLogger(console, { level: 'error' })
     const client = await connect(url)
     await client.createStream('s')
     await client.createSubscription('s', 's')

@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process'
 
 export const entry = new URL('../dist/index.js', import.meta.url).pathname
 
-/** Starts a script that has `connect` and the `url` of a server. `ended` resolves with how it ended and what it wrote. */
+/** Starts a script that has `connect`, `setLogger` and a server's `url`. `ended` resolves with its status and output. */
 export function startScript(url, body, { args = [], timeout = 20_000 } = {}) {
-  const source = `const { connect } = require(${JSON.stringify(entry)});
+  const source = `const { connect, setLogger } = require(${JSON.stringify(entry)});
     const url = ${JSON.stringify(url)};
     (async () => { ${body} })().catch((error) => { console.error(error); process.exit(70) })`
   const child = spawn(process.execPath, [...args, '-e', source], { stdio: ['ignore', 'pipe', 'pipe'], timeout })

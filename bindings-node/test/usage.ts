@@ -1,6 +1,11 @@
 // Code that the declarations must accept or reject. It is compiled but never run.
 import {
   connect,
+  Decimal,
+  setLogger,
+  type Codec,
+  type Consumer,
+  type Producer,
   NotFoundError,
   RecordId,
   StreamPosition,
@@ -9,6 +14,10 @@ import {
   type NodeFailure,
   type ReceivedRecord,
 } from 'hstreamdb'
+import { testRecord } from 'hstreamdb/testing'
+import type { BufferWriter } from 'protobufjs'
+import * as v from 'valibot'
+import { z } from 'zod'
 
 interface Ride {
   km: number
@@ -102,6 +111,40 @@ export async function running(client: HStreamClient): Promise<void> {
   const reader = await client.streamReader('s', { from: position })
   const payloads: string[] = (await reader.read(3)).flatMap((batch) => batch.records.map(({ key }) => key))
   console.log(payloads, position.lastRead(1n)?.batchId)
+}
+
+export async function typed(client: HStreamClient): Promise<void> {
+  const Order = z.object({ quantity: z.int(), price: z.instanceof(Decimal), tags: z.array(z.string()).default([]) })
+  const order = { quantity: 1, price: new Decimal('1.50'), tags: [] }
+  const producer: Producer<z.infer<typeof Order>> = await client.producer('s', { codec: Order })
+  const inferred = await client.producer('s', { codec: Order })
+  await inferred.appendMany([order, testRecord('forwarded')])
+  // @ts-expect-error a field is missing
+  await inferred.append({ quantity: 1 })
+  // @ts-expect-error a typed producer takes no text
+  await inferred.append('order')
+  producer.toWritable({ key: ({ price }) => price.digits })
+
+  const consumer = (await client.consumer('sub', { codec: Order })).stopOnSignal()
+  await consumer.runRecords(({ value }) => use(value.tags.join(), value.quantity.toFixed()), {
+    onError: 'reject',
+    onFailure: ({ error }) => console.error(error),
+  })
+  // @ts-expect-error a field that does not exist
+  await consumer.run((batch) => batch.records[0]?.value.amount)
+  const untyped: Consumer = consumer
+  // @ts-expect-error without a codec, the value is unknown
+  await untyped.runRecords(({ value }) => value.quantity)
+
+  const schema = v.object({ km: v.pipe(v.string(), v.transform(Number)) })
+  for await (const [ride] of await client.streamReader('s', { codec: schema })) use(ride?.value.km.toFixed())
+  const own: Codec<Ride> = { encode: (ride) => ride, decode: (payload) => ({ km: Number(payload) }) }
+  use((await (await client.polledReader('s', 1n, { codec: own })).read())[0]?.records[0]?.value.km.toFixed())
+  const protobuf = { encode: (_: Ride) => ({}) as BufferWriter, decode: (_: Uint8Array): Ride => ({ km: 1 }) }
+  use((await (await client.consumer('sub', { codec: protobuf })).nextBatch())?.records[0]?.value.km.toFixed())
+  // @ts-expect-error not a codec
+  await client.consumer('sub', { codec: JSON })
+  setLogger(console, { level: 'debug' })
 }
 
 function use(..._anything: unknown[]): void {}

@@ -1,9 +1,12 @@
 /** The client: `connect`, management calls, and methods that create producers, consumers and readers. */
+import { ReceivedBatch } from './batch.js'
 import { Calls, type CallOptions } from './calls.js'
+import { conversionsOf, type CodecOption } from './codec.js'
 import { Consumer } from './consumer.js'
 import { native } from './errors.js'
 import { eventOf, type ClientEvents } from './events.js'
-import { callingHandler, messageOf } from './handlers.js'
+import { callingHandler } from './handlers.js'
+import { startLogging } from './logger.js'
 import {
   binding,
   type Appended,
@@ -30,10 +33,11 @@ import type { QueryParameters } from './parameters.js'
 import { KeepAlive, afterwards, ask, listen, port, serve } from './port.js'
 import { Producer } from './producer.js'
 import { KeyReader, PolledReader, Reader, ShardReader, StreamReader } from './reader.js'
-import { ReceivedBatch, type RecordId } from './record.js'
+import type { RecordId } from './record-id.js'
 import type { Node } from './resources.js'
 import { Rows, type PendingRows, type QueryOptions } from './rows.js'
-import { describe, fromText, refuse, toText } from './values.js'
+import { Tracing, type TracerProvider } from './tracing.js'
+import { describe, fromText, messageOf, refuse, toText } from './values.js'
 
 /** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
@@ -49,7 +53,7 @@ export interface Token {
   validForMs?: number | undefined
 }
 
-/** Options of `connect`: the client options and two callbacks. */
+/** Options of `connect`: the client options, two callbacks and tracing. */
 export interface ConnectOptions extends ClientOptions, CallOptions {
   /**
    * Returns the token for the `authorization` header. Called before the first call, shortly before the token expires,
@@ -58,6 +62,11 @@ export interface ConnectOptions extends ClientOptions, CallOptions {
   tokenProvider?: (() => string | Token | Promise<string | Token>) | undefined
   /** Returns the addresses of a host, instead of the system resolver. Called for every new connection. */
   nameResolver?: ((host: string) => readonly string[] | Promise<readonly string[]>) | undefined
+  /**
+   * Creates OpenTelemetry spans for appends and handlers, and passes the trace context in the attributes of records.
+   * `true` uses the global tracer provider. Needs the package `@opentelemetry/api`. Default: false.
+   */
+  tracing?: boolean | TracerProvider | undefined
 }
 
 /** Options of `client.append` and `client.appendMany`. */
@@ -72,7 +81,9 @@ export type DirectOptions = Omit<AppendOptions, keyof CallOptions> &
  * @param options see `ConnectOptions`. `signal` aborts the attempt.
  */
 export async function connect(url: string, options: ConnectOptions = {}): Promise<HStreamClient> {
-  const { signal, timeoutMs, tokenProvider, nameResolver, ...settings } = options
+  const { signal, timeoutMs, tokenProvider, nameResolver, tracing: traced, ...settings } = options
+  const tracing = Tracing.of(traced)
+  startLogging()
   const text = toText(settings)
   const functions = {
     tokenProvider: answering('tokenProvider', tokenProvider, async (provide) => {
@@ -88,7 +99,7 @@ export async function connect(url: string, options: ConnectOptions = {}): Promis
     const inner = await ask<NativeClient>(keepAlive, `connect to ${url}`, { signal, timeoutMs }, (...to) =>
       binding.connect(port, ...to, url, text, numbers),
     )
-    return HStreamClient.of(inner, keepAlive, stop)
+    return HStreamClient.of(inner, keepAlive, tracing, stop)
   } catch (error) {
     stop()
     throw error
@@ -116,20 +127,32 @@ function answering<F extends (...args: never[]) => unknown>(
 export class HStreamClient extends Calls implements AsyncDisposable {
   #native: NativeClient
   #keepAlive: KeepAlive
+  #tracing: Tracing | undefined
   #stopServing: () => void
   #isHeard = false
 
-  private constructor(inner: NativeClient, keepAlive: KeepAlive, stopServing: () => void) {
+  private constructor(
+    inner: NativeClient,
+    keepAlive: KeepAlive,
+    tracing: Tracing | undefined,
+    stopServing: () => void,
+  ) {
     super()
     this.#native = inner
     this.#keepAlive = keepAlive
+    this.#tracing = tracing
     this.#stopServing = stopServing
     afterwards.register(this, stopServing)
   }
 
   /** @internal */
-  static of(inner: NativeClient, keepAlive: KeepAlive, stopServing: () => void): HStreamClient {
-    return new HStreamClient(inner, keepAlive, stopServing)
+  static of(
+    inner: NativeClient,
+    keepAlive: KeepAlive,
+    tracing: Tracing | undefined,
+    stopServing: () => void,
+  ): HStreamClient {
+    return new HStreamClient(inner, keepAlive, tracing, stopServing)
   }
 
   /** The cluster's nodes as last reported. Refreshed in the background. */
@@ -150,8 +173,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async append(stream: string, payload: Payload | Fields, options: DirectOptions = {}): Promise<RecordId> {
     const { key, attributes, ...rest } = options
     checkOptions({ key, attributes })
-    const [outcome] = await this.#write(stream, [ready(payload, key, attributes)], rest)
-    return idOf(outcome!)
+    const records = [ready(payload, key, attributes)]
+    const write = async () => idOf((await this.#write(stream, records, rest))[0]!)
+    return await (this.#tracing?.send(stream, records, false, write) ?? write())
   }
 
   /**
@@ -163,7 +187,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     keys?: string | null | readonly (string | null)[],
     options: Omit<DirectOptions, 'key' | 'attributes'> = {},
   ): Promise<RecordId[]> {
-    return storedIds(await this.#write(stream, readyMany(payloads, keys), options))
+    const records = readyMany(payloads, keys)
+    const write = async () => storedIds(await this.#write(stream, records, options))
+    return await (this.#tracing?.send(stream, records, true, write) ?? write())
   }
 
   async #write(
@@ -185,56 +211,82 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   }
 
   /** Opens a producer for a stream. Rejects with `NotFoundError` if the stream does not exist. */
-  producer(stream: string, options?: ProducerOptions & CallOptions): Promise<Producer> {
-    return Producer.open(this.#native, this.#keepAlive, stream, options)
+  producer<T = Payload | Fields>(
+    stream: string,
+    options?: ProducerOptions & CodecOption<T> & CallOptions,
+  ): Promise<Producer<T>> {
+    return Producer.open(this.#native, this.#keepAlive, this.#tracing, stream, options)
   }
 
   /** Starts a consumer of a subscription. Aborting `signal` stops the consumer. */
-  consumer(subscription: string, options?: ConsumerOptions & CallOptions): Promise<Consumer> {
-    return Consumer.start(this.#native, this.#keepAlive, subscription, options)
+  consumer<T = unknown>(
+    subscription: string,
+    options?: ConsumerOptions & CodecOption<T> & CallOptions,
+  ): Promise<Consumer<T>> {
+    return Consumer.start(this.#native, this.#keepAlive, this.#tracing, subscription, options)
   }
 
   /** Opens a reader for one shard. */
-  async shardReader(stream: string, shard: bigint, options?: ReaderOptions & Signal): Promise<ShardReader> {
-    return this.#reader(ShardReader, stream, { shard, onlyShard: false }, options)
+  async shardReader<T = unknown>(
+    stream: string,
+    shard: bigint,
+    options?: ReaderOptions & CodecOption<T> & Signal,
+  ): Promise<ShardReader<T>> {
+    return this.#reader<ShardReader<T>>(ShardReader, stream, { shard, onlyShard: false }, options)
   }
 
   /** Opens a reader for all shards of a stream. */
-  async streamReader(stream: string, options?: ReaderOptions & Signal): Promise<StreamReader> {
-    return this.#reader(StreamReader, stream, { onlyShard: false }, options)
+  async streamReader<T = unknown>(
+    stream: string,
+    options?: ReaderOptions & CodecOption<T> & Signal,
+  ): Promise<StreamReader<T>> {
+    return this.#reader<StreamReader<T>>(StreamReader, stream, { onlyShard: false }, options)
   }
 
   /** Opens a reader for a stream that has exactly one shard. */
-  async singleShardReader(stream: string, options?: ReaderOptions & Signal): Promise<ShardReader> {
-    return this.#reader(ShardReader, stream, { onlyShard: true }, options)
+  async singleShardReader<T = unknown>(
+    stream: string,
+    options?: ReaderOptions & CodecOption<T> & Signal,
+  ): Promise<ShardReader<T>> {
+    return this.#reader<ShardReader<T>>(ShardReader, stream, { onlyShard: true }, options)
   }
 
   /** Opens a reader for the records of one key. */
-  async keyReader(stream: string, key: string, options?: ReaderOptions & Signal): Promise<KeyReader> {
-    return this.#reader(KeyReader, stream, { key, onlyShard: false }, options)
+  async keyReader<T = unknown>(
+    stream: string,
+    key: string,
+    options?: ReaderOptions & CodecOption<T> & Signal,
+  ): Promise<KeyReader<T>> {
+    return this.#reader<KeyReader<T>>(KeyReader, stream, { key, onlyShard: false }, options)
   }
 
   async #reader<R extends Reader>(
     Class: { prototype: R },
     stream: string,
     of: ReadTarget,
-    { signal, ...settings }: ReaderOptions & Signal = {},
+    { signal, codec, ...settings }: ReaderOptions & { codec?: unknown } & Signal = {},
   ): Promise<R> {
+    const decode = conversionsOf(codec)?.decode
     const text = toText(settings)
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.reader(...to, stream, of, text),
     )
-    return Reader.of(Class, inner, this.#keepAlive, signal)
+    return Reader.of(Class, inner, this.#keepAlive, { decode }, signal)
   }
 
   /** Opens a reader for one shard that polls the server on each `read`. */
-  async polledReader(stream: string, shard: bigint, options: PolledReaderOptions & Signal = {}): Promise<PolledReader> {
-    const { signal, ...settings } = options
+  async polledReader<T = unknown>(
+    stream: string,
+    shard: bigint,
+    options: PolledReaderOptions & CodecOption<T> & Signal = {},
+  ): Promise<PolledReader<T>> {
+    const { signal, codec, ...settings } = options
+    const decode = conversionsOf(codec)?.decode
     const text = toText(settings)
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.polledReader(...to, stream, shard, text),
     )
-    return PolledReader.of(PolledReader, inner, this.#keepAlive, signal)
+    return PolledReader.of<PolledReader<T>>(PolledReader, inner, this.#keepAlive, { decode }, signal)
   }
 
   /**

@@ -1,21 +1,29 @@
 /** Consumers, which receive and acknowledge the batches of a subscription. */
 import type { Readable } from 'node:stream'
 
+import { ackerOf, wrapAcker } from './acker.js'
+import { ReceivedBatch, type Source } from './batch.js'
 import type { CallOptions } from './calls.js'
-import { native } from './errors.js'
+import { conversionsOf, type CodecOption } from './codec.js'
 import { Emitter, eventOf, type ConsumerEvents, type ConsumerState } from './events.js'
-import { callingHandler, runHandlers, type HandlerContext, type RunOptions } from './handlers.js'
+import { logFailure, type HandlerFailure } from './failures.js'
+import { callingHandler, runHandlers, type HandlerContext, type RunOptions, type Runner } from './handlers.js'
 import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
 import type { ConsumerOptions } from './options.js'
 import { ask, listen, onAbort, type KeepAlive } from './port.js'
-import { ReceivedBatch, idColumn, type ReceivedRecord, type RecordId } from './record.js'
+import { idColumn, type RecordId } from './record-id.js'
+import type { ReceivedRecord } from './record.js'
+import { onSignal } from './signals.js'
 import { readableOf, type ReadableOptions } from './streams.js'
-import { fromText, toText } from './values.js'
+import type { Tracing } from './tracing.js'
+import { fromText, refuse, toText } from './values.js'
 
 /** Default timeout of `stop`, in milliseconds. */
 const STOP_TIMEOUT_MS = 30_000
 /** Events that change the consumer's state. */
 const STATE_CHANGES = ['connected', 'reconnecting', 'closed']
+
+type Records = RecordId | ReceivedRecord | Iterable<RecordId | ReceivedRecord>
 
 /** The result of stopping a consumer. */
 export interface StopReport {
@@ -55,32 +63,41 @@ export interface ConsumerStats {
 
 /**
  * An async iterable of a subscription's batches, returned by `client.consumer`. Leaving the loop stops the consumer.
+ * `T` is the type of its codec.
  */
-export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<ReceivedBatch>, AsyncDisposable {
+export class Consumer<T = unknown>
+  extends Emitter<ConsumerEvents>
+  implements AsyncIterable<ReceivedBatch<T>>, AsyncDisposable
+{
   /** Id of the subscription. */
   readonly subscription: string
   #native!: NativeConsumer
   #keepAlive: KeepAlive
-  #ack!: (ids: BigUint64Array) => void
+  #tracing: Tracing | undefined
+  #source!: Source
+  #forgetProcessSignals: (() => void) | undefined
   #forgetSignal: (() => void) | undefined
-  /** Not a closure in `start`: batches hold a closure from that scope, which would keep the consumer alive. */
+  /** Not a closure in `start`: the listener is a closure from that scope, which would keep the consumer alive. */
   #abort = () => void this.stop().catch(() => undefined)
 
-  private constructor(subscription: string, keepAlive: KeepAlive) {
+  private constructor(subscription: string, keepAlive: KeepAlive, tracing: Tracing | undefined) {
     super()
+    this.#tracing = tracing
     this.subscription = subscription
     this.#keepAlive = keepAlive
   }
 
   /** @internal */
-  static async start(
+  static async start<T>(
     client: NativeClient,
     keepAlive: KeepAlive,
+    tracing: Tracing | undefined,
     subscription: string,
-    options: ConsumerOptions & CallOptions = {},
-  ): Promise<Consumer> {
-    const { signal, timeoutMs, ...settings } = options
-    const consumer = new Consumer(subscription, keepAlive)
+    options: ConsumerOptions & CodecOption<T> & CallOptions = {},
+  ): Promise<Consumer<T>> {
+    const { signal, timeoutMs, codec, ...settings } = options
+    const decode = conversionsOf(codec)?.decode
+    const consumer = new Consumer<T>(subscription, keepAlive, tracing)
     const listener = listen(consumer, (consumer, text: string) => consumer.#hear(text))
     const text = toText(settings)
     const inner = await ask<NativeConsumer>(
@@ -90,9 +107,7 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
       (...to) => client.consumer(...to, subscription, text, listener),
     )
     consumer.#native = inner
-    // Batches hold this function. It must not reference the consumer, or a retained batch would keep it attached.
-    const acker = inner.acker()
-    consumer.#ack = (ids) => native(() => acker.ack(ids))
+    consumer.#source = { acker: wrapAcker(inner.acker()), decode }
     // It may have been aborted while the consumer started.
     if (signal?.aborted) consumer.#abort()
     else if (signal) consumer.#forgetSignal = onAbort(signal, consumer.#abort)
@@ -115,12 +130,12 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   }
 
   /** Resolves with the next batch, or `null` once the consumer is stopped. */
-  async nextBatch(options?: CallOptions): Promise<ReceivedBatch | null> {
+  async nextBatch(options?: CallOptions): Promise<ReceivedBatch<T> | null> {
     const what = `consume subscription "${this.subscription}"`
     const batch = await ask<NativeBatch | null>(this.#keepAlive, what, options, (...to) =>
       this.#native.nextBatch(...to),
     )
-    return batch ? ReceivedBatch.of(batch, this.#ack) : null
+    return batch ? ReceivedBatch.of<T>(batch, this.#source) : null
   }
 
   /**
@@ -130,26 +145,49 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
    * the error's `cause` is the handler's exception.
    *
    * The options set the concurrency and the failure policy. By default one handler runs at a time, and a failed batch
-   * is redelivered after the ack timeout.
+   * is logged and redelivered after the ack timeout. Handlers see the `AsyncLocalStorage` context of this call.
    */
-  run(handler: (batch: ReceivedBatch, context: HandlerContext) => unknown, options?: RunOptions): Promise<void> {
-    return runHandlers(this.#native, this.#keepAlive, this.#ack, false, handler, options)
-  }
-
-  /** Like `run`, but calls `handler` for each record. The records of a batch are handled one at a time. */
-  runRecords(
-    handler: (record: ReceivedRecord, context: HandlerContext) => unknown,
-    options?: RunOptions,
-  ): Promise<void> {
-    const handle = (batch: ReceivedBatch, context: HandlerContext) => handler(batch.records[0]!, context)
-    return runHandlers(this.#native, this.#keepAlive, this.#ack, true, handle, options)
+  run(handler: (batch: ReceivedBatch<T>, context: HandlerContext) => unknown, options?: RunOptions<T>): Promise<void> {
+    return runHandlers(this.#runner(), false, handler, options)
   }
 
   /**
-   * Pauses delivery until `resume`: `nextBatch` waits, and `run` starts no handlers.
+   * Like `run`, but calls `handler` for each record. The records of a batch are handled one at a time.
    *
-   * The consumer stays attached and prefetches up to its limits. Records that wait beyond the ack timeout are
-   * redelivered.
+   * A record that the codec refuses does not reach the handler. It is not retried, and `onError` applies.
+   */
+  runRecords(
+    handler: (record: ReceivedRecord<T>, context: HandlerContext) => unknown,
+    options?: RunOptions<T>,
+  ): Promise<void> {
+    return runHandlers(this.#runner(), true, handler, options)
+  }
+
+  #runner(): Runner {
+    return {
+      consumer: this.#native,
+      subscription: this.subscription,
+      keepAlive: this.#keepAlive,
+      source: this.#source,
+      tracing: this.#tracing,
+      report: (failure) => this.#report(failure),
+    }
+  }
+
+  #report(failure: HandlerFailure): void {
+    try {
+      if (!this.emit('failure', failure)) logFailure('the handler', this.subscription, failure)
+    } catch (error) {
+      logFailure('the handler', this.subscription, failure)
+      logFailure('a failure listener', this.subscription, { ...failure, error })
+    }
+  }
+
+  /**
+   * Pauses delivery until `resume`: `nextBatch` waits, and `run` starts no further handler call or retry.
+   *
+   * The consumer stays attached and prefetches up to its limits. After the ack timeout, its records go to another
+   * consumer, if there is one.
    */
   pause(): void {
     this.#native.pause()
@@ -160,16 +198,29 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
     this.#native.resume()
   }
 
+  /** Whether delivery is paused. */
+  get isPaused(): boolean {
+    return this.#native.isPaused
+  }
+
   /**
    * Acknowledges records and returns immediately.
    *
    * Acknowledgements are sent in batches, survive reconnects and are flushed by `stop`. Records that are not
    * acknowledged in time are redelivered.
    */
-  ack(records: RecordId | ReceivedRecord | Iterable<RecordId | ReceivedRecord>): void {
-    const isList = typeof records === 'object' && records !== null && Symbol.iterator in records
-    const list = isList ? [...records] : [records]
-    this.#ack(idColumn(list.map((item) => ('id' in Object(item) ? (item as ReceivedRecord).id : (item as RecordId)))))
+  ack(records: Records): void {
+    ackerOf(this.#source).ack(columnOf(records))
+  }
+
+  /** Like `record.nack`, for records or their ids. */
+  nack(records: Records, delayMs?: number): void {
+    ackerOf(this.#source).nack(columnOf(records), delayMs)
+  }
+
+  /** Like `record.reject`, for records or their ids. */
+  reject(records: Records, reason: string): void {
+    ackerOf(this.#source).reject(columnOf(records), reason)
   }
 
   /** Resolves when all earlier acknowledgements have been sent. */
@@ -198,6 +249,22 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
   }
 
   /**
+   * Shuts the consumer down gracefully at the next SIGTERM or SIGINT, within `timeoutMs` (default 30 s). Returns the
+   * consumer.
+   *
+   * No further handler starts, and `run` resolves when the running ones have finished. A loop over the consumer ends,
+   * and can still acknowledge its last batch. Close the client afterwards. A second signal ends the process.
+   */
+  stopOnSignal({ timeoutMs = STOP_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): this {
+    if (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)) {
+      throw refuse(`timeoutMs: ${String(timeoutMs)} is not a valid number of milliseconds`)
+    }
+    this.#forgetProcessSignals?.()
+    if (this.state !== 'closed') this.#forgetProcessSignals = onSignal(() => this.#native.drain(timeoutMs))
+    return this
+  }
+
+  /**
    * Returns the records as a `Readable`, for `pipeline`. Acknowledge each with `record.ack()`.
    *
    * Ending the stream stops the consumer. For a stream of batches, use `Readable.from(consumer)`.
@@ -206,7 +273,7 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
     return readableOf({ nextBatch: () => this.nextBatch(), end: () => this.stop() }, options)
   }
 
-  [Symbol.asyncIterator](): AsyncIterator<ReceivedBatch, undefined> {
+  [Symbol.asyncIterator](): AsyncIterator<ReceivedBatch<T>, undefined> {
     return {
       next: async () => {
         const value = await this.nextBatch()
@@ -227,9 +294,16 @@ export class Consumer extends Emitter<ConsumerEvents> implements AsyncIterable<R
     const [name, event] = eventOf(text) as [keyof ConsumerEvents, never]
     // Events during the start arrive before the application can listen.
     if (this.#native === undefined) return
+    if (name === 'closed') this.#forgetProcessSignals?.()
     this.tell(name, event)
     if (STATE_CHANGES.includes(name)) this.tell('state', name as ConsumerState)
     const { error } = event as ConsumerEvents['closed']
     if (name === 'closed' && error !== undefined) this.tell('error', error)
   }
+}
+
+function columnOf(records: Records): BigUint64Array {
+  const isList = typeof records === 'object' && records !== null && Symbol.iterator in records
+  const list = isList ? [...records] : [records]
+  return idColumn(list.map((item) => ('id' in Object(item) ? (item as ReceivedRecord).id : (item as RecordId))))
 }

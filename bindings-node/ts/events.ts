@@ -2,7 +2,8 @@
 import { EventEmitter } from 'node:events'
 
 import type { HStreamError } from './errors.js'
-import type { RecordId } from './record.js'
+import type { HandlerFailure } from './failures.js'
+import type { RecordId } from './record-id.js'
 import type { Node } from './resources.js'
 import { camel, fromText } from './values.js'
 
@@ -106,6 +107,8 @@ export interface ConsumerEvents {
   renamed: { name: string }
   /** Records were redelivered. `acked` of them had been acknowledged; the client resends those acknowledgements. */
   redelivered: { records: number; acked: number }
+  /** A handler has thrown, or the codec has refused its record. With a listener, the client does not log the error. */
+  failure: HandlerFailure
   /** A batch cannot be decoded. It can be acknowledged by its ids. */
   unreadable: { first?: RecordId; records: number; error: HStreamError }
   /** The subscription was deleted and recreated. Acknowledgements for the old one were dropped. */

@@ -1,12 +1,16 @@
 /** Runs a consumer's handlers. The core schedules the work and applies the failure policy. */
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
 
+import { ReceivedBatch, type Source } from './batch.js'
+import { isInvalidRecord } from './codec.js'
 import { fromNative } from './errors.js'
+import { decide, type FailureAction, type HandlerFailure } from './failures.js'
 import type { NativeConsumer, Question } from './native.js'
 import type { HandlerOptions } from './options.js'
 import { ask, serve, type KeepAlive } from './port.js'
-import { ReceivedBatch } from './record.js'
-import { toText } from './values.js'
+import { BatchRecord } from './record.js'
+import type { Tracing } from './tracing.js'
+import { describe, messageOf, refuse, toText } from './values.js'
 
 /** The second argument of a handler. */
 export interface HandlerContext {
@@ -19,30 +23,13 @@ export interface HandlerContext {
   readonly signal: AbortSignal
 }
 
-/** A failed handler attempt, passed to `onFailure`. */
-export interface HandlerFailure {
-  /** The value that the handler threw. */
-  readonly error: unknown
-  /** The batch that the handler received; for `runRecords`, a batch of one record. */
-  readonly batch: ReceivedBatch
-  /** Number of attempts so far. */
-  readonly tries: number
-}
-
-/**
- * The response to a handler failure.
- *
- * - `skip` leaves the records for redelivery.
- * - `acknowledge` acknowledges them anyway.
- * - `stop` stops the consumer.
- * - A number retries the handler after that many milliseconds.
- */
-export type FailureAction = 'skip' | 'acknowledge' | 'stop' | number
-
 /** Options of `consumer.run` and `consumer.runRecords`. */
-export interface RunOptions extends HandlerOptions {
-  /** Chooses the action after every failed attempt. Overrides `retries` and `onError`. */
-  onFailure?: ((failure: HandlerFailure) => FailureAction | Promise<FailureAction>) | undefined
+export interface RunOptions<T = unknown> extends HandlerOptions {
+  /**
+   * Chooses the action after every failed attempt. If it returns nothing, `retries` and `onError` apply. If it throws,
+   * the consumer stops.
+   */
+  onFailure?: ((failure: HandlerFailure<T>) => FailureAction | void | Promise<FailureAction | void>) | undefined
   /**
    * Aborting ends the run immediately and leaves the records in progress unacknowledged. The consumer keeps running.
    */
@@ -73,26 +60,44 @@ export function callingHandler(of: NativeConsumer | KeepAlive): Handling | undef
   return handling?.isAtWork && (handling.consumer === of || handling.keepAlive === of) ? handling : undefined
 }
 
-export async function runHandlers(
-  consumer: NativeConsumer,
-  keepAlive: KeepAlive,
-  ack: (ids: BigUint64Array) => void,
+/** The parts of a consumer that a run uses. @internal */
+export interface Runner {
+  consumer: NativeConsumer
+  subscription: string
+  keepAlive: KeepAlive
+  source: Source
+  tracing: Tracing | undefined
+  report(failure: HandlerFailure): void
+}
+
+/** @internal */
+export async function runHandlers<T>(
+  { consumer, subscription, keepAlive, source, tracing, report }: Runner,
   records: boolean,
-  handler: (batch: ReceivedBatch, context: HandlerContext) => unknown,
-  { onFailure, signal, ...settings }: RunOptions = {},
+  handler: (given: never, context: HandlerContext) => unknown,
+  { onFailure, signal, ...settings }: RunOptions<T> = {},
 ): Promise<void> {
+  if (typeof handler !== 'function') throw refuse(`a handler is a function, not ${describe(handler)}`)
   const stopping = new AbortController()
   const left: Promise<unknown>[] = []
   const handle = async ({ reply, batch: received, tries = 1 }: Question) => {
-    // The consumer was stopped while the call waited for the event loop.
+    // The consumer was stopped or paused while the call waited for the event loop.
     if (!received) return reply.give('null')
-    const batch = ReceivedBatch.of(received, ack)
+    const batch = ReceivedBatch.of<T>(received, source)
+    const call = (): unknown => {
+      const context = { tries, signal: stopping.signal }
+      if (!records) return handler(batch as never, context)
+      const record = batch.records[0] as BatchRecord<T>
+      const decoding = source.decode && BatchRecord.decode(record)
+      return decoding ? decoding.then(() => handler(record as never, context)) : handler(record as never, context)
+    }
     try {
-      await handler(batch, { tries, signal: stopping.signal })
+      await (tracing === undefined ? call() : tracing.process(subscription, batch, !records, call))
       reply.give('null')
     } catch (error) {
-      const action = await decide({ error, batch, tries })
-      reply.fail(messageOf(error), error, action)
+      const failure = { error, batch, tries }
+      if (!isAbortBy(stopping.signal, error)) report(failure)
+      reply.fail(summaryOf(error), error, await decide(subscription, failure, onFailure), isInvalidRecord(error))
     }
   }
   const begin = (question: Question) => {
@@ -100,18 +105,16 @@ export async function runHandlers(
     // `onFailure` counts as part of the handler.
     void handlings.run(handling, handle, question).finally(() => (handling.isAtWork = false))
   }
-  const decide = async (failure: HandlerFailure): Promise<FailureAction | undefined> => {
-    try {
-      return await onFailure?.(failure)
-    } catch {
-      // If `onFailure` throws, the consumer stops, as in the other bindings.
-      return 'stop'
-    }
-  }
+  // Handlers see the caller's `AsyncLocalStorage`. Each call has a resource of its own, which `enterWith` may change.
+  const caller = new AsyncResource('hstreamdb.run')
+  const beginApart = (question: Question) =>
+    new AsyncResource('hstreamdb.handler').runInAsyncScope(begin, null, question)
   // `null` signals that the consumer is stopping.
-  const served = serve((question: Question | null) => (question ? begin(question) : stopping.abort()))
-  const by = { handler: served.to, options: toText(settings), records, decides: onFailure !== undefined }
+  const served = serve((question: Question | null) =>
+    question ? caller.runInAsyncScope(beginApart, null, question) : stopping.abort(),
+  )
   try {
+    const by = { handler: served.to, options: toText(settings), records }
     await ask(keepAlive, 'run handlers', { signal }, (...to) => consumer.run(...to, by))
   } catch (error) {
     throw fromNative(error)
@@ -122,9 +125,13 @@ export async function runHandlers(
   }
 }
 
-/** Returns the message of a thrown value. */
-export function messageOf(thrown: unknown): string {
-  return thrown instanceof Error || typeof (thrown as Error | null)?.message === 'string'
-    ? (thrown as Error).message
-    : String(thrown)
+/** Whether a handler has only followed its signal. Node's functions give the signal's reason as the cause. */
+function isAbortBy({ aborted, reason }: AbortSignal, error: unknown): boolean {
+  return aborted && (error === reason || (error as Error | null | undefined)?.cause === reason)
+}
+
+/** Returns the class and message of an exception. They become the reason of a dead letter. */
+function summaryOf(error: unknown): string {
+  const name = (error as Error | null | undefined)?.name
+  return typeof name === 'string' ? `${name}: ${messageOf(error)}` : messageOf(error)
 }

@@ -1,7 +1,10 @@
 /** HStreamDB client. Start with `connect`. */
+export { ReceivedBatch } from './batch.js'
 export type * from './calls.js'
 export { HStreamClient, connect, type ConnectOptions, type DirectOptions, type Token } from './client.js'
+export type { Codec, CodecOption, ProtobufType, StandardSchema } from './codec.js'
 export { Consumer, type ConsumerStats, type StopReport } from './consumer.js'
+export { Decimal } from './decimal.js'
 export {
   AlreadyExistsError,
   CancelledError,
@@ -23,15 +26,18 @@ export {
   type ErrorKind,
 } from './errors.js'
 export type { BatchReport, ClientEvents, ConsumerEvents, ConsumerState, ProducerEvents } from './events.js'
-export type { FailureAction, HandlerContext, HandlerFailure, RunOptions } from './handlers.js'
+export type { FailureAction, HandlerFailure } from './failures.js'
+export type { HandlerContext, RunOptions } from './handlers.js'
+export { setLogger, type Logger, type LogLevel } from './logger.js'
 export type * from './options.js'
 export type { AppendOptions, Attributes, Fields, Payload } from './outbox.js'
 export type { QueryParameters } from './parameters.js'
 export { StreamPosition } from './position.js'
 export { Producer, type CloseReport } from './producer.js'
 export { KeyReader, PolledReader, Reader, ShardReader, StreamReader, type ReadGap } from './reader.js'
-export { ReceivedBatch, RecordId, type ReceivedRecord } from './record.js'
+export { RecordId, type ReceivedRecord } from './record.js'
 export type * from './resources.js'
 export type { RowOptions } from './row-values.js'
 export { Rows, type PendingRows, type QueryOptions, type QueryWarning, type ScanProgress } from './rows.js'
 export type { ReadableOptions, WritableOptions } from './streams.js'
+export type { TracerProvider } from './tracing.js'

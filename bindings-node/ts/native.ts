@@ -20,6 +20,7 @@ export interface NativeBatch {
   shardId: bigint
   publishTimeMs: number
   isRedelivered: boolean
+  deliveryCount?: number
   content: Buffer
   /** Start and end offset of every payload in `content`. */
   payloads: Uint32Array
@@ -58,7 +59,7 @@ export interface NativeLimits {
 export interface Question {
   reply: {
     give(answer: string): void
-    fail(message: string, exception: unknown, action?: number | string): void
+    fail(message: string, exception: unknown, action?: number | string, isInvalid?: boolean): void
   }
   text?: string
   batch?: NativeBatch
@@ -84,15 +85,23 @@ export interface NativeProducer {
   observe(): void
 }
 
+export interface NativeAcker {
+  ack(ids: BigUint64Array): void
+  nack(ids: BigUint64Array, delayMs: number | undefined): void
+  reject(ids: BigUint64Array, reason: string): void
+}
+
 export interface NativeConsumer {
   readonly name: string
   readonly state: string
   readonly stats: string
+  readonly isPaused: boolean
   nextBatch(...call: CallTarget): void
-  run(...call: [...CallTarget, by: { handler: number; options: string; records: boolean; decides: boolean }]): void
+  run(...call: [...CallTarget, by: { handler: number; options: string; records: boolean }]): void
   pause(): void
   resume(): void
-  acker(): { ack(ids: BigUint64Array): void }
+  drain(timeoutMs: number): void
+  acker(): NativeAcker
   flushAcks(...call: CallTarget): void
   stop(to: number, timeoutMs: number): void
 }
@@ -152,7 +161,9 @@ export interface NativePort {
 interface Binding {
   coreVersion(): string
   payloadRow(payload: Buffer, isHrecord: boolean, native: boolean): string
+  hrecordPayload(json: string): Buffer
   errorKinds(): { name: string; className: string; number: number; doc: string }[]
+  receiveLogs(port: NativePort, to: number, level: string, isDefault: boolean): void
   Limits: new (timeoutMs?: number) => NativeLimits
   NativePort: new (tell: (to: number, error: string | null, value: unknown) => void) => NativePort
   NativePosition: new (text: string) => NativePosition

@@ -1,4 +1,5 @@
 /** Validates appended records and buffers copies of them, to pass many to the core in one call. */
+import type { Encoder } from './codec.js'
 import { InvalidArgumentError } from './errors.js'
 import { hrecordJson } from './fields.js'
 import type { NativeColumn, NativeRecords } from './native.js'
@@ -170,8 +171,29 @@ export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'],
     const encoded = encodeStruct(payload as Record<string, unknown>)
     return { payload: encoded ?? hrecordJson(payload), key, hrecord: true, attributes }
   } catch (error) {
-    if (!(error instanceof InvalidArgumentError)) throw error
-    return { payload: '', key: '', hrecord: false, attributes: NO_ATTRIBUTES, refusal: error.message }
+    return refused(error)
+  }
+}
+
+function refused(error: unknown): Ready {
+  if (!(error instanceof InvalidArgumentError)) throw error
+  return { payload: '', key: '', hrecord: false, attributes: NO_ATTRIBUTES, refusal: error.message }
+}
+
+/** Like `ready`, for the values of a codec. A received record is forwarded as it is. */
+export function readyWith(encode: Encoder): typeof ready {
+  return (value, key, attributes) => {
+    if (isReceived(value)) return ready(value, key, attributes)
+    let payload: unknown
+    try {
+      payload = encode(value)
+      if (!isBytes(payload) && !isPlain(payload)) {
+        throw refuse(`a typed record is stored as an object with fields or as bytes, not as ${describe(payload)}`)
+      }
+    } catch (error) {
+      return refused(error)
+    }
+    return ready(payload, key, attributes)
   }
 }
 
@@ -194,6 +216,7 @@ export function checkOptions(options: AppendOptions | undefined): void {
 export function readyMany(
   payloads: Iterable<Payload | Fields>,
   keys: string | null | undefined | readonly (string | null)[],
+  readyOne = ready,
 ): Ready[] {
   // A string is iterable too, and would become one record per character.
   if (typeof payloads !== 'object' || payloads === null) {
@@ -201,7 +224,7 @@ export function readyMany(
   }
   const list = [...payloads]
   if (keys === undefined || keys === null || typeof keys === 'string')
-    return list.map((payload) => ready(payload, keys))
+    return list.map((payload) => readyOne(payload, keys))
   if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
-  return list.map((payload, index) => ready(payload, keys[index] ?? null))
+  return list.map((payload, index) => readyOne(payload, keys[index] ?? null))
 }

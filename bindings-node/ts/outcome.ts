@@ -1,7 +1,7 @@
 /** Outcomes of appended records. */
 import { HStreamError, fromJson, makeError, withCause } from './errors.js'
 import type { Appended, InvalidRecord } from './native.js'
-import { type RecordId, idsOf } from './record.js'
+import { type RecordId, idsOf } from './record-id.js'
 
 /** Why a record was not stored. */
 export class Failure {

@@ -3,7 +3,7 @@ import { inspect } from 'node:util'
 
 import { native } from './errors.js'
 import { binding, type NativePosition } from './native.js'
-import { RecordId, idColumn } from './record.js'
+import { RecordId, idColumn } from './record-id.js'
 
 /**
  * A reader's position: for each shard, the last record read or the start offset.

@@ -2,6 +2,7 @@
 import type { Writable } from 'node:stream'
 
 import type { CallOptions } from './calls.js'
+import { conversionsOf, type CodecOption } from './codec.js'
 import { TimeoutError, fromNative, native, type HStreamError } from './errors.js'
 import { Emitter, eventOf, type BatchReport, type ProducerEvents } from './events.js'
 import type { Appended, InvalidRecord, NativeClient, NativeProducer } from './native.js'
@@ -11,6 +12,7 @@ import {
   checkOptions,
   ready,
   readyMany,
+  readyWith,
   type AppendOptions,
   type Fields,
   type Payload,
@@ -18,8 +20,9 @@ import {
 } from './outbox.js'
 import { PendingAppends, Failure, type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
 import { ask, cancelled, checkTimeout, listen, onAbort, type KeepAlive } from './port.js'
-import type { RecordId } from './record.js'
-import { writableOf, type WritableOptions } from './streams.js'
+import type { ReceivedRecord, RecordId } from './record.js'
+import { writableOf, type PayloadSink, type WritableOptions } from './streams.js'
+import type { Tracing } from './tracing.js'
 import { refuse, toText } from './values.js'
 
 /** Maximum delay of a timer, in milliseconds. */
@@ -39,33 +42,39 @@ export interface CloseReport {
   unresolved: number
 }
 
-/** Appends records to one stream, in order within each shard. Returned by `client.producer`. */
-export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable {
+/** Appends records to one stream, in order within each shard. Returned by `client.producer`. `T` is the type of its codec. */
+export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> implements AsyncDisposable {
   /** Name of the stream. */
   readonly stream: string
   #native!: NativeProducer
   #keepAlive: KeepAlive
+  #tracing: Tracing | undefined
+  #ready = ready
   #outbox = new Outbox()
   #pendingAppends = new PendingAppends()
   #isScheduled = false
   #isFull = false
   #closing: Promise<CloseReport> | undefined
 
-  private constructor(stream: string, keepAlive: KeepAlive) {
+  private constructor(stream: string, keepAlive: KeepAlive, tracing: Tracing | undefined) {
     super()
+    this.#tracing = tracing
     this.stream = stream
     this.#keepAlive = keepAlive
   }
 
   /** @internal */
-  static async open(
+  static async open<T>(
     client: NativeClient,
     keepAlive: KeepAlive,
+    tracing: Tracing | undefined,
     stream: string,
-    options: ProducerOptions & CallOptions = {},
-  ): Promise<Producer> {
-    const { signal, timeoutMs, ...settings } = options
-    const producer = new Producer(stream, keepAlive)
+    options: ProducerOptions & CodecOption<T> & CallOptions = {},
+  ): Promise<Producer<T>> {
+    const { signal, timeoutMs, codec, ...settings } = options
+    const producer = new Producer<T>(stream, keepAlive, tracing)
+    const encode = conversionsOf(codec)?.encode
+    if (encode !== undefined) producer.#ready = readyWith(encode)
     const observer = listen(producer, (producer, text: string) =>
       producer.tell('batch', eventOf(text)[1] as BatchReport),
     )
@@ -85,17 +94,29 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
    * At the flow-control limit, records queue in the client. Beyond 256 MiB or a million queued records, the call
    * rejects with `OverloadedError`. With `whenFull: 'fail'` it rejects instead of queueing.
    */
-  append(payload: Payload | Fields, options?: AppendOptions): Promise<RecordId> {
+  append(payload: T | ReceivedRecord, options?: AppendOptions): Promise<RecordId> {
     try {
       checkOptions(options)
-      const record = ready(payload, options?.key, options?.attributes)
-      if (options?.signal !== undefined || options?.timeoutMs !== undefined)
-        return this.#watched(this.#pushRevocable([record], options).then(([one]) => idOf(one!)))
-      this.#push(record)
-      return this.#watched(this.#pendingAppends.one())
+      const record = this.#ready(payload as Payload, options?.key, options?.attributes)
+      return this.#watched(this.#tracing === undefined ? this.#append(record, options) : this.#traced(record, options))
     } catch (error) {
       return this.#watched(Promise.reject(error))
     }
+  }
+
+  #append(record: Ready, options: AppendOptions | undefined): Promise<RecordId> {
+    if (options?.signal !== undefined || options?.timeoutMs !== undefined) return this.#appendRevocable(record, options)
+    this.#push(record)
+    return this.#pendingAppends.one()
+  }
+
+  #appendRevocable(record: Ready, options: AppendOptions): Promise<RecordId> {
+    return this.#pushRevocable([record], options).then(([one]) => idOf(one!))
+  }
+
+  /** A separate method, because a closure in `append` would cost every call an allocation. */
+  #traced(record: Ready, options: AppendOptions | undefined): Promise<RecordId> {
+    return this.#tracing!.send(this.stream, [record], false, () => this.#append(record, options))
   }
 
   /**
@@ -107,15 +128,17 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
    * @param keys one key for all, or one per payload. If omitted, received records keep their keys.
    */
   appendMany(
-    payloads: Iterable<Payload | Fields>,
+    payloads: Iterable<T | ReceivedRecord>,
     keys?: string | null | readonly (string | null)[],
     options?: CallOptions,
   ): Promise<RecordId[]> {
     const append = async () => {
-      const records = readyMany(payloads, keys)
+      const records = readyMany(payloads as Iterable<Payload>, keys, this.#ready)
       if (records.length === 0) return []
       const isRevocable = options?.signal !== undefined || options?.timeoutMs !== undefined
-      return storedIds(await (isRevocable ? this.#pushRevocable(records, options) : this.#pushMany(records)))
+      const push = async () =>
+        storedIds(await (isRevocable ? this.#pushRevocable(records, options) : this.#pushMany(records)))
+      return await (this.#tracing?.send(this.stream, records, true, push) ?? push())
     }
     return this.#watched(append())
   }
@@ -124,7 +147,7 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
    * Like `append`, but returns `undefined` while earlier records are waiting for buffer space. The `drain` event then
    * signals when to continue. Use it for sources that can pause, such as sockets.
    */
-  tryAppend(payload: Payload | Fields, options?: AppendOptions): Promise<RecordId> | undefined {
+  tryAppend(payload: T | ReceivedRecord, options?: AppendOptions): Promise<RecordId> | undefined {
     return this.#isFull ? undefined : this.append(payload, options)
   }
 
@@ -168,8 +191,8 @@ export class Producer extends Emitter<ProducerEvents> implements AsyncDisposable
    * It applies back-pressure while the buffer is full, finishes when all records are stored, and fails if one is not.
    * The producer stays open.
    */
-  toWritable(options?: WritableOptions): Writable {
-    return writableOf(this, options)
+  toWritable(options?: WritableOptions<Payload extends T ? Payload : T>): Writable {
+    return writableOf(this as PayloadSink, options as WritableOptions | undefined)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

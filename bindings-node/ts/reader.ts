@@ -1,12 +1,12 @@
 /** Readers, which read the batches of a shard, stream or key without a subscription. */
 import type { Readable } from 'node:stream'
 
+import { ReceivedBatch, type Source } from './batch.js'
 import type { CallOptions } from './calls.js'
 import { HandleSignal } from './handle-signal.js'
 import type { NativeBatch, NativeReader } from './native.js'
 import { ask, type KeepAlive } from './port.js'
 import { StreamPosition } from './position.js'
-import { ReceivedBatch } from './record.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import { fromText, refuse } from './values.js'
 
@@ -23,28 +23,31 @@ export interface ReadGap {
 }
 
 /** Base class of all readers. Aborting the `signal` of its options closes a reader, and its reads then reject. */
-abstract class Reading implements AsyncDisposable {
+abstract class Reading<T> implements AsyncDisposable {
   #native: NativeReader
   #keepAlive: KeepAlive
   #signal: HandleSignal
+  #source: Source
 
   protected constructor()
   /** @internal */
-  protected constructor(inner: NativeReader, keepAlive: KeepAlive, signal?: AbortSignal)
-  protected constructor(inner?: NativeReader, keepAlive?: KeepAlive, signal?: AbortSignal) {
+  protected constructor(inner: NativeReader, keepAlive: KeepAlive, source: Source, signal?: AbortSignal)
+  protected constructor(inner?: NativeReader, keepAlive?: KeepAlive, source?: Source, signal?: AbortSignal) {
+    this.#source = source!
     this.#native = inner!
     this.#keepAlive = keepAlive!
     this.#signal = new HandleSignal('read', signal, () => this.#end())
   }
 
   /** @internal */
-  static of<R extends Reading>(
+  static of<R extends Reading<unknown>>(
     Class: { prototype: R },
     inner: NativeReader,
     keepAlive: KeepAlive,
+    source: Source,
     signal?: AbortSignal,
   ): R {
-    return new (Class as unknown as new (...parts: unknown[]) => R)(inner, keepAlive, signal)
+    return new (Class as unknown as new (...parts: unknown[]) => R)(inner, keepAlive, source, signal)
   }
 
   /** The position after the last batch read. Store its text and pass it as `from` to resume, in any process. */
@@ -68,12 +71,12 @@ abstract class Reading implements AsyncDisposable {
   }
 
   /** Up to `maxBatches` batches. @internal */
-  protected async batches(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch[]> {
+  protected async batches(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch<T>[]> {
     if (!Number.isInteger(maxBatches) || maxBatches < 1) throw refuse(`${maxBatches} batches cannot be read`)
     const batches = await this.#signal.read(() =>
       ask<NativeBatch[]>(this.#keepAlive, 'read', options, (...to) => this.#native.read(...to, maxBatches)),
     )
-    return batches.map((batch) => ReceivedBatch.of(batch))
+    return batches.map((batch) => ReceivedBatch.of<T>(batch, this.#source))
   }
 
   /** Closes the reader and ends any pending read. Idempotent. */
@@ -92,15 +95,15 @@ abstract class Reading implements AsyncDisposable {
 }
 
 /** An async iterable of batches. Leaving the loop closes it. */
-export abstract class Reader extends Reading implements AsyncIterable<ReceivedBatch> {
+export abstract class Reader<T = unknown> extends Reading<T> implements AsyncIterable<ReceivedBatch<T>> {
   /** Resolves with the next batch, or `null` once `until` or `maxBatches` is reached or the reader is closed. */
-  async nextBatch(options?: CallOptions): Promise<ReceivedBatch | null> {
+  async nextBatch(options?: CallOptions): Promise<ReceivedBatch<T> | null> {
     const [batch] = await this.batches(1, options)
     return batch ?? null
   }
 
   /** Waits for a batch and resolves with up to `maxBatches` available batches. The array is empty at the end. */
-  read(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch[]> {
+  read(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch<T>[]> {
     return this.batches(maxBatches, options)
   }
 
@@ -112,7 +115,7 @@ export abstract class Reader extends Reading implements AsyncIterable<ReceivedBa
     return readableOf({ nextBatch: () => this.nextBatch(), end: () => this.close() }, options)
   }
 
-  [Symbol.asyncIterator](): AsyncIterator<ReceivedBatch, undefined> {
+  [Symbol.asyncIterator](): AsyncIterator<ReceivedBatch<T>, undefined> {
     return {
       next: async () => {
         const value = await this.nextBatch()
@@ -127,18 +130,18 @@ export abstract class Reader extends Reading implements AsyncIterable<ReceivedBa
 }
 
 /** Reads one shard in order. Made by `client.shardReader` and `client.singleShardReader`. */
-export class ShardReader extends Reader {}
+export class ShardReader<T = unknown> extends Reader<T> {}
 /** Reads all shards of a stream; ordered within each shard. Made by `client.streamReader`. */
-export class StreamReader extends Reader {}
+export class StreamReader<T = unknown> extends Reader<T> {}
 /** Reads the records of one key in order. Made by `client.keyReader`. */
-export class KeyReader extends Reader {}
+export class KeyReader<T = unknown> extends Reader<T> {}
 
 /**
  * Reads one shard by polling a server-side reader, once per `read`. Returned by `client.polledReader`.
  *
  * `close` deletes the reader on the server. A `ShardReader` is faster if you do not need polling.
  */
-export class PolledReader extends Reading {
+export class PolledReader<T = unknown> extends Reading<T> {
   /** The reader's current id on the server. It changes when the reader is recreated. */
   get readerId(): string | undefined {
     return this.idOnServer
@@ -147,7 +150,7 @@ export class PolledReader extends Reading {
   /**
    * Resolves with up to `maxBatches` batches (default 1), or none if nothing arrives within the reader's `timeoutMs`.
    */
-  read(maxBatches = 1, options?: CallOptions): Promise<ReceivedBatch[]> {
+  read(maxBatches = 1, options?: CallOptions): Promise<ReceivedBatch<T>[]> {
     return this.batches(maxBatches, options)
   }
 }

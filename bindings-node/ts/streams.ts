@@ -1,15 +1,16 @@
 /** Node stream adapters for producers, consumers and readers. */
 import { Readable, Writable } from 'node:stream'
 
+import type { ReceivedBatch } from './batch.js'
 import type { AppendOptions, Attributes, Payload } from './outbox.js'
-import type { ReceivedBatch, ReceivedRecord } from './record.js'
+import type { ReceivedRecord } from './record.js'
 
 /** Options of `producer.toWritable`. */
-export interface WritableOptions {
+export interface WritableOptions<T = Payload> {
   /** Returns the key for a payload. Default: no key. */
-  key?: ((payload: Payload) => string | null | undefined) | undefined
+  key?: ((payload: T) => string | null | undefined) | undefined
   /** Returns the attributes for a payload. Default: none. */
-  attributes?: ((payload: Payload) => Attributes | undefined) | undefined
+  attributes?: ((payload: T) => Attributes | undefined) | undefined
   /** Number of payloads that the stream buffers before it signals back-pressure. Default: 16. */
   highWaterMark?: number | undefined
 }

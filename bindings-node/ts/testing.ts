@@ -1,9 +1,11 @@
-/** `hstreamdb/testing`: runs an HStreamDB server for your tests. */
+/** `hstreamdb/testing`: runs an HStreamDB server for your tests, and makes records for unit tests. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import path from 'node:path'
+
+export { testRecord, type Settlement, type TestRecord, type TestRecordOptions } from './test-record.js'
 
 /** Options of `startServer`. */
 export interface ServerOptions {
@@ -120,6 +122,7 @@ class Supervisor {
   readonly #process: ChildProcess
   readonly #ended: Promise<unknown>
   #said = ''
+  #isHeld = true
   #failure: Error | undefined
   #onOutput: () => void = () => undefined
   /** One command at a time. */
@@ -194,10 +197,14 @@ class Supervisor {
 
   /** Keeps this process alive only while it waits for the supervisor. */
   #hold(isAwaited: boolean): void {
+    // Bun counts the calls of `ref`, so each needs its own `unref`.
+    if (isAwaited === this.#isHeld) return
+    this.#isHeld = isAwaited
     const handles = [this.#process, this.#process.stdin, this.#process.stdout, this.#process.stderr]
-    for (const handle of handles as ({ ref(): void; unref(): void } | null)[]) {
-      if (isAwaited) handle?.ref()
-      else handle?.unref()
+    // In Bun, some pipes lack these methods.
+    for (const handle of handles as ({ ref?(): void; unref?(): void } | null)[]) {
+      if (isAwaited) handle?.ref?.()
+      else handle?.unref?.()
     }
   }
 }

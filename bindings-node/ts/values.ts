@@ -5,10 +5,10 @@
  * a different class of the same name.
  */
 import { isUtf8 } from 'node:buffer'
-import { types } from 'node:util'
+import { inspect, types } from 'node:util'
 
 import { HStreamError, InvalidArgumentError, fromJson } from './errors.js'
-import { RecordId } from './record.js'
+import { RecordId } from './record-id.js'
 import { withJsonForBigInts, withJsonForMap } from './to-json.js'
 
 export const isBytes: (value: unknown) => value is Uint8Array = types.isUint8Array
@@ -150,4 +150,12 @@ function pairs(parts: unknown[]): [unknown, unknown][] {
 /** Converts snake case to camel case. */
 export function camel(name: string): string {
   return name.replace(/_(\w)/g, (_, letter: string) => letter.toUpperCase())
+}
+
+/** Returns the message of a thrown value. */
+export function messageOf(thrown: unknown): string {
+  const message = (thrown as Error | null | undefined)?.message
+  if (typeof message === 'string') return message
+  // `String` fails for an object without a prototype.
+  return isPlain(thrown) ? inspect(thrown) : String(thrown)
 }

@@ -1,7 +1,9 @@
 // The Node adapter: exposes the package's public API as JSON lines.
 
+import { createRequire } from 'node:module'
 import { createInterface } from 'node:readline'
-import { ClosedError, CodecError, connect, HStreamError, RecordId } from '../../../bindings-node/dist/index.js'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { ClosedError, CodecError, connect, Decimal, HStreamError, RecordId } from '../../../bindings-node/dist/index.js'
 
 const timeoutMs = 20_000
 let address, client, producer, reader, rows
@@ -12,6 +14,22 @@ const waitMs = 100
 
 const camel = (name) => name.replace(/_([a-z0-9])/g, (_, letter) => letter.toUpperCase())
 const snake = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
+
+/** The schema of the typed scenarios. zod is loaded only for them. */
+function sampleSchema() {
+  const { z } = createRequire(new URL('../../../bindings-node/', import.meta.url))('zod')
+  return z.object({
+    count: z.int(),
+    big: z.coerce.bigint(),
+    huge: z.coerce.bigint(),
+    ratio: z.number(),
+    price: z.instanceof(Decimal),
+    at: z.date(),
+    id: z.guid(),
+    tags: z.array(z.string()),
+    note: z.string().nullish(),
+  })
+}
 
 /** Converts an argument's keys to camel case. The keys of a connector configuration stay unchanged. */
 function given(value, name) {
@@ -75,13 +93,64 @@ const commands = {
     if (batch === null) throw new ClosedError('the consumer was stopped', { kind: 'closed' })
     if (ack) batch.ack()
     try {
-      return { records: shown(batch) }
+      const delivery_count = batch.deliveryCount ?? null
+      return { records: shown(batch).map((record) => ({ ...record, delivery_count })) }
     } catch (error) {
       if (!(error instanceof CodecError)) throw error
       return { records: [], unreadable: failure(error) }
     }
   },
   ack: async ({ consumer, ids }) => consumers.get(consumer).handle.ack(ids.map(RecordId.parse)),
+  nack: async ({ consumer, ids, delay_ms }) => consumers.get(consumer).handle.nack(ids.map(RecordId.parse), delay_ms),
+  reject: async ({ consumer, ids, reason }) => consumers.get(consumer).handle.reject(ids.map(RecordId.parse), reason),
+  handle: async ({ subscription, options, script }) => {
+    const consumer = await client.consumer(subscription)
+    const calls = []
+    const pause = () => {
+      consumer.pause()
+      void sleep(300).then(() => {
+        calls.push('resumed')
+        consumer.resume()
+      })
+    }
+    const fail = () => {
+      throw new Error('bad record')
+    }
+    const steps = {
+      ok: () => undefined,
+      fail,
+      nack: (record) => record.nack(100),
+      reject: (record) => record.reject('not wanted'),
+      slow: () => sleep(2500),
+      pause,
+      pause_fail: () => fail(pause()),
+      stop: () => void consumer.stop(),
+    }
+    consumer.on('failure', () => undefined)
+    await consumer.runRecords((record) => {
+      calls.push(`${record.payload}:${record.deliveryCount ?? null}`)
+      return steps[script.shift()](record)
+    }, given(options))
+    return { calls }
+  },
+  typed: async ({ from, to }) => {
+    const codec = sampleSchema()
+    for await (const [record] of await client.streamReader(from, { codec })) {
+      const producer = await client.producer(to, { codec })
+      await producer.append(record.value)
+      return void (await producer.close())
+    }
+  },
+  handle_typed: async ({ subscription, count }) => {
+    const consumer = await client.consumer(subscription, { codec: sampleSchema() })
+    const counts = []
+    const handle = async ({ value }) => {
+      if (counts.push(value.count) === count) await consumer.stop()
+    }
+    consumer.on('failure', () => undefined)
+    await consumer.runRecords(handle, { retries: 2, onError: 'acknowledge' })
+    return { counts }
+  },
   leave_in_handler: async ({ subscription, close }) => {
     const consumer = await client.consumer(subscription)
     const handled = []

@@ -1,0 +1,38 @@
+// A server and a client for one test file, with streams that have a subscription and a dead-letter stream.
+import { after, before } from 'node:test'
+
+import { connect } from '../dist/index.js'
+import { startServer } from './server.mjs'
+
+export let server
+export let client
+
+before(async () => {
+  server = await startServer()
+  client = await connect(server.url)
+})
+after(async () => {
+  await client?.close()
+  await server?.stop()
+})
+
+/** A stream and a subscription of this name, with one batch of these payloads. Dead letters go to `NAME-dead`. */
+export async function queue(name, payloads = [], options = {}) {
+  await client.createStream(name)
+  await client.createStream(`${name}-dead`)
+  const deadLetters = { deadLetterStream: `${name}-dead`, maxDeliveries: 10 }
+  await client.createSubscription(name, name, { offset: 'earliest', ...deadLetters, ...options })
+  if (payloads.length > 0) await client.appendMany(name, payloads)
+}
+
+/** Waits for the first `count` records of a stream. */
+export async function firstRecords(stream, count, options) {
+  const reader = await client.streamReader(stream, { timeoutMs: 20_000, ...options })
+  return reader.toReadable().take(count).toArray()
+}
+
+/** Waits for `count` dead letters, and returns the payload and the reason of each. */
+export async function rejected(name, count) {
+  const records = await firstRecords(`${name}-dead`, count)
+  return records.map(({ payload, attributes }) => [String(payload), new Map(attributes).get('dead-letter-reason')])
+}

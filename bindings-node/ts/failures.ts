@@ -1,0 +1,56 @@
+/** Failed handler attempts: how they are reported, and the action that follows them. */
+import { inspect } from 'node:util'
+
+import type { ReceivedBatch } from './batch.js'
+import { log } from './logger.js'
+
+const ACTIONS = ['skip', 'acknowledge', 'nack', 'reject', 'stop']
+
+/** A failed handler attempt, passed to `onFailure` and to the consumer's `failure` event. */
+export interface HandlerFailure<T = unknown> {
+  /** The value that the handler threw, or the `CodecError` of an invalid record. */
+  readonly error: unknown
+  /** The batch that the handler received; for `runRecords`, a batch of one record. */
+  readonly batch: ReceivedBatch<T>
+  /** Number of attempts so far. */
+  readonly tries: number
+}
+
+/**
+ * The response to a handler failure.
+ *
+ * - `skip` leaves the records for redelivery after the ack timeout.
+ * - `nack` returns them for redelivery after the subscription's back-off.
+ * - `reject` moves them to the dead-letter stream.
+ * - `acknowledge` acknowledges them anyway.
+ * - `stop` stops the consumer.
+ * - A number retries the handler after that many milliseconds.
+ */
+export type FailureAction = 'skip' | 'acknowledge' | 'nack' | 'reject' | 'stop' | number
+
+/** Logs an exception of the application's function `actor`, with its stack and causes. */
+export function logFailure(actor: string, subscription: string, { error, batch, tries }: HandlerFailure): void {
+  const [first] = batch.ids
+  const subject = batch.length === 1 ? `record ${first}` : `${batch.length} records from ${first}`
+  log('error', `${actor} of subscription "${subscription}" failed on ${subject} (attempt ${tries}): ${inspect(error)}`)
+}
+
+/** Asks `onFailure` for the action. `undefined` leaves the choice to the options. */
+export async function decide<T>(
+  subscription: string,
+  failure: HandlerFailure<T>,
+  onFailure: ((failure: HandlerFailure<T>) => unknown) | undefined,
+): Promise<FailureAction | undefined> {
+  try {
+    const action = await onFailure?.(failure)
+    if (typeof action === 'number') return action
+    // A callback that only logs may return its logger.
+    if (typeof action !== 'string') return undefined
+    if (ACTIONS.includes(action)) return action as FailureAction
+    log('error', `onFailure of subscription "${subscription}" returned "${action}", not one of ${ACTIONS.join(', ')}`)
+    return undefined
+  } catch (error) {
+    logFailure('onFailure', subscription, { ...failure, error })
+    return 'stop'
+  }
+}

@@ -1,0 +1,58 @@
+/** Records for the unit tests of handlers. */
+import { conversionsOf, type CodecOption } from './codec.js'
+import { native } from './errors.js'
+import { hrecordJson } from './fields.js'
+import { withLabels } from './labels.js'
+import { binding } from './native.js'
+import { ready, readyWith, type Attributes, type Payload } from './outbox.js'
+import { RecordId } from './record-id.js'
+import { BatchRecord, withTraceContext, type Origin, type ReceivedRecord } from './record.js'
+import { isBytes, refuse } from './values.js'
+
+/** Options of `testRecord`. The `codec` only encodes the payload. */
+export interface TestRecordOptions<T> extends CodecOption<T> {
+  /** Default: none. */
+  key?: string | undefined
+  /** Default: none. */
+  attributes?: Attributes | undefined
+  /** Default: 0-0-0. */
+  id?: RecordId | undefined
+  /** Default: 1. */
+  deliveryCount?: number | undefined
+}
+
+/** A call of `ack`, `nack` or `reject`. */
+export type Settlement =
+  { action: 'ack' } | { action: 'nack'; delayMs: number | undefined } | { action: 'reject'; reason: string }
+
+/** A record that comes from no server. */
+export interface TestRecord<T> extends ReceivedRecord<T> {
+  /** The calls of `ack`, `nack` and `reject`, in order. */
+  readonly settlements: Settlement[]
+}
+
+/** Returns a received record with this `value`, to pass to a handler. Throws if the value cannot be stored. */
+export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): TestRecord<T> {
+  const { id = new RecordId(0n, 0n, 0), deliveryCount = 1 } = options
+  const conversions = conversionsOf(options.codec)
+  const isRaw = conversions === undefined && (typeof value === 'string' || isBytes(value))
+  const stored = isRaw ? value : (conversions?.encode ?? withLabels)(value)
+  const convert = isRaw ? ready : readyWith(() => stored)
+  const { payload, key, hrecord, attributes, refusal } = convert(value as Payload, options.key, options.attributes)
+  if (refusal !== undefined) throw refuse(refusal)
+  const json = hrecord ? hrecordJson(stored as object) : ''
+  const bytes = hrecord ? native(() => binding.hrecordPayload(json)) : Buffer.from(payload)
+  const settlements: Settlement[] = []
+  const origin: Origin = {
+    objects: { has: () => hrecord, create: () => JSON.parse(json) },
+    acker: {
+      ack: () => settlements.push({ action: 'ack' }),
+      nack: (_, delayMs) => settlements.push({ action: 'nack', delayMs }),
+      reject: (_, reason) => settlements.push({ action: 'reject', reason }),
+    },
+    decode: () => value,
+    deliveryCount,
+  }
+  const pairs = [...new Map(attributes as [string, string][])].sort(([one], [other]) => (one < other ? -1 : 1))
+  return Object.assign(new BatchRecord<T>(id, key, bytes, withTraceContext(pairs), origin, 0), { settlements })
+}
