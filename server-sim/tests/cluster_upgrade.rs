@@ -9,6 +9,8 @@ mod support;
 mod attempts;
 #[path = "upgrade/views.rs"]
 mod views;
+#[path = "upgrade/work_queues.rs"]
+mod work_queues;
 
 use futures::StreamExt as _;
 use hstream_testkit::nats::{Nats, NatsOptions};

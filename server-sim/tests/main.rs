@@ -34,3 +34,4 @@ mod subscription_moves;
 mod subscription_policies;
 mod subscriptions;
 mod surprises;
+mod work_queues;

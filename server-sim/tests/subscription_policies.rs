@@ -2,35 +2,19 @@
 
 use crate::support::consumer::Consumer;
 use crate::support::fetch::subscription;
+use crate::support::worker::{create_with, table};
 use crate::support::*;
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::metadata::{
-    ACK_CONFIRMATION, CAPABILITIES, DEAD_LETTER_STREAM, MAX_DELIVERIES, REDELIVER_ON_DISCONNECT,
-    SUBSCRIPTION_INCARNATION,
+    ACK_CONFIRMATION, CAPABILITIES, MAX_DELIVERIES, REDELIVER_ON_DISCONNECT, SUBSCRIPTION_INCARNATION,
 };
 use prost::Message as _;
-use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::{Code, Request, Status};
+use tonic::Code;
+use tonic::metadata::MetadataMap;
 
 /// An ack timeout of 0 selects the minimum.
 fn impatient(id: &str) -> Subscription {
     subscription(id, "s", 0)
-}
-
-async fn create_with(
-    client: &mut Client,
-    subscription: Subscription,
-    keys: &[(&'static str, &str)],
-    dead_letter: Option<&[u8]>,
-) -> Result<(), Status> {
-    let mut request = Request::new(subscription);
-    for (key, value) in keys {
-        request.metadata_mut().insert(*key, value.parse().unwrap());
-    }
-    if let Some(name) = dead_letter {
-        request.metadata_mut().insert_bin(DEAD_LETTER_STREAM, MetadataValue::from_bytes(name));
-    }
-    client.create_subscription(request).await.map(|_| ())
 }
 
 fn records_of(received: &[ReceivedRecord]) -> Vec<HStreamRecord> {
@@ -169,13 +153,6 @@ async fn a_consumer_that_asks_is_told_which_acknowledgements_are_durable() {
 }
 
 /// Sends an admin command and returns the rows of the resulting table.
-async fn table(client: &mut Client, command: &str) -> Vec<Vec<String>> {
-    let answer = client.send_admin_command(AdminCommandRequest { command: command.into() }).await.unwrap();
-    let answer: serde_json::Value = serde_json::from_str(&answer.into_inner().result).unwrap();
-    assert_eq!(answer["type"], "table", "{answer}");
-    serde_json::from_value(answer["content"]["rows"].clone()).unwrap()
-}
-
 #[tokio::test]
 async fn operators_see_the_lag_and_move_a_subscription() {
     let dir = tempfile::tempdir().unwrap();

@@ -2,7 +2,7 @@
 
 use crate::connection::Peer;
 use crate::listener::ListenerKey;
-use hstreamdb_proto::metadata;
+use hstreamdb_proto::{directives, metadata};
 use std::net::SocketAddr;
 use tonic::Request;
 use tonic::metadata::{KeyAndValueRef, MetadataMap};
@@ -38,8 +38,8 @@ pub(super) struct Origin {
     pub(super) record_limit: Option<u64>,
     /// Whether the consumer understands record ids encoded as runs.
     pub(super) short_ids: bool,
-    /// Whether the consumer reports which records its application has received.
-    pub(super) reports: bool,
+    /// The highest version of delivery reports that both sides support, or 0.
+    pub(super) reports: u32,
     /// The listener that received the call; `None` is the main listener.
     pub(super) listener: Option<ListenerKey>,
     /// The metadata as received.
@@ -67,7 +67,8 @@ impl Origin {
                 .map(u64::from),
             short_ids: text(metadata::ID_RUNS).as_deref() == Some("1"),
             reports: text(metadata::DELIVERY_REPORTS)
-                .is_some_and(|version| version.parse::<u32>().is_ok_and(|version| version >= 1)),
+                .and_then(|version| version.parse::<u32>().ok())
+                .map_or(0, |version| version.min(directives::VERSION)),
             listener: peer.and_then(|peer| peer.listener.clone()),
             keys: keys.clone(),
         }

@@ -1,5 +1,6 @@
 //! The subscription RPCs: validates names and converts messages.
 
+use super::capabilities::with_capabilities;
 use super::placement;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
@@ -7,7 +8,9 @@ use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::node::resources::Resources;
 use crate::stream::check_name;
-use crate::subscription::{Caller, Definition, Fetch, NewSubscription, PolicyChange, Subscriptions};
+use crate::subscription::{
+    Caller, Definition, Fetch, NewSubscription, PolicyChange, QueueSettings, Subscriptions,
+};
 use futures::{Stream, StreamExt as _};
 use hstreamdb_proto::api::{
     CheckSubscriptionExistRequest, CheckSubscriptionExistResponse, DeleteSubscriptionRequest,
@@ -16,6 +19,7 @@ use hstreamdb_proto::api::{
     StreamingFetchRequest, Subscription, SubscriptionOffset,
 };
 use hstreamdb_proto::metadata;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
@@ -47,7 +51,7 @@ pub async fn create(
         offset: request.offset,
         policy,
     };
-    let definition = subscriptions.create(new).await?;
+    let definition = subscriptions.create_queue(new, queue_settings(keys)?).await?;
     Ok(definition.to_wire(&definition.stream_name))
 }
 
@@ -57,7 +61,15 @@ pub(super) async fn create_at(
 ) -> Result<Response<Subscription>> {
     let (keys, _, request) = request.into_parts();
     let subscriptions = subscriptions_of(node, &keys, &request)?;
-    create(subscriptions, &keys, request).await.map(Response::new)
+    if queue_settings(&keys)?.strict_order
+        && let Some(earlier) = node.as_server().queries.earlier_node()
+    {
+        let text = format!(
+            "node {earlier} runs an earlier release, which would ignore strict_order; upgrade it first"
+        );
+        return Err(ServerError::new(Class::Unimplemented, text));
+    }
+    create(subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)
 }
 
 /// Checks the rights needed to create a subscription: read on its stream, and write on its dead-letter
@@ -73,24 +85,30 @@ fn subscriptions_of<'a>(
     Ok(&node.stream(Right::Read, &request.stream_name)?.subscriptions)
 }
 
+fn malformed(key: &str, form: &str) -> ServerError {
+    ServerError::new(Class::InvalidRequest, format!("metadata {key} must be {form}"))
+}
+
+/// Parses a metadata value, if there is one. `form` describes the valid values.
+fn parsed<T: FromStr>(keys: &MetadataMap, key: &str, form: &str) -> Result<Option<T>> {
+    let value = keys.get(key).map(|value| value.to_str().ok()?.parse().ok());
+    value.map(|value| value.ok_or_else(|| malformed(key, form))).transpose()
+}
+
+/// Reads the back-off and ordering settings from the request metadata.
+fn queue_settings(keys: &MetadataMap) -> Result<QueueSettings> {
+    let milliseconds = |key| parsed(keys, key, "a decimal number of milliseconds");
+    let mut settings = QueueSettings::default();
+    settings.backoff_base_ms = milliseconds(metadata::BACKOFF_BASE_MS)?.unwrap_or(0);
+    settings.backoff_max_ms = milliseconds(metadata::BACKOFF_MAX_MS)?.unwrap_or(0);
+    settings.strict_order = parsed(keys, metadata::STRICT_ORDER, "true or false")?.unwrap_or(false);
+    Ok(settings)
+}
+
 /// Reads the redelivery policy from the request metadata.
 fn policy(keys: &MetadataMap) -> Result<PolicyChange> {
-    let malformed = |key: &str, form: &str| {
-        ServerError::new(Class::InvalidRequest, format!("metadata {key} must be {form}"))
-    };
-    let redeliver_on_disconnect =
-        match keys.get(metadata::REDELIVER_ON_DISCONNECT).map(|value| value.as_bytes()) {
-            None => None,
-            Some(b"true") => Some(true),
-            Some(b"false") => Some(false),
-            Some(_) => return Err(malformed(metadata::REDELIVER_ON_DISCONNECT, "true or false")),
-        };
-    let limit = keys.get(metadata::MAX_DELIVERIES).map(|value| value.to_str().ok()?.parse().ok());
-    let max_deliveries = match limit {
-        Some(None) => return Err(malformed(metadata::MAX_DELIVERIES, "a decimal number below 2^32")),
-        Some(limit) => limit,
-        None => None,
-    };
+    let redeliver_on_disconnect = parsed(keys, metadata::REDELIVER_ON_DISCONNECT, "true or false")?;
+    let max_deliveries = parsed(keys, metadata::MAX_DELIVERIES, "a decimal number below 2^32")?;
     let name = keys.get_bin(metadata::DEAD_LETTER_STREAM).map(|value| value.to_bytes());
     let dead_letter_stream = match name {
         None => None,

@@ -19,6 +19,19 @@ impl Queries {
         others.fold(self.context.dialect(), Dialect::min)
     }
 
+    /// Returns a present node of an earlier release. Push queries and work queues came with the same release.
+    pub(crate) fn earlier_node(&self) -> Option<NodeId> {
+        let ownership = &self.context.ownership;
+        if ownership.session().is_exclusive() {
+            return None;
+        }
+        let present = ownership.present();
+        let catalog = self.context.catalog.read();
+        let earlier =
+            present.into_iter().find(|node| catalog.capability(*node).is_some_and(|known| !known.push));
+        earlier.map(|node| node.node)
+    }
+
     /// Returns the dialect of each present node that has published one. A node with an exclusive store has no peers.
     fn node_dialects(&self) -> Vec<(NodeId, Option<Dialect>)> {
         let ownership = &self.context.ownership;

@@ -16,3 +16,4 @@ mod serving;
 mod store;
 mod subscriptions;
 mod support;
+mod work_queues;

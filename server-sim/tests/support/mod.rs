@@ -3,6 +3,7 @@
 
 pub mod consumer;
 pub mod fetch;
+pub mod worker;
 
 use bytes::Bytes;
 use hstream_server::node::{Node, NodeConfig, StartError};

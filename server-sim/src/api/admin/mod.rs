@@ -14,6 +14,8 @@ mod stats;
 mod stream;
 mod sub;
 mod sub_extensions;
+mod sub_policies;
+mod sub_queue;
 mod view;
 
 use output::CommandOutput;

@@ -3,6 +3,8 @@
 use super::super::{counts, subscription as calls};
 use super::output::CommandOutput;
 use super::sub_extensions::SubExtension;
+use super::sub_policies::Policies;
+use super::sub_queue::SubQueue;
 use crate::auth::Right;
 use crate::error::{Class, Result};
 use crate::node::access::Access;
@@ -48,8 +50,12 @@ pub(super) enum Sub {
         #[arg(short, long)]
         force: bool,
     },
+    /// List the redelivery settings of subscriptions
+    Policies(Policies),
     #[command(flatten)]
     Extension(SubExtension),
+    /// Show the back-off and ordering settings of a subscription, or change its back-off
+    Queue(SubQueue),
     /// Delete all subscriptions
     #[command(name = "deleteall")]
     DeleteAll {
@@ -97,7 +103,9 @@ impl Sub {
                     .await
                     .map(|_| CommandOutput::ok())
             }
+            Sub::Policies(command) => command.run(node).await,
             Sub::Extension(command) => command.run(node).await,
+            Sub::Queue(command) => command.run(node).await,
             Sub::Describe { id } => {
                 let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
                 Ok(describe(node, [subscriptions.get(&id)?]))

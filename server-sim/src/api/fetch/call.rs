@@ -45,6 +45,7 @@ impl Call {
     }
 
     fn attach(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {
+        let may_report = self.origin.short_ids && self.origin.record_limit.is_none();
         let caller = Caller {
             uri: self.origin.uri,
             user_agent: self.origin.user_agent,
@@ -54,19 +55,28 @@ impl Call {
             credit: self.origin.credit,
             record_limit: self.origin.record_limit,
             short_ids: self.origin.short_ids,
-            reports: self.origin.reports && self.origin.short_ids && self.origin.record_limit.is_none(),
+            reports: if may_report { self.origin.reports } else { 0 },
             memory: Some(node.deliveries.clone()),
         };
         let (short_ids, reports) = (caller.short_ids, caller.reports);
         let fetch = serving.attach(&self.first, self.rest, caller).map_err(status)?;
         let incarnation = fetch.incarnation();
+        let (has_dead_letters, is_strict) = (fetch.has_dead_letter_stream(), fetch.has_strict_order());
         let mut response = with_capabilities(Response::new(fetch.boxed()));
         response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         if short_ids {
             response.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
         }
-        if reports {
-            response.metadata_mut().insert(metadata::DELIVERY_REPORTS, MetadataValue::from_static("1"));
+        if reports >= 1 {
+            response.metadata_mut().insert(metadata::DELIVERY_REPORTS, reports.into());
+        }
+        if reports >= 2 {
+            response
+                .metadata_mut()
+                .insert(metadata::HAS_DEAD_LETTER_STREAM, u32::from(has_dead_letters).into());
+        }
+        if is_strict {
+            response.metadata_mut().insert(metadata::STRICT_ORDER, MetadataValue::from_static("true"));
         }
         Ok(response)
     }

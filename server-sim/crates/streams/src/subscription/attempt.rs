@@ -23,6 +23,14 @@ pub(super) enum Stage {
     Returned,
     /// Their consumer ended, and its application saw them or may have.
     Abandoned,
+    /// Waiting for the end of a back-off, or of the delay of a negative acknowledgement.
+    Delayed,
+    /// Waiting for the append to the dead-letter stream.
+    Rejected,
+    /// Not sent yet, because an earlier record of its key is unacknowledged.
+    Blocked,
+    /// Due for its first delivery.
+    Queued,
 }
 
 /// The circumstances in which a reporting consumer left.
@@ -52,6 +60,11 @@ impl Attempts {
         Attempts { count: 0, stage: Stage::Returned, suspect: false }.sent(reports)
     }
 
+    /// Returns the state of records that enter the window before they are sent.
+    pub(super) fn unsent(count: u32, stage: Stage) -> Self {
+        Attempts { count, stage, suspect: false }
+    }
+
     /// Returns the state after a redelivery.
     pub(super) fn sent(self, reports: bool) -> Self {
         let Attempts { count, suspect, .. } = self.returned();
@@ -66,10 +79,40 @@ impl Attempts {
         Attempts { stage: Stage::Returned, suspect: self.suspect && !self.is_started(), ..self }
     }
 
+    /// Returns the state after a failed attempt, in a stage without a consumer.
+    pub(super) fn held_back(self, stage: Stage) -> Self {
+        Attempts { stage, ..self.returned() }
+    }
+
     /// Returns the state after the application received the records.
     pub(super) fn started(self, alone: bool) -> Self {
         let stage = if alone { Stage::StartedAlone } else { Stage::Started };
         Attempts { count: self.count.saturating_add(1), stage, ..self }
+    }
+
+    /// Returns the state after a report that implies that the application has the records.
+    ///
+    /// The attempt of an earlier call may already be counted, so it is not counted again.
+    pub(super) fn running(self) -> Self {
+        match self.stage {
+            Stage::Prefetched => self.started(false),
+            Stage::Started | Stage::StartedAlone => self,
+            _ => Attempts { count: self.count.max(1), stage: Stage::Started, ..self },
+        }
+    }
+
+    /// Returns whether a consumer's application can have the records, from this call or an earlier one.
+    pub(super) fn may_run_at(self, is_holder: bool) -> bool {
+        match self.stage {
+            Stage::Prefetched | Stage::Started | Stage::StartedAlone => is_holder,
+            Stage::Returned | Stage::Abandoned | Stage::Queued => true,
+            Stage::Sent | Stage::Delayed | Stage::Rejected | Stage::Blocked => false,
+        }
+    }
+
+    /// Returns whether an application has or may have received the records since their last delivery.
+    pub(super) fn has_run(self) -> bool {
+        self.is_started() || matches!(self.stage, Stage::Sent | Stage::Abandoned)
     }
 
     /// Returns the state after the consumer returned the records unseen. This undoes a reported start.
@@ -91,7 +134,7 @@ impl Attempts {
                 Attempts { count: self.count.min(departure.max_deliveries - 1), ..abandoned }
             }
             Stage::Prefetched | Stage::Started | Stage::StartedAlone => abandoned,
-            Stage::Sent | Stage::Returned | Stage::Abandoned => self,
+            _ => self,
         }
     }
 

@@ -4,6 +4,7 @@
 
 use super::definition::Definition;
 use super::policy::{Policy, PolicyChange};
+use super::queue_settings::QueueSettings;
 use super::registry::{Subscriptions, in_task};
 use crate::error::{Class, Result, ServerError};
 use crate::stream::Stream;
@@ -49,10 +50,23 @@ impl Subscriptions {
     /// Returns [`Class::NonExistentStream`], [`Class::InvalidSubscriptionOffset`],
     /// [`Class::SubscriptionExists`], an error for an invalid [`PolicyChange`], or any store error.
     pub async fn create(self: &Arc<Self>, new: NewSubscription) -> Result<Arc<Definition>> {
+        self.create_queue(new, QueueSettings::default()).await
+    }
+
+    /// Like [`Subscriptions::create`], with a back-off or strict order.
+    ///
+    /// # Errors
+    /// Those of [`Subscriptions::create`], and [`Class::InvalidRequest`] for settings that are out of range.
+    pub async fn create_queue(
+        self: &Arc<Self>,
+        new: NewSubscription,
+        settings: QueueSettings,
+    ) -> Result<Arc<Definition>> {
+        settings.check()?;
         let this = self.clone();
         in_task(async move {
             for _ in 0..MAX_ATTEMPTS {
-                if let Some(created) = this.try_create(&new).await? {
+                if let Some(created) = this.try_create(&new, settings).await? {
                     return Ok(created);
                 }
             }
@@ -63,7 +77,11 @@ impl Subscriptions {
     }
 
     /// Makes one attempt. Returns `None` if the caller should retry immediately.
-    async fn try_create(self: &Arc<Self>, new: &NewSubscription) -> Result<Option<Arc<Definition>>> {
+    async fn try_create(
+        self: &Arc<Self>,
+        new: &NewSubscription,
+        settings: QueueSettings,
+    ) -> Result<Option<Arc<Definition>>> {
         let Some(stream) = self.streams.find(&new.stream_name).await? else {
             return Err(no_stream(new));
         };
@@ -91,6 +109,19 @@ impl Subscriptions {
             start,
             policy,
         };
+        // Write the settings first, so that no consumer sees the subscription without them.
+        let has_settings = settings != QueueSettings::default();
+        if has_settings {
+            match self.meta.put(&QueueSettings::key(&definition), settings.encode()?, Expect::Absent).await {
+                Ok(_) => {}
+                // A concurrent creation has the same creation time.
+                Err(StoreError::Conflict { .. }) => {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    return Ok(None);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
         let key = Definition::key(&definition.id);
         let written = self.entries.put(&key, definition.encode()?, Expect::Absent).await;
         let stays = match written {
@@ -98,6 +129,10 @@ impl Subscriptions {
             // Another node created one that this node's mirror does not have yet.
             Err(StoreError::Conflict { .. }) => {
                 self.entries.fetch(&key).await?;
+                let is_own = self.get(&new.id).is_ok_and(|there| there.incarnation == definition.incarnation);
+                if has_settings && !is_own {
+                    QueueSettings::forget(&definition, &*self.meta).await;
+                }
                 return Ok(None);
             }
             Err(error @ StoreError::Unreachable(_)) => Err(error.into()),

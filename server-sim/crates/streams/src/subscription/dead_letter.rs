@@ -1,8 +1,9 @@
-//! Builds dead-letter batches from records that reached the delivery limit.
+//! Builds dead-letter batches from records that were rejected or reached the delivery limit.
 //!
-//! Each record keeps its key, goes to that key's shard in the dead-letter stream, and gets three attributes
-//! that identify its origin. A batch that cannot be unpacked is copied whole.
+//! Each record keeps its key, goes to that key's shard in the dead-letter stream, and gets attributes
+//! with its origin and the reason. A batch that cannot be unpacked is copied whole.
 
+use super::ack_window::Part;
 use crate::stream::Stream;
 use hstream_records::dead_letter::mark;
 use hstream_records::decoder::Unpacked;
@@ -12,21 +13,32 @@ use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// Attribute with the subscription's name.
 pub(super) const SUBSCRIPTION: &str = "dead-letter-subscription";
 /// Attribute with the number of deliveries.
 pub(super) const DELIVERIES: &str = "dead-letter-deliveries";
+/// Attribute with the reason that a consumer gave, if any.
+pub(super) const REASON: &str = "dead-letter-reason";
 /// Approximate content size of an output batch. One stored batch can yield several.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// The records to dead-letter, and the values of their attributes.
+/// The unacknowledged records of a part that goes to the dead-letter stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct DeadPart {
+    pub(super) part: Part,
+    pub(super) open: Vec<Range<u32>>,
+    pub(super) deliveries: u32,
+    pub(super) reason: Option<Arc<str>>,
+}
+
+/// The records of one batch to dead-letter, and the values of their attributes.
 #[derive(Debug, Clone)]
 pub(super) struct DeadLetterBatch<'a> {
     pub(super) subscription: &'a str,
     pub(super) shard: ShardId,
-    pub(super) open: &'a [Range<u32>],
-    pub(super) deliveries: u32,
+    pub(super) parts: &'a [DeadPart],
 }
 
 /// Converts the unacknowledged records of `batch` to batches for the shards of `target`.
@@ -64,13 +76,22 @@ fn apart(
     let (kind, records) = (unpacked.kind(), unpacked.records());
     let mut full = Vec::new();
     let mut filling: BTreeMap<ShardId, Batch> = BTreeMap::new();
-    for batch_index in dead_letters.open.iter().cloned().flatten() {
+    let parts = dead_letters.parts.iter();
+    for (part, batch_index) in
+        parts.flat_map(|part| part.open.iter().cloned().flatten().map(move |at| (part, at)))
+    {
         let bytes = records.get(batch_index as usize).ok_or("a record index is out of range")?;
         let mut record = HStreamRecord::decode(bytes.clone()).map_err(|error| error.to_string())?;
         let id = RecordId { shard_id: dead_letters.shard, batch_id: batch.lsn, batch_index };
-        let (subscription, deliveries) =
-            (dead_letters.subscription.to_owned(), dead_letters.deliveries.to_string());
+        let (subscription, deliveries) = (dead_letters.subscription.to_owned(), part.deliveries.to_string());
         mark(&mut record, &id, [(SUBSCRIPTION, subscription), (DELIVERIES, deliveries)]);
+        if let Some(header) = &mut record.header {
+            match &part.reason {
+                Some(reason) => header.attributes.insert(REASON.to_owned(), reason.to_string()),
+                // The record may be a dead letter of another subscription.
+                None => header.attributes.remove(REASON),
+            };
+        }
         let key = record.header.as_ref().map_or("", |header| &header.key);
         let shard = target.shard_of_key(key).ok_or("the dead-letter stream has no shards")?.id;
         let filled = filling.entry(shard).or_default();
@@ -127,8 +148,10 @@ mod tests {
         unpacked.records().iter().map(|record| HStreamRecord::decode(record.clone()).unwrap()).collect()
     }
 
-    fn dead_letters(open: &[Range<u32>]) -> DeadLetterBatch<'_> {
-        DeadLetterBatch { subscription: "s", shard: 5, open, deliveries: 3 }
+    fn dead_letters(batch: &StoredBatch, open: &[Range<u32>], target: &Stream) -> Vec<(ShardId, NewBatch)> {
+        let part =
+            DeadPart { part: Part { lsn: 7, first: 0 }, open: open.to_vec(), deliveries: 3, reason: None };
+        batches(batch, &DeadLetterBatch { subscription: "s", shard: 5, parts: &[part] }, target).unwrap()
     }
 
     #[test]
@@ -136,7 +159,7 @@ mod tests {
         let keys = ["a", "b", "c", "d", "e", "f"];
         let batch = stored(CompressionType::Zstd, keys.iter().map(|key| record(key, 3)).collect());
         let target = target(4);
-        let put_aside = batches(&batch, &dead_letters(&[1..3, 5..6]), &target).unwrap();
+        let put_aside = dead_letters(&batch, &[1..3, 5..6], &target);
         let mut seen = Vec::new();
         for (shard, batch) in &put_aside {
             for record in unpack(batch) {
@@ -155,7 +178,7 @@ mod tests {
     #[test]
     fn many_large_records_become_several_batches_in_order() {
         let batch = stored(CompressionType::None, (0..8).map(|_| record("", 200 << 10)).collect());
-        let put_aside = batches(&batch, &dead_letters(std::slice::from_ref(&(0..8))), &target(1)).unwrap();
+        let put_aside = dead_letters(&batch, std::slice::from_ref(&(0..8)), &target(1));
         assert!(put_aside.len() > 2 && put_aside.iter().all(|(_, batch)| batch.bytes.len() < 1 << 20));
         let ids = put_aside.iter().flat_map(|(_, batch)| unpack(batch));
         let ids: Vec<String> =
@@ -167,7 +190,7 @@ mod tests {
     fn a_batch_that_cannot_be_taken_apart_is_put_aside_as_stored() {
         let garbage = BatchedRecord { batch_size: 3, payload: "garbage".into(), ..Default::default() };
         let batch = StoredBatch { lsn: 7, time_ms: 1, records: 3, bytes: garbage.encode_to_vec().into() };
-        let put_aside = batches(&batch, &dead_letters(std::slice::from_ref(&(1..2))), &target(1)).unwrap();
+        let put_aside = dead_letters(&batch, std::slice::from_ref(&(1..2)), &target(1));
         let [(_, whole)] = &put_aside[..] else { panic!("{put_aside:?}") };
         assert_eq!((whole.bytes.clone(), whole.records), (batch.bytes, 3));
     }

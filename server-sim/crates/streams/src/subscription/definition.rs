@@ -18,6 +18,8 @@ pub(super) const DEFINITIONS: &str = "subscription/";
 pub(super) const CHECKPOINTS: &str = "checkpoint/";
 /// Prefix of acknowledgements after the checkpoints. Older releases neither read nor remove them.
 pub(super) const ACKNOWLEDGED: &str = "acknowledged/";
+/// Prefix of the snapshots of ack windows with delayed records. Older releases neither read nor remove them.
+pub(super) const RETRIES: &str = "retries/";
 /// Minimum ack timeout. A timeout of zero or less would redeliver in a busy loop.
 const MIN_ACK_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -68,9 +70,10 @@ impl Definition {
         (self.stream, self.created_ms) == (other.stream, other.created_ms)
     }
 
-    /// Parses the incarnation and shard from a checkpoint or acknowledgement key.
+    /// Parses the incarnation and shard from the key of a checkpoint, of acknowledgements or of retries.
     pub(super) fn parse_checkpoint(key: &str) -> Option<(u64, ShardId)> {
-        let rest = key.strip_prefix(CHECKPOINTS).or_else(|| key.strip_prefix(ACKNOWLEDGED))?;
+        let rest =
+            [CHECKPOINTS, ACKNOWLEDGED, RETRIES].into_iter().find_map(|prefix| key.strip_prefix(prefix))?;
         let (incarnation, shard) = rest.split_once('/')?;
         Some((incarnation.parse().ok()?, shard.parse().ok()?))
     }

@@ -1,8 +1,9 @@
 //! The dispatcher task, which executes the jobs that [`State`](super::state::State) chooses, one at a time.
 
 use super::ack_window::Part;
-use super::dead_letter::{self, DeadLetterBatch};
+use super::dead_letter::{self, DeadLetterBatch, DeadPart};
 use super::delivery::{self, Outgoing};
+use super::key_order;
 use super::live::LiveSubscription;
 use super::shard::NewRecords;
 use super::state::Job;
@@ -57,11 +58,11 @@ impl LiveSubscription {
             while let Some(Some((shard, tail, open))) = tails.next().now_or_never() {
                 tails.extend(note(shard, tail, open));
             }
-            let (job, passed_over) = {
+            let (job, must_save) = {
                 let mut state = self.state();
-                (state.next_job(Instant::now()), state.passed_over())
+                (state.next_job(Instant::now()), state.must_save())
             };
-            if passed_over {
+            if must_save {
                 self.dirty.notify_one();
             }
             match job {
@@ -96,15 +97,27 @@ impl LiveSubscription {
                     }
                 }
                 Job::DeadLetter { shard, part, open, deliveries } => {
-                    if let Err(reason) = self.move_to_dead_letter(shard, part, open, deliveries).await {
-                        tracing::warn!(
-                            subscription = self.definition.id,
-                            shard,
-                            lsn = part.lsn,
-                            reason,
-                            "cannot move records to the dead-letter stream; retrying"
-                        );
+                    if !self
+                        .dead_letter_parts(shard, vec![DeadPart { part, open, deliveries, reason: None }])
+                        .await
+                    {
                         self.state().postpone_redelivery(shard, part, Instant::now());
+                    }
+                }
+                Job::Reject { shard, parts } => {
+                    let count = parts.len();
+                    match self.dead_letter_parts(shard, parts).await {
+                        true => self.state().rejected(count),
+                        false => self.state().rejection_failed(count, Instant::now()),
+                    }
+                    self.rejected.notify_waiters();
+                }
+                Job::Keys { shard, records, stored } => {
+                    if let Err(error) = self.admit(shard, &records, stored).await {
+                        self.state().failed(shard, Instant::now());
+                        if let Some(error) = self.read_failed(shard, error) {
+                            return error;
+                        }
                     }
                 }
                 Job::Wait(until) => {
@@ -226,6 +239,34 @@ impl LiveSubscription {
         Ok(())
     }
 
+    /// Adds new records to the window in the order of their keys.
+    async fn admit(
+        &self,
+        shard: ShardId,
+        records: &NewRecords,
+        stored: Option<StoredBatch>,
+    ) -> Result<(), StoreError> {
+        let lsn = records.lsn;
+        let mut batch = self.batch_cache.get(shard, lsn);
+        if batch.is_none() {
+            let stored = if stored.is_some() { stored } else { self.read_one(shard, lsn).await? };
+            let Some(stored) = stored else {
+                self.state().pass_over(shard, lsn);
+                return Ok(());
+            };
+            batch = Unpacked::open_aside(stored).await.ok().map(Arc::new);
+            // A batch of one record is delivered as stored.
+            if let Some(batch) = batch.clone().filter(|batch| batch.records().len() > 1) {
+                self.batch_cache.keep(shard, lsn, batch);
+            }
+        }
+        match batch.and_then(|batch| key_order::keys(&batch, &records.indexes)) {
+            Some(keys) => self.state().admit(shard, records, &keys),
+            None => self.state().admit_whole(shard),
+        }
+        Ok(())
+    }
+
     async fn redeliver(&self, shard: ShardId, part: Part, open: Vec<Range<u32>>) -> Result<(), StoreError> {
         match self.cut(shard, part.lsn, open, None).await? {
             Cut::Part(outgoing) | Cut::Whole(outgoing, _) => {
@@ -241,26 +282,49 @@ impl LiveSubscription {
         self.dirty.notify_one();
     }
 
-    /// Appends the unacknowledged records of a part to the dead-letter stream, and then acknowledges them.
+    /// Appends parts of one batch to the dead-letter stream, and then acknowledges them. Returns false if that failed.
     ///
     /// A crash or a change of owner between the two steps appends them twice.
-    async fn move_to_dead_letter(
+    async fn dead_letter_parts(&self, shard: ShardId, parts: Vec<DeadPart>) -> bool {
+        let Some(&DeadPart { part: Part { lsn, .. }, deliveries, .. }) = parts.first() else { return true };
+        let (subscription, keys) =
+            (&self.definition.id, parts.iter().map(|dead| dead.part).collect::<Vec<_>>());
+        match self.append_dead_letters(shard, lsn, parts).await {
+            Ok(true) => {
+                tracing::warn!(subscription, shard, lsn, deliveries, "records went to the dead-letter stream")
+            }
+            Ok(false) => {}
+            Err(reason) => {
+                tracing::warn!(
+                    subscription,
+                    shard,
+                    lsn,
+                    reason,
+                    "cannot move records to the dead-letter stream; retrying"
+                );
+                return false;
+            }
+        }
+        keys.into_iter().for_each(|part| self.gone(shard, part));
+        true
+    }
+
+    /// Returns false if the batch is no longer stored.
+    async fn append_dead_letters(
         &self,
         shard: ShardId,
-        part: Part,
-        open: Vec<Range<u32>>,
-        deliveries: u32,
-    ) -> Result<(), String> {
+        lsn: Lsn,
+        parts: Vec<DeadPart>,
+    ) -> Result<bool, String> {
         let target = self.dead_letter().ok_or("the stream was deleted")?;
-        let batch = self.read_one(shard, part.lsn).await.map_err(|error| error.to_string())?;
-        let Some(batch) = batch else {
-            self.gone(shard, part);
-            return Ok(());
+        let batch = match self.read_one(shard, lsn).await {
+            Ok(Some(batch)) => batch,
+            Ok(None) | Err(StoreError::ShardNotFound(_)) => return Ok(false),
+            Err(error) => return Err(error.to_string()),
         };
         let subscription = self.definition.id.clone();
         let apart = tokio::task::spawn_blocking(move || {
-            let dead_letters =
-                DeadLetterBatch { subscription: &subscription, shard, open: &open, deliveries };
+            let dead_letters = DeadLetterBatch { subscription: &subscription, shard, parts: &parts };
             dead_letter::batches(&batch, &dead_letters, &target)
         });
         for (to, batch) in apart.await.map_err(|error| error.to_string())?? {
@@ -270,15 +334,7 @@ impl LiveSubscription {
             }
             self.log.append(to, batch).await.map_err(|error| error.to_string())?;
         }
-        tracing::warn!(
-            subscription = self.definition.id,
-            shard,
-            lsn = part.lsn,
-            deliveries,
-            "records went to the dead-letter stream"
-        );
-        self.gone(shard, part);
-        Ok(())
+        Ok(true)
     }
 
     /// Handles a failed read. The shard is retried later. Returns an error only if the store is closed.

@@ -35,8 +35,8 @@ pub struct Caller {
     pub record_limit: Option<u64>,
     /// Whether it supports run-length encoded record ids.
     pub short_ids: bool,
-    /// Whether it sends delivery reports. This requires `short_ids`.
-    pub reports: bool,
+    /// The version of its delivery reports, or 0 if it sends none. Reports require `short_ids`.
+    pub reports: u32,
     /// The budget that its outgoing messages are charged to.
     pub memory: Option<Arc<Budget>>,
 }
@@ -86,6 +86,16 @@ impl Fetch {
     pub fn incarnation(&self) -> u64 {
         self.live.incarnation()
     }
+
+    /// Returns whether the subscription's policy has a dead-letter stream.
+    pub fn has_dead_letter_stream(&self) -> bool {
+        self.live.state().has_dead_letter_stream()
+    }
+
+    /// Returns whether the subscription has strict order.
+    pub fn has_strict_order(&self) -> bool {
+        self.live.state().has_strict_order()
+    }
 }
 
 /// Reads the request side of a call.
@@ -125,7 +135,7 @@ impl Reader {
             match request {
                 Some(Ok(request)) => {
                     is_graceful = request.ack_ids.is_empty();
-                    self.take(request.ack_ids);
+                    self.take(request.ack_ids, &request.consumer_name);
                 }
                 Some(Err(_)) => break true,
                 None => break false,
@@ -137,11 +147,17 @@ impl Reader {
             self.live.detach(self.id);
         }
         // If the consumer is gone, leave the checkpoint to the periodic write.
-        let end = if lost || self.gone.is_cancelled() { Ok(()) } else { self.live.flush().await };
+        let end = if lost || self.gone.is_cancelled() {
+            Ok(())
+        } else {
+            self.live.finish_rejections().await;
+            self.live.flush().await
+        };
         self.outbox.end(end);
     }
 
-    fn take(&self, mut ids: Vec<RecordId>) {
+    /// Applies one request. After the first request, the consumer name is the reason for rejections.
+    fn take(&self, mut ids: Vec<RecordId>, reason: &str) {
         let mut reported = if self.reports { ids.split_off(directives::start(&ids)) } else { Vec::new() };
         reported.truncate(directives::MAX_ENTRIES);
         if self.outbox.is_credited() {
@@ -154,7 +170,7 @@ impl Reader {
         }
         self.live.ack(&ids, self.informed);
         if self.reports {
-            self.live.report(self.id, &reported, !ids.is_empty());
+            self.live.report(self.id, &reported, reason, !ids.is_empty());
         }
     }
 }

@@ -12,13 +12,15 @@ use super::definition::Definition;
 use super::delivery;
 use super::outbox::Outbox;
 use super::policy::{DeadLetter, Policy};
-use super::state::{ConsumerSettings, Progress, Rules, Start, State};
+use super::queue_settings::QueueSettings;
+use super::retries::Retries;
+use super::state::{ConsumerSettings, Progress, Rules, Start, State, WallClock};
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::{Stream, Streams};
 use bytes::Bytes;
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Expect, LogStore, Lsn, MetaStore, ShardId, StoreError, background};
+use hstream_store::{Expect, LogStore, Lsn, MetaStore, ShardId, StoreError, background, now_ms};
 use hstreamdb_proto::api::{Consumer, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::id_runs;
 use parking_lot::{Mutex, MutexGuard};
@@ -34,6 +36,10 @@ use tonic::Code;
 const CHECKPOINT_DELAY: Duration = Duration::from_millis(100);
 /// Delay before a failed checkpoint write is retried.
 const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Changes of a window with delayed records are batched for this long before its snapshot is written.
+const RETRIES_DELAY: Duration = Duration::from_millis(500);
+/// Maximum wait of a leaving consumer for the dead letters of its rejections.
+const REJECTIONS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait for a checkpoint to become durable.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,6 +57,8 @@ pub(super) struct LiveSubscription {
     pub(super) wake: Notify,
     /// Signals that a checkpoint may have advanced.
     pub(super) dirty: Notify,
+    /// Signals that an append of rejected records has ended.
+    pub(super) rejected: Notify,
     pub(super) stop: CancellationToken,
     /// Notified when all records of a deleted stream are acknowledged.
     finished: Arc<Notify>,
@@ -69,6 +77,16 @@ enum CheckpointWrite {
     Unanswered,
     /// No further checkpoints are written.
     Sealed,
+}
+
+/// What a write stores. Each level includes the previous ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Extent {
+    Checkpoints,
+    /// The snapshots of windows with delayed records.
+    Retries,
+    /// The acknowledgements in partly acknowledged batches.
+    All,
 }
 
 /// The dependencies of a running subscription.
@@ -92,11 +110,13 @@ impl LiveSubscription {
         stats: Arc<SubscriptionStats>,
     ) -> Result<Arc<Self>> {
         let LiveContext { log, meta, streams, ownership, batch_cache, finished } = context;
-        let stored = futures::future::try_join(
+        let stored = futures::future::try_join4(
             read_checkpoints(&definition, &*meta),
             read_acknowledged(&definition, &*meta),
+            Retries::read(&definition, &*meta),
+            QueueSettings::read(&definition, &*meta),
         );
-        let (checkpoints, mut acknowledged) = stored.await?;
+        let (checkpoints, mut acknowledged, retries, queue) = stored.await?;
         let starts = definition.start.iter().map(|(&shard, &first)| {
             let checkpoint = checkpoints.get(&shard).copied();
             let done = checkpoint.unwrap_or(0).max(first.saturating_sub(1));
@@ -109,7 +129,10 @@ impl LiveSubscription {
             redeliver_on_disconnect: definition.policy.redeliver_on_disconnect,
             max_deliveries: definition.policy.max_deliveries,
         };
-        let state = State::new(rules, starts, Instant::now()).counted_by(stats.clone());
+        let clock = WallClock { instant: Instant::now(), ms: now_ms() };
+        let state = State::new(rules, starts, clock.instant)
+            .resuming(queue, retries, clock)
+            .counted_by(stats.clone());
         let dead_letter = definition.policy.dead_letter.clone();
         let live = Arc::new(LiveSubscription {
             definition,
@@ -123,6 +146,7 @@ impl LiveSubscription {
             dead_letter: Mutex::new(dead_letter),
             wake: Notify::new(),
             dirty: Notify::new(),
+            rejected: Notify::new(),
             stop: CancellationToken::new(),
             finished,
             stats,
@@ -193,10 +217,27 @@ impl LiveSubscription {
     }
 
     /// Applies the directives of one request. `acknowledged` is whether it also acknowledged records.
-    pub(super) fn report(&self, id: ConsumerId, entries: &[RecordId], acknowledged: bool) {
-        self.state().report(id, entries, acknowledged, Instant::now());
+    pub(super) fn report(&self, id: ConsumerId, entries: &[RecordId], reason: &str, acknowledged: bool) {
+        self.state().report(id, entries, reason, acknowledged, Instant::now());
         if !entries.is_empty() {
             self.wake.notify_one();
+        }
+    }
+
+    /// Waits until the records rejected so far are dead letters. If that fails or is slow, the dispatcher continues.
+    pub(super) async fn finish_rejections(&self) {
+        let count = self.state().rejection_count();
+        let deadline = Instant::now() + REJECTIONS_TIMEOUT;
+        loop {
+            let progress = self.rejected.notified();
+            if !self.state().is_rejecting(count) {
+                return;
+            }
+            tokio::select! {
+                () = progress => {}
+                () = self.stop.cancelled() => return,
+                () = tokio::time::sleep_until(deadline) => return,
+            }
         }
     }
 
@@ -288,7 +329,7 @@ impl LiveSubscription {
         true
     }
 
-    /// Persists the checkpoints and the acknowledgements in partly acknowledged batches.
+    /// Persists the checkpoints, the delays, and the acknowledgements in partly acknowledged batches.
     ///
     /// # Errors
     /// Returns any store error, or UNAVAILABLE after [`FLUSH_TIMEOUT`]. The acknowledgements then still apply
@@ -297,13 +338,12 @@ impl LiveSubscription {
     /// Returns UNAVAILABLE if the subscription moved to another node, or its end reason if it ended first.
     /// The acknowledgements are then lost.
     pub(super) async fn flush(self: &Arc<Self>) -> Result<()> {
-        self.write(true).await
+        self.write(Extent::All).await
     }
 
-    /// Writes the checkpoints and, with `all`, the acknowledgements after them.
-    async fn write(self: &Arc<Self>, all: bool) -> Result<()> {
+    async fn write(self: &Arc<Self>, extent: Extent) -> Result<()> {
         // Use a separate task, because a cancelled write could be applied after a later one.
-        let written = background::spawn(self.clone().write_once(all));
+        let written = background::spawn(self.clone().write_once(extent));
         match tokio::time::timeout(FLUSH_TIMEOUT, written).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => Err(ServerError::plain(Code::Internal, format!("checkpoint: {error}"))),
@@ -323,13 +363,14 @@ impl LiveSubscription {
         *self.writing.lock().await = CheckpointWrite::Sealed;
     }
 
-    async fn write_once(self: Arc<Self>, all: bool) -> Result<()> {
+    async fn write_once(self: Arc<Self>, extent: Extent) -> Result<()> {
         let mut writing = self.writing.lock().await;
-        let (unsaved, unremembered) = {
+        let (unsaved, retries, unremembered) = {
             let state = self.state();
-            (state.unsaved(), if all { state.unremembered() } else { Vec::new() })
+            let retries = if extent >= Extent::Retries { state.unsaved_retries() } else { Vec::new() };
+            (state.unsaved(), retries, if extent == Extent::All { state.unremembered() } else { Vec::new() })
         };
-        if unsaved.is_empty() && unremembered.is_empty() {
+        if unsaved.is_empty() && retries.is_empty() && unremembered.is_empty() {
             return Ok(());
         }
         if *writing == CheckpointWrite::Sealed {
@@ -342,6 +383,9 @@ impl LiveSubscription {
             .map(|(shard, lsn)| (format!("{prefix}{shard}"), Bytes::from(lsn.to_string())))
             .collect();
         values.extend(self.definition.encode_acknowledged(&unremembered)?);
+        for (shard, snapshot) in &retries {
+            values.push(snapshot.encode(&self.definition, *shard)?);
+        }
         *writing = CheckpointWrite::Unanswered;
         match self.ownership.write(&self.claim, &*self.meta, values).await {
             Ok(()) => *writing = CheckpointWrite::Answered,
@@ -360,6 +404,9 @@ impl LiveSubscription {
             for (shard, acked) in unremembered {
                 state.remembered(shard, acked);
             }
+            for (shard, snapshot) in retries {
+                state.saved_retries(shard, snapshot);
+            }
         }
         if self.is_finished() {
             self.finished.notify_one();
@@ -368,21 +415,31 @@ impl LiveSubscription {
     }
 
     async fn write_checkpoints(self: Arc<Self>) {
+        let mut retries_due: Option<Instant> = None;
         loop {
+            let retries = futures::future::OptionFuture::from(retries_due.map(tokio::time::sleep_until));
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 () = self.claim.lost().cancelled() => return self.lost().await,
                 () = self.dirty.notified() => {}
+                Some(()) = retries => {}
             }
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 () = self.claim.lost().cancelled() => return self.lost().await,
                 () = tokio::time::sleep(CHECKPOINT_DELAY) => {}
             }
+            let now = Instant::now();
+            let extent = if retries_due.take_if(|due| *due <= now).is_some() {
+                Extent::Retries
+            } else {
+                retries_due = retries_due.or_else(|| self.state().has_retries().then(|| now + RETRIES_DELAY));
+                Extent::Checkpoints
+            };
             let flushed = tokio::select! {
                 // Notify consumers of a lost claim even if the store hangs. The write continues in its task.
                 () = self.claim.lost().cancelled() => return self.lost().await,
-                flushed = self.write(false) => flushed,
+                flushed = self.write(extent) => flushed,
             };
             if let Err(error) = flushed {
                 tracing::warn!(subscription = self.definition.id, %error, "checkpoint not written, trying again");
@@ -405,9 +462,10 @@ impl LiveSubscription {
 
     /// Removes the checkpoints of a removed definition. The next start removes any that remain.
     pub(super) async fn forget_checkpoints(definition: &Definition, meta: &dyn MetaStore) {
-        let (checkpoints, acknowledged) = (definition.checkpoints(), definition.acknowledged());
-        let keys = match futures::future::try_join(meta.list(&checkpoints), meta.list(&acknowledged)).await {
-            Ok((one, other)) => one.into_iter().chain(other).map(|(key, _)| key).collect::<Vec<_>>(),
+        let prefixes = [definition.checkpoints(), definition.acknowledged(), Retries::prefix(definition)];
+        let keys = match futures::future::try_join_all(prefixes.iter().map(|prefix| meta.list(prefix))).await
+        {
+            Ok(lists) => lists.into_iter().flatten().map(|(key, _)| key).collect::<Vec<_>>(),
             Err(error) => {
                 tracing::warn!(subscription = definition.id, %error, "checkpoints of a deleted subscription remain");
                 return;

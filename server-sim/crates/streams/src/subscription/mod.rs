@@ -11,10 +11,13 @@
 //! | `live` | a running subscription, with its tasks and checkpoints |
 //! | `lag`, `seek` | measuring and changing the position |
 //! | `policy` | redelivery and dead-letter settings |
+//! | `queue_settings` | back-off and ordering settings |
 //! | `state` | the delivery state machine, without I/O |
 //! | `shard` | read, delivery and acknowledgement positions of one shard |
 //! | `ack_window`, `unacked` | unacknowledged records of one shard |
 //! | `attempt` | the count and stage of delivery attempts |
+//! | `key_order` | the order of each key's unacknowledged records |
+//! | `retries` | the stored ack window of a shard with delayed records |
 //! | `early_acks` | acknowledgements that arrive before delivery |
 //! | `assignment` | assignment of shards to consumers |
 //! | `fair_share` | each consumer's share of the ack window |
@@ -41,14 +44,17 @@ mod early_acks;
 mod entries;
 mod fair_share;
 mod fetch;
+mod key_order;
 mod lag;
 mod live;
 mod outbox;
 mod policy;
+mod queue_settings;
 mod ready_shards;
 mod redrive;
 mod registry;
 mod remove;
+mod retries;
 mod seek;
 mod serving;
 mod shard;
@@ -60,6 +66,7 @@ pub use definition::Definition;
 pub use fetch::{Caller, Fetch};
 pub use lag::{ShardLag, SubscriptionLag};
 pub use policy::{DeadLetter, Policy, PolicyChange};
+pub use queue_settings::{AllQueueSettings, QueueSettings};
 pub use redrive::Redriven;
 pub use registry::Subscriptions;
 pub use seek::Position;
@@ -68,3 +75,8 @@ pub use serving::{Claiming, NotServed, Serving};
 /// Identifies one attachment of a consumer. Ids increase in arrival order and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ConsumerId(u64);
+
+impl ConsumerId {
+    /// The holder of records that the server keeps back. No consumer has this id.
+    const NONE: ConsumerId = ConsumerId(u64::MAX);
+}

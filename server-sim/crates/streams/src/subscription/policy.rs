@@ -15,7 +15,7 @@ pub struct Policy {
     pub redeliver_on_disconnect: bool,
     /// Maximum delivery attempts before a record goes to the dead-letter stream. 0 means no limit.
     ///
-    /// Counts are kept in memory, so they reset when the subscription restarts or moves to another node.
+    /// Counts reset when the subscription restarts or moves, except in shards with a delayed record.
     pub max_deliveries: u32,
     /// The dead-letter stream. Set if and only if there is a delivery limit.
     pub dead_letter: Option<DeadLetter>,

@@ -3,6 +3,7 @@
 use super::definition::Definition;
 use super::entries::{Entry, Phase};
 use super::live::LiveSubscription;
+use super::queue_settings::QueueSettings;
 use super::registry::{Subscriptions, in_task};
 use super::serving::Claiming;
 use crate::error::{Class, Result, ServerError};
@@ -56,7 +57,10 @@ impl Subscriptions {
                 return Ok(());
             }
             match self.entries.delete(&key, Expect::Version(found.version)).await {
-                Ok(()) => return Ok(()),
+                Ok(()) => {
+                    QueueSettings::forget(definition, &*self.meta).await;
+                    return Ok(());
+                }
                 // Its policy was changed.
                 Err(StoreError::Conflict { .. }) => {}
                 Err(error) => return Err(error.into()),

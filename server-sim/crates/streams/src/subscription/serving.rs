@@ -91,10 +91,11 @@ impl Serving {
             instance,
             credit,
             record_limit,
-            reports,
+            reports: reports >= 1,
+            counts: reports >= 2,
             memory,
         })?;
-        Ok(Fetch::new(live, consumer, outbox, incarnation.is_some(), short_ids, reports, requests))
+        Ok(Fetch::new(live, consumer, outbox, incarnation.is_some(), short_ids, reports >= 1, requests))
     }
 
     /// Durably applies the acknowledgements in `first` without attaching a consumer.

@@ -1,9 +1,11 @@
 //! The read, delivery and acknowledgement positions of one shard of a subscription.
 
 use super::ack_window::{AckWindow, AckedAhead, Part};
+use super::key_order::KeyOrder;
+use super::retries::Retries;
 use hstream_store::{Lsn, StoredBatch};
 use std::collections::VecDeque;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use tokio::time::Instant;
 
 /// Maximum number of acknowledged runs stored with a checkpoint, at about 40 bytes each.
@@ -43,6 +45,14 @@ pub(super) struct Shard {
     pub(super) remembered: AckedAhead,
     /// The position at which delivery started. A checkpoint is only written beyond it.
     started_after: Lsn,
+    /// The queues of the keys in the window. Empty without strict order.
+    pub(super) order: KeyOrder,
+    /// The last batch with a record that was delayed.
+    pub(super) last_delayed: Lsn,
+    /// The previous owner's snapshot, until delivery reaches its end.
+    pub(super) restored: Option<Retries>,
+    /// The snapshot that was last written.
+    pub(super) saved_retries: Option<Retries>,
 }
 
 impl Shard {
@@ -60,6 +70,10 @@ impl Shard {
             persisted: checkpoint,
             remembered: Vec::new(),
             started_after: done,
+            order: KeyOrder::default(),
+            last_delayed: 0,
+            restored: None,
+            saved_retries: None,
         }
     }
 
@@ -79,6 +93,38 @@ impl Shard {
             Some(rest) if rest.lsn == lsn => index >= rest.indexes.start,
             _ => lsn > self.window.position(),
         }
+    }
+
+    /// Returns the first record that has not entered the window. It may not exist yet.
+    pub(super) fn first_new(&self) -> Part {
+        match &self.rest {
+            Some(rest) => Part { lsn: rest.lsn, first: rest.indexes.start },
+            None => Part { lsn: self.window.position().saturating_add(1), first: 0 },
+        }
+    }
+
+    /// Counts the undelivered batches before `lsn` as acknowledged. Returns false if there are none, or if one is
+    /// partly delivered.
+    pub(super) fn skip_to(&mut self, lsn: Lsn) -> bool {
+        if self.rest.is_some() || lsn <= self.first_new().lsn {
+            return false;
+        }
+        while self.ahead.front().is_some_and(|batch| batch.lsn < lsn) {
+            self.take_ahead();
+        }
+        self.next = self.next.max(lsn);
+        self.window.pass(lsn - 1);
+        true
+    }
+
+    /// Makes the next record of each key due, after these records were acknowledged.
+    pub(super) fn unblock_after(&mut self, lsn: Lsn, indexes: RangeInclusive<u32>) {
+        self.order.finish(lsn, indexes, |next| self.window.unblock(next));
+    }
+
+    /// Returns whether the checkpoint has yet to pass a record that was delayed.
+    pub(super) fn has_retries(&self) -> bool {
+        self.last_delayed > self.window.committed()
     }
 
     /// Returns the checkpoint if it is ahead of the durable one.

@@ -7,7 +7,10 @@
 //!
 //! Deadlines almost always ascend, so they are kept in a queue. The exceptions go in a sorted set.
 
+mod held_back;
 mod reports;
+
+pub(super) use held_back::Due;
 
 use super::ConsumerId;
 use super::attempt::{Attempts, Stage};

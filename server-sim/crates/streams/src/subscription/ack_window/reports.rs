@@ -48,17 +48,17 @@ impl AckWindow {
         parts
     }
 
-    /// Begins an attempt of a part at `consumer`. Returns its former holder and the number of its open records.
+    /// Begins or extends an attempt of a part at `consumer`. Returns its former holder and the number of its open records.
     pub(in crate::subscription) fn start(
         &mut self,
         part: Part,
         consumer: ConsumerId,
-        alone: bool,
+        attempts: Attempts,
         deadline: Instant,
     ) -> Option<(ConsumerId, u32)> {
         self.postpone(part, deadline);
         let slot = self.slot_mut(part)?;
-        slot.attempts = slot.attempts.started(alone);
+        slot.attempts = attempts;
         let (from, open) = (std::mem::replace(&mut slot.holder, consumer), slot.open);
         if from != consumer {
             // The part arrived in an earlier call, so it is not in this call's outbox.
@@ -157,7 +157,7 @@ impl AckWindow {
         true
     }
 
-    fn slot_mut(&mut self, part: Part) -> Option<&mut Slot> {
+    pub(super) fn slot_mut(&mut self, part: Part) -> Option<&mut Slot> {
         self.find(part).and_then(|at| self.slots.get_mut(at))
     }
 }

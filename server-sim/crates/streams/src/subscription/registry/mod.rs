@@ -4,11 +4,13 @@
 //! own task, so that a cancelled caller cannot leave them half done.
 
 use super::batch_cache::BatchCache;
-use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition};
+use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition, RETRIES};
 use super::entries::{Entries, Entry, Phase};
 use super::fetch::{Caller, Fetch};
 use super::live::{LiveContext, LiveSubscription, read_checkpoints};
 use super::policy::{Policy, PolicyChange};
+use super::queue_settings::{AllQueueSettings, QUEUE_SETTINGS, QueueSettings};
+use super::retries::Retries;
 use super::serving::{Claiming, NotServed, Serving};
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
@@ -59,6 +61,8 @@ impl Subscriptions {
         // List these before the definitions, because a definition is written before its checkpoints.
         let checkpoints = meta.list(CHECKPOINTS).await?;
         let acknowledged = meta.list(ACKNOWLEDGED).await?;
+        let retries = meta.list(RETRIES).await?;
+        let settings = meta.list(QUEUE_SETTINGS).await?;
         let entries = MetaMirror::open(meta.clone(), &[DEFINITIONS], Entries::default()).await?;
         let incarnations: HashSet<u64> =
             entries.read().iter().map(|entry| entry.definition().incarnation).collect();
@@ -66,10 +70,15 @@ impl Subscriptions {
             Definition::parse_checkpoint(key)
                 .is_some_and(|(incarnation, _)| !incarnations.contains(&incarnation))
         };
-        for (key, _) in acknowledged.iter().filter(|(key, _)| of_none(key)) {
+        for (key, _) in acknowledged.iter().chain(&retries).filter(|(key, _)| of_none(key)) {
             meta.delete(key, Expect::Any).await?;
         }
-        let mut passed = Vec::new();
+        let in_use = entries.read().iter().map(|entry| QueueSettings::key(&entry.definition())).collect();
+        for (key, _) in settings.iter().filter(|(key, _)| QueueSettings::is_orphan(key, &in_use)) {
+            meta.delete(key, Expect::Any).await?;
+        }
+        let snapshots = retries.iter().filter_map(|(key, found)| Retries::decode(key, &found.value));
+        let mut passed: Vec<_> = snapshots.map(|(shard, snapshot)| (shard, snapshot.last_batch())).collect();
         for (key, value) in checkpoints {
             if of_none(&key) {
                 meta.delete(&key, Expect::Any).await?;
@@ -256,6 +265,56 @@ impl Subscriptions {
                 live.set_policy(&policy);
             }
             Ok(policy)
+        })
+        .await
+    }
+
+    /// Reads the back-off and ordering settings of a subscription from the store.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    pub async fn queue_settings(&self, definition: &Definition) -> Result<QueueSettings> {
+        QueueSettings::read(definition, &*self.meta).await
+    }
+
+    /// Reads the back-off and ordering settings of all subscriptions, with one request to the store.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    pub async fn all_queue_settings(&self) -> Result<AllQueueSettings> {
+        AllQueueSettings::read(&*self.meta).await
+    }
+
+    /// Changes the given back-off settings. A base of 0 also removes the maximum. The change is durable on return.
+    ///
+    /// # Errors
+    /// Those of [`Subscriptions::set_policy`].
+    pub async fn set_backoff(
+        self: &Arc<Self>,
+        id: &str,
+        base_ms: Option<u64>,
+        max_ms: Option<u64>,
+    ) -> Result<QueueSettings> {
+        let (entry, claim) = self.to_change(id).await?;
+        let this = self.clone();
+        in_task(async move {
+            let _guard = entry.operation_lock.lock().await;
+            let definition = entry.definition();
+            if matches!(*entry.phase(), Phase::Deleting) {
+                return Err(ServerError::new(Class::SubscriptionIsDeleting, definition.id.clone()));
+            }
+            this.ownership.settle(&claim).await?;
+            let mut settings = this.queue_settings(&definition).await?;
+            settings.backoff_base_ms = base_ms.unwrap_or(settings.backoff_base_ms);
+            settings.backoff_max_ms =
+                max_ms.or(base_ms.filter(|ms| *ms == 0)).unwrap_or(settings.backoff_max_ms);
+            settings.check()?;
+            let value = (QueueSettings::key(&definition), settings.encode()?);
+            this.ownership.write(&claim, &*this.meta, vec![value]).await?;
+            if let Some(live) = entry.live() {
+                live.state().set_backoff(settings);
+            }
+            Ok(settings)
         })
         .await
     }

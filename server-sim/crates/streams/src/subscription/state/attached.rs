@@ -23,6 +23,8 @@ pub(in crate::subscription) struct ConsumerSettings {
     pub(in crate::subscription) record_limit: Option<u64>,
     /// Whether it sends delivery reports.
     pub(in crate::subscription) reports: bool,
+    /// Whether it receives the delivery count with each redelivery.
+    pub(in crate::subscription) counts: bool,
     /// The budget that its outgoing messages are charged to.
     pub(in crate::subscription) memory: Option<Arc<Budget>>,
 }

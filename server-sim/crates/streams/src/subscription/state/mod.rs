@@ -1,26 +1,30 @@
 //! The delivery state machine of one subscription. It makes all decisions, and never waits or does I/O.
 
+mod admission;
 mod attached;
 mod consumers;
+mod failures;
 mod new_records;
+mod redelivery;
 mod reports;
 mod temporary_shards;
 
+pub(super) use admission::WallClock;
 pub(super) use attached::ConsumerSettings;
 
 use super::ConsumerId;
-use super::ack_window::{AckedAhead, Delivery, Part};
+use super::ack_window::{AckedAhead, Part};
 use super::assignment::Assignment;
-use super::attempt::Stage;
-use super::delivery::Outgoing;
+use super::dead_letter::DeadPart;
 use super::early_acks::EarlyAcks;
 use super::fair_share::FairShares;
+use super::queue_settings::QueueSettings;
 use super::ready_shards::ReadyShards;
 use super::shard::{NewRecords, Shard};
-use super::unacked::count;
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
 use attached::Attached;
+use failures::Rejections;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::id_runs::{self, Run};
@@ -55,6 +59,10 @@ pub(super) enum Job {
     Redeliver { shard: ShardId, part: Part, open: Vec<Range<u32>> },
     /// Reread a batch, dead-letter a part's unacknowledged records, and call [`State::gone`].
     DeadLetter { shard: ShardId, part: Part, open: Vec<Range<u32>>, deliveries: u32 },
+    /// Dead-letter parts of one batch, call [`State::gone`] for each, and then [`State::rejected`].
+    Reject { shard: ShardId, parts: Vec<DeadPart> },
+    /// Pass the keys of new records to [`State::admit`]. The batch is read unless it is in `stored`.
+    Keys { shard: ShardId, records: NewRecords, stored: Option<StoredBatch> },
     /// Wait for a wake-up, or until this time.
     Wait(Option<Instant>),
 }
@@ -132,6 +140,9 @@ impl Full {
 #[derive(Debug)]
 pub(super) struct State {
     rules: Rules,
+    queue: QueueSettings,
+    clock: WallClock,
+    rejections: Rejections,
     shards: BTreeMap<ShardId, Shard>,
     consumers: BTreeMap<ConsumerId, Attached>,
     assignment: Assignment,
@@ -142,8 +153,8 @@ pub(super) struct State {
     next_consumer: u64,
     /// Acknowledgements of records not yet delivered.
     early: EarlyAcks,
-    /// Records were skipped, so a checkpoint may advance without an acknowledgement.
-    passed_over: bool,
+    /// Records were skipped or delayed, so the stored progress may change without an acknowledgement.
+    must_save: bool,
     /// A batch was sent since this was cleared, so shards visited earlier may be able to send now.
     sent: bool,
     ended: Option<ServerError>,
@@ -163,6 +174,9 @@ impl State {
         State {
             shares: FairShares::new(rules.max_unacked),
             rules,
+            queue: QueueSettings::default(),
+            clock: WallClock { instant: now, ms: 0 },
+            rejections: Rejections::default(),
             assignment: Assignment::new(shards.keys().copied()),
             shards,
             consumers: BTreeMap::new(),
@@ -171,7 +185,7 @@ impl State {
             ahead_bytes: 0,
             next_consumer: 0,
             early,
-            passed_over: false,
+            must_save: false,
             sent: false,
             ended: None,
             stats: Arc::default(),
@@ -235,6 +249,9 @@ impl State {
                     }
                     next = index.checked_add(1);
                 }
+                if self.queue.strict_order {
+                    shard.unblock_after(batch_id, first..=last);
+                }
             }
             self.in_flight -= parts - shard.window.parts();
             if here {
@@ -284,8 +301,11 @@ impl State {
     }
 
     fn decide(&mut self, now: Instant) -> Job {
+        if let Some(job) = self.next_rejections(now) {
+            return job;
+        }
         if self.consumers.is_empty() {
-            return Job::Wait(None);
+            return Job::Wait(self.rejections.timer());
         }
         loop {
             self.sent = false;
@@ -328,49 +348,8 @@ impl State {
         let window_deadline = self.window_wait_deadline(now);
         let short = self.consumers.values().any(|consumer| consumer.outbox.short_of_memory());
         let again = short.then(|| now + MEMORY_RETRY_DELAY);
-        Job::Wait(self.ready_shards.next_timer(now).into_iter().chain(window_deadline).chain(again).min())
-    }
-
-    fn job_of(&mut self, id: ShardId, now: Instant) -> Option<Job> {
-        let shard = self.shards.get_mut(&id)?;
-        if shard.retry_at.is_some_and(|at| at > now) {
-            return None;
-        }
-        shard.retry_at = None;
-        shard.yields_until.take_if(|until| *until <= now);
-        while let Some(part) = self.shards.get_mut(&id)?.window.first_due(now) {
-            // Without a consumer the part stays due, and the next one gets it immediately.
-            let owner_id = self.assignment.owner(id)?;
-            let owner = self.consumers.get(&owner_id)?;
-            let shard = self.shards.get_mut(&id)?;
-            let (holder, message) = shard.window.last_delivery(part)?;
-            let attempts = shard.window.attempts(part)?;
-            if attempts.stage == Stage::Prefetched {
-                self.prefetch_expired(id, part, holder, now);
-                continue;
-            }
-            // The part is still in this consumer's outbox, so a redelivery would only duplicate it.
-            if holder == owner_id && message != NEVER_SENT && !owner.outbox.took(message) {
-                shard.window.postpone(part, now + self.rules.ack_timeout);
-                continue;
-            }
-            if self.rules.max_deliveries > 0 && attempts.count >= self.rules.max_deliveries {
-                let open = shard.window.open(part)?;
-                return Some(Job::DeadLetter { shard: id, part, open, deliveries: attempts.count });
-            }
-            // Redeliveries precede new batches, so a full outbox holds back both.
-            owner.outbox.room()?;
-            if self.shares.wants(owner_id) == 0 {
-                return None;
-            }
-            let mut open = shard.window.open(part)?;
-            if owner.settings.reports && self.in_flight < MAX_IN_FLIGHT {
-                let portion = attempts.portion(count(&open), self.rules.max_deliveries);
-                keep_first(&mut open, portion);
-            }
-            return Some(Job::Redeliver { shard: id, part, open });
-        }
-        self.send_new(id, now)
+        let timers = [self.ready_shards.next_timer(now), window_deadline, again, self.rejections.timer()];
+        Job::Wait(timers.into_iter().flatten().min())
     }
 
     /// Returns whether the shard has a partly delivered batch.
@@ -378,59 +357,9 @@ impl State {
         self.shards.get(&id).is_some_and(Shard::is_in_parts)
     }
 
-    /// Returns whether records were skipped since the last call.
-    pub(super) fn passed_over(&mut self) -> bool {
-        std::mem::take(&mut self.passed_over)
-    }
-
-    /// Takes the result of a [`Job::Redeliver`].
-    pub(super) fn again(&mut self, id: ShardId, part: Part, mut outgoing: Outgoing, now: Instant) {
-        let owner = self.assignment.owner(id);
-        let Some(shard) = self.shards.get_mut(&id) else { return };
-        // The part was acknowledged meanwhile, or the shard has no owner.
-        let (Some(owner), Some(attempts)) = (owner, shard.window.attempts(part)) else { return };
-        let Some(consumer) = self.consumers.get(&owner) else { return };
-        let (records, end, reports) = (outgoing.records(), outgoing.end(), consumer.settings.reports);
-        if shard.window.open(part).is_none_or(|open| open.first().is_none_or(|open| open.start >= end)) {
-            return;
-        }
-        // Split only now: a batch that cannot be unpacked arrives whole and must stay one part.
-        let parts = shard.window.parts();
-        shard.window.portion(part, end, u32::try_from(records).unwrap_or(u32::MAX));
-        self.in_flight += shard.window.parts() - parts;
-        if let Some(warning) = attempts.warning(self.rules.max_deliveries).filter(|_| reports) {
-            outgoing.add(warning);
-        }
-        if let Some(message) = consumer.outbox.push(outgoing.message, outgoing.bytes) {
-            self.stats.resent(records);
-            let delivery = Delivery { consumer: owner, message, reports };
-            let moved = shard.window.redeliver(part, delivery, now + self.rules.ack_timeout);
-            if let Some((from, records)) = moved {
-                self.shares.hand_over(from, owner, u64::from(records));
-            }
-        } else {
-            self.stats.not_resent(records);
-        }
-        self.note(id);
-    }
-
-    /// Acknowledges a part that was dead-lettered or can no longer be read.
-    pub(super) fn gone(&mut self, id: ShardId, part: Part) {
-        if let Some(shard) = self.shards.get_mut(&id)
-            && let Some((holder, records)) = shard.window.drop_part(part)
-        {
-            self.shares.give_back(holder, u64::from(records));
-            self.in_flight -= 1;
-            self.note(id);
-        }
-    }
-
-    /// Postpones a part that could not be reread. New records can overtake it meanwhile.
-    pub(super) fn postpone_redelivery(&mut self, id: ShardId, part: Part, now: Instant) {
-        if let Some(shard) = self.shards.get_mut(&id) {
-            shard.window.postpone(part, now + READ_RETRY_DELAY);
-            self.note(id);
-        }
+    /// Returns whether records were skipped or delayed since the last call.
+    pub(super) fn must_save(&mut self) -> bool {
+        std::mem::take(&mut self.must_save)
     }
 
     /// Delays a shard after a failed read.
@@ -484,16 +413,6 @@ impl State {
         };
         self.shards.iter().map(progress).collect()
     }
-}
-
-/// Shortens ranges to their first `records` indexes.
-fn keep_first(ranges: &mut Vec<Range<u32>>, mut records: u32) {
-    ranges.retain_mut(|range| {
-        let kept = records.min(range.end - range.start);
-        range.end = range.start + kept;
-        records -= kept;
-        kept > 0
-    });
 }
 
 #[cfg(test)]

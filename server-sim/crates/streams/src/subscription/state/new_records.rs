@@ -29,12 +29,16 @@ const MAX_COMPETING_SHARDS: usize = 32;
 impl State {
     /// Sends a shard's buffered batches, and returns the job that gets more.
     pub(super) fn send_new(&mut self, id: ShardId, now: Instant) -> Option<Job> {
+        self.skip_acknowledged(id);
         if !self.send_whole(id, now) {
             return None;
         }
         let (messages, bytes) = self.may_send(id, now)?;
         let shard = self.shards.get(&id)?;
         if let Some(next) = shard.upcoming() {
+            if self.queue.strict_order || shard.restored.is_some() {
+                return self.begin_admission(id, next);
+            }
             let fits = u64::from(next.count()) <= self.shares.room(self.assignment.owner(id)?);
             let count = if fits { next.count() } else { self.grant(id, next.count(), now)? };
             return self.begin_part(id, next, count);
@@ -144,7 +148,7 @@ impl State {
     fn take_whole(&mut self, id: ShardId) -> Option<(ConsumerId, StoredBatch)> {
         let owner = self.assignment.owner(id)?;
         let shard = self.shards.get_mut(&id).filter(|shard| !shard.is_in_parts())?;
-        let next = shard.upcoming()?;
+        let next = shard.upcoming().filter(|_| !self.queue.strict_order && shard.restored.is_none())?;
         let fits = u64::from(next.count()) <= self.shares.room(owner);
         if !fits || !self.early.among(id, next.lsn, &next.indexes).is_empty() {
             return None;
@@ -193,7 +197,7 @@ impl State {
         shard.window.deliver(records.lsn, records.indexes.clone(), to, deadline);
         for index in self.early.among(id, records.lsn, &records.indexes).into_iter().flatten() {
             shard.window.ack(records.lsn, index);
-            self.passed_over = true;
+            self.must_save = true;
         }
         self.early.forget(id, records.lsn, records.indexes.end);
         self.shares.take(to.consumer, shard.window.unacked() - unacked);
@@ -209,7 +213,7 @@ impl State {
         if open.is_empty() {
             self.early.forget(id, next.lsn, indexes.end);
             self.shards.get_mut(&id)?.went_up_to(indexes.end);
-            self.passed_over = true;
+            self.must_save = true;
             self.sent = true;
             return None;
         }
@@ -245,7 +249,7 @@ impl State {
             && let Some(rest) = shard.upcoming().filter(|rest| rest.lsn == lsn)
         {
             shard.went_up_to(rest.indexes.end);
-            self.passed_over = true;
+            self.must_save = true;
             self.note(id);
         }
     }

@@ -8,18 +8,23 @@ use hstream_store::ShardId;
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::directives::{self, Directive};
 use hstreamdb_proto::id_runs::{self, Run};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 impl State {
     /// Applies the directives of one request. `acknowledged` is whether it also acknowledged records.
+    ///
+    /// `reason` goes on the dead letters that the request causes, unless it is empty.
     pub(in crate::subscription) fn report(
         &mut self,
         id: ConsumerId,
         entries: &[RecordId],
+        reason: &str,
         acknowledged: bool,
         now: Instant,
     ) {
         let mut is_active = acknowledged;
+        let reason = (!reason.is_empty()).then(|| Arc::<str>::from(directives::reason(reason)));
         for (directive, ids) in directives::parse(entries) {
             let Some(consumer) = self.consumers.get(&id) else { return };
             match directive {
@@ -36,7 +41,27 @@ impl State {
                     self.reinstate(id, now);
                 }
                 Directive::Receipt(number) => consumer.outbox.receipt(number),
-                _ => {}
+                Directive::Nack(delay_ms) => {
+                    is_active = true;
+                    id_runs::runs(ids)
+                        .into_iter()
+                        .for_each(|run| self.nack(id, run, delay_ms, reason.as_ref(), now));
+                }
+                Directive::Reject => {
+                    is_active = true;
+                    id_runs::runs(ids).into_iter().for_each(|run| self.reject(run, reason.as_ref(), now));
+                }
+                Directive::Extend => {
+                    is_active = true;
+                    let applies = |holder, attempts: Attempts| attempts.may_run_at(holder == id);
+                    for run in id_runs::runs(ids) {
+                        self.restart_timeout(id, run, applies, Attempts::running, now);
+                    }
+                }
+                Directive::Suspect
+                | Directive::LastAttempt
+                | Directive::Revoked
+                | Directive::Deliveries(_) => {}
             }
         }
         if is_active && let Some(consumer) = self.consumers.get_mut(&id) {
@@ -46,15 +71,25 @@ impl State {
 
     /// Counts an attempt and starts the ack timeout. The records may have come in an earlier call of the consumer.
     fn start(&mut self, id: ConsumerId, run: Run, alone: bool, now: Instant) {
-        let applies = |holder, attempts: Attempts| match attempts.stage {
-            Stage::Prefetched => holder == id,
-            Stage::Returned | Stage::Abandoned => true,
-            Stage::Sent | Stage::Started | Stage::StartedAlone => false,
-        };
+        let applies =
+            |holder, attempts: Attempts| attempts.may_run_at(holder == id) && !attempts.is_started();
+        self.restart_timeout(id, run, applies, |attempts| attempts.started(alone), now);
+    }
+
+    /// Gives the parts of `run` that `applies` accepts to a consumer, for one ack timeout.
+    fn restart_timeout(
+        &mut self,
+        id: ConsumerId,
+        run: Run,
+        applies: impl Fn(ConsumerId, Attempts) -> bool,
+        change: impl Fn(Attempts) -> Attempts,
+        now: Instant,
+    ) {
         let parts = self.parts_of(run, applies);
         let Some(shard) = self.shards.get_mut(&run.shard_id) else { return };
         for part in parts {
-            let moved = shard.window.start(part, id, alone, now + self.rules.ack_timeout);
+            let Some(attempts) = shard.window.attempts(part) else { continue };
+            let moved = shard.window.start(part, id, change(attempts), now + self.rules.ack_timeout);
             if let Some((from, records)) = moved.filter(|(from, _)| *from != id) {
                 self.shares.hand_over(from, id, u64::from(records));
             }
@@ -72,7 +107,7 @@ impl State {
         self.note(run.shard_id);
     }
 
-    fn parts_of(&mut self, run: Run, applies: impl Fn(ConsumerId, Attempts) -> bool) -> Vec<Part> {
+    pub(super) fn parts_of(&mut self, run: Run, applies: impl Fn(ConsumerId, Attempts) -> bool) -> Vec<Part> {
         let Some(shard) = self.shards.get_mut(&run.shard_id) else { return Vec::new() };
         let before = shard.window.parts();
         let parts = shard.window.parts_of(run, self.in_flight < MAX_IN_FLIGHT, applies);

@@ -2,7 +2,9 @@
 
 mod draining;
 mod randomised;
+mod redrive;
 mod seek;
+mod work_queues;
 
 use super::*;
 use crate::stream::{NewStream, Stream as Shards};

@@ -1,11 +1,13 @@
 //! Tests of the delivery state machine, with an in-memory log and a manual clock.
 
 mod reports;
+mod work_queues;
 
 use super::consumers::HANDOVER_TIMEOUT;
 use super::new_records::MAX_WINDOW_WAIT;
 use super::*;
-use crate::subscription::delivery;
+use crate::subscription::delivery::{self, Outgoing};
+use crate::subscription::key_order;
 use crate::subscription::outbox::Outbox;
 use bytes::Bytes;
 use hstream_records::decoder::Unpacked;
@@ -26,6 +28,8 @@ struct Sim {
     outboxes: HashMap<ConsumerId, Arc<Outbox>>,
     /// The shard, LSN, indexes and delivery count of each dead-lettered batch.
     dead_lettered: Vec<(ShardId, Lsn, Vec<u32>, u32)>,
+    /// The reasons of the dead letters that have one.
+    reasons: Vec<String>,
 }
 
 /// The shard, LSN and indexes of a delivered batch.
@@ -59,6 +63,7 @@ impl Sim {
             now,
             outboxes: HashMap::new(),
             dead_lettered: Vec::new(),
+            reasons: Vec::new(),
         }
     }
 
@@ -111,6 +116,20 @@ impl Sim {
                         deliveries,
                     ));
                     self.state.gone(shard, part);
+                }
+                Job::Reject { shard, parts } => {
+                    for DeadPart { part, open, deliveries, reason } in &parts {
+                        let indexes = open.iter().cloned().flatten().collect();
+                        self.dead_lettered.push((shard, part.lsn, indexes, *deliveries));
+                        self.reasons.extend(reason.as_deref().map(str::to_owned));
+                        self.state.gone(shard, *part);
+                    }
+                    self.state.rejected(parts.len());
+                }
+                Job::Keys { shard, records, .. } => {
+                    let batch = self.log[&shard].iter().find(|batch| batch.lsn == records.lsn).unwrap();
+                    let keys = key_order::keys(&Unpacked::open(batch).unwrap(), &records.indexes).unwrap();
+                    self.state.admit(shard, &records, &keys);
                 }
                 Job::Redeliver { shard, part, open } => match self.cut(shard, part.lsn, &open) {
                     Some(message) => self.state.again(shard, part, message, self.now),
@@ -720,7 +739,7 @@ fn acknowledgements_of_a_consumer_that_comes_back_spare_it_what_they_are_for() {
     sim.ack(1, 9, [0]);
     let consumer = sim.attach("a");
     assert_eq!(sim.drain(consumer), [(1, 2, vec![0, 2]), (1, 3, vec![0])]);
-    assert!(sim.state.passed_over() && !sim.state.passed_over());
+    assert!(sim.state.must_save() && !sim.state.must_save());
     assert_eq!(sim.state.shards[&1].window.committed(), 1);
     assert_eq!(sim.state.shards[&1].window.unacked(), 3);
     sim.ack(1, 3, [0]);
@@ -768,7 +787,7 @@ fn early_acknowledgements_reach_the_parts_that_come_later() {
     sim.ack(1, 1, 0..9);
     assert_eq!(sim.drain(consumer), []);
     assert_eq!(sim.state.unsaved(), [(1, 2)]);
-    assert!(sim.state.passed_over());
+    assert!(sim.state.must_save());
 }
 
 #[test]

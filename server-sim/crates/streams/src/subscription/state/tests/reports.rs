@@ -7,7 +7,7 @@ use hstreamdb_proto::directives::{self, Directive};
 type Flagged = (WatchEvent, Option<Directive>);
 
 impl Sim {
-    fn limited(max_deliveries: u32, shards: u64) -> Self {
+    pub(super) fn limited(max_deliveries: u32, shards: u64) -> Self {
         let mut sim = Sim::new(10_000, shards);
         sim.state.set_policy(false, max_deliveries);
         sim
@@ -21,7 +21,7 @@ impl Sim {
     }
 
     /// The batches that reach a consumer, and the directives of messages without a batch.
-    fn receive_all(&mut self, consumer: ConsumerId) -> (Vec<Flagged>, Vec<Directive>) {
+    pub(super) fn receive_all(&mut self, consumer: ConsumerId) -> (Vec<Flagged>, Vec<Directive>) {
         let (mut batches, mut notices) = (Vec::new(), Vec::new());
         let mut context = Context::from_waker(Waker::noop());
         loop {
@@ -42,11 +42,11 @@ impl Sim {
         }
     }
 
-    fn receive(&mut self, consumer: ConsumerId) -> Vec<WatchEvent> {
+    pub(super) fn receive(&mut self, consumer: ConsumerId) -> Vec<WatchEvent> {
         self.receive_all(consumer).0.into_iter().map(|(seen, _)| seen).collect()
     }
 
-    fn say(
+    pub(super) fn say(
         &mut self,
         consumer: ConsumerId,
         directive: Directive,
@@ -54,10 +54,10 @@ impl Sim {
     ) {
         let id = |&batch_index| RecordId { shard_id: *shard_id, batch_id: *batch_id, batch_index };
         let entries: Vec<_> = [directive.entry()].into_iter().chain(indexes.iter().map(id)).collect();
-        self.state.report(consumer, &entries, false, self.now);
+        self.state.report(consumer, &entries, "", false, self.now);
     }
 
-    fn start(&mut self, consumer: ConsumerId, seen: &WatchEvent) {
+    pub(super) fn start(&mut self, consumer: ConsumerId, seen: &WatchEvent) {
         self.say(consumer, Directive::Started, seen);
     }
 }

@@ -1,0 +1,153 @@
+//! The back-off and ordering settings of a subscription.
+//!
+//! They have a metadata key of their own, because nodes of earlier releases drop unknown fields when they rewrite a
+//! definition. The key has the subscription's stream and creation time, so it survives a seek and does not apply to
+//! a re-created subscription.
+
+use super::definition::Definition;
+use crate::error::{Class, Result, ServerError};
+use bytes::Bytes;
+use hstream_store::{Expect, MetaStore, now_ms};
+use hstreamdb_proto::directives::MAX_DELAY_MS;
+use serde::{Deserialize, Serialize};
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+use tonic::Code;
+
+/// Prefix of all settings.
+pub(super) const QUEUE_SETTINGS: &str = "queue/";
+/// The longest back-off of a subscription that sets only the base.
+const DEFAULT_BACKOFF_MAX_MS: u64 = 600_000;
+/// Age at which settings without a definition are removed. A creation writes the settings first.
+const ORPHAN_AGE_MS: u64 = 3_600_000;
+
+/// The back-off and ordering settings of a subscription. The default matches the upstream server.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct QueueSettings {
+    /// Milliseconds to wait after a record's first failed attempt. The wait doubles with each further one. 0 means
+    /// no back-off.
+    pub backoff_base_ms: u64,
+    /// The longest wait in milliseconds. 0 means ten minutes, or the base if that is longer.
+    pub backoff_max_ms: u64,
+    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    pub strict_order: bool,
+}
+
+impl QueueSettings {
+    /// Returns the wait after `attempts` failed attempts.
+    pub(super) fn backoff(&self, attempts: u32) -> Duration {
+        let Some(doublings) = attempts.checked_sub(1) else { return Duration::ZERO };
+        let max = match self.backoff_max_ms {
+            0 => DEFAULT_BACKOFF_MAX_MS.max(self.backoff_base_ms),
+            max => max,
+        };
+        let wait = self.backoff_base_ms.saturating_mul(2u64.saturating_pow(doublings));
+        Duration::from_millis(wait.min(max).min(MAX_DELAY_MS))
+    }
+
+    /// Checks the ranges of the settings.
+    pub(super) fn check(&self) -> Result<()> {
+        let (base, max) = (self.backoff_base_ms, self.backoff_max_ms);
+        let text = if base.max(max) > MAX_DELAY_MS {
+            format!("backoff_base_ms and backoff_max_ms must be at most {MAX_DELAY_MS} (one day)")
+        } else if max > 0 && base == 0 {
+            "backoff_max_ms needs a backoff_base_ms of at least 1".to_owned()
+        } else if max > 0 && max < base {
+            format!("backoff_max_ms ({max}) must be at least backoff_base_ms ({base})")
+        } else {
+            return Ok(());
+        };
+        Err(ServerError::new(Class::InvalidRequest, text))
+    }
+
+    pub(super) fn key(definition: &Definition) -> String {
+        format!("{QUEUE_SETTINGS}{}/{}/{}", definition.created_ms, definition.stream, definition.id)
+    }
+
+    pub(super) fn encode(&self) -> Result<Bytes> {
+        serde_json::to_vec(self).map(Bytes::from).map_err(|error| {
+            ServerError::plain(
+                Code::Internal,
+                format!("cannot write the settings of a subscription: {error}"),
+            )
+        })
+    }
+
+    fn decode(key: &str, value: &[u8]) -> Result<Self> {
+        serde_json::from_slice(value)
+            .map_err(|error| ServerError::plain(Code::DataLoss, format!("cannot read {key:?}: {error}")))
+    }
+
+    pub(super) async fn read(definition: &Definition, meta: &dyn MetaStore) -> Result<Self> {
+        let key = Self::key(definition);
+        meta.get(&key).await?.map_or(Ok(Self::default()), |found| Self::decode(&key, &found.value))
+    }
+
+    /// Removes the settings of a subscription that does not exist. A later start removes any that remain.
+    pub(super) async fn forget(definition: &Definition, meta: &dyn MetaStore) {
+        let key = Self::key(definition);
+        let removed = async {
+            match meta.get(&key).await? {
+                Some(_) => meta.delete(&key, Expect::Any).await,
+                None => Ok(()),
+            }
+        };
+        if let Err(error) = removed.await {
+            tracing::warn!(subscription = definition.id, %error, "settings of a deleted subscription remain");
+        }
+    }
+
+    /// Returns whether a stored key belongs to no subscription, and to no creation in progress.
+    pub(super) fn is_orphan(key: &str, in_use: &HashSet<String>) -> bool {
+        let created = key.strip_prefix(QUEUE_SETTINGS).and_then(|rest| rest.split('/').next());
+        let created_ms = created.and_then(|text| text.parse::<u64>().ok());
+        !in_use.contains(key) && created_ms.is_some_and(|ms| now_ms().saturating_sub(ms) > ORPHAN_AGE_MS)
+    }
+}
+
+/// The settings of all subscriptions.
+#[derive(Debug, Default)]
+pub struct AllQueueSettings(HashMap<String, QueueSettings>);
+
+impl AllQueueSettings {
+    pub(super) async fn read(meta: &dyn MetaStore) -> Result<Self> {
+        let stored = meta.list(QUEUE_SETTINGS).await?.into_iter();
+        let decoded =
+            stored.map(|(key, found)| QueueSettings::decode(&key, &found.value).map(|one| (key, one)));
+        decoded.collect::<Result<_>>().map(AllQueueSettings)
+    }
+
+    /// Returns the settings of one subscription.
+    pub fn of(&self, definition: &Definition) -> QueueSettings {
+        self.0.get(&QueueSettings::key(definition)).copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn waits(backoff_base_ms: u64, backoff_max_ms: u64) -> [u128; 5] {
+        let settings = QueueSettings { backoff_base_ms, backoff_max_ms, strict_order: false };
+        [0, 1, 2, 3, u32::MAX].map(|attempts| settings.backoff(attempts).as_millis())
+    }
+
+    #[test]
+    fn the_back_off_doubles_up_to_its_maximum() {
+        assert_eq!(waits(0, 0), [0; 5]);
+        assert_eq!(waits(100, 300), [0, 100, 200, 300, 300]);
+        assert_eq!(waits(100, 0), [0, 100, 200, 400, 600_000]);
+        assert_eq!(waits(700_000, 0), [0, 700_000, 700_000, 700_000, 700_000]);
+    }
+
+    #[test]
+    fn only_old_settings_without_a_subscription_are_orphans() {
+        let key = |created_ms: u64, id: &str| format!("{QUEUE_SETTINGS}{created_ms}/7/{id}");
+        let in_use = HashSet::from([key(5, "used")]);
+        assert!(QueueSettings::is_orphan(&key(5, "deleted"), &in_use));
+        assert!(!QueueSettings::is_orphan(&key(5, "used"), &in_use));
+        assert!(!QueueSettings::is_orphan(&key(now_ms(), "being-created"), &in_use));
+    }
+}
