@@ -271,3 +271,30 @@ async fn poll(what: &str, mut holds: impl AsyncFnMut() -> bool) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
+
+#[tokio::test]
+async fn redriven_records_reach_only_their_subscription_also_after_a_failover() {
+    let mut scene = Fixture::new().await;
+    let client = scene.client.clone();
+    client.create_stream("dead", StreamOptions::new()).await.unwrap();
+    let options = SubscriptionOptions::new().offset(StartFrom::Earliest).dead_letter("dead", 5);
+    client.create_subscription("jobs", "s", options).await.unwrap();
+    scene.append(3).await;
+    let lag = async |id| client.subscription_lag(id).await.map(|lag| lag.records).ok();
+    let consumer = client.consumer("jobs").start().await.unwrap();
+    for _ in 0..3 {
+        let batch = tokio::time::timeout(DEADLINE, consumer.next_batch()).await.unwrap().unwrap().unwrap();
+        consumer.reject(batch.ids(), "not now").unwrap();
+    }
+    consumer.stop(DEADLINE).await.unwrap();
+    poll("the records are dead letters", async || lag("jobs").await == Some(0)).await;
+    assert_eq!(client.redrive_subscription("jobs").await.unwrap(), 3);
+
+    scene.cluster.kill(client.lookup_subscription("jobs").await.unwrap().id).await.unwrap();
+    let consumer = client.consumer("jobs").start().await.unwrap();
+    assert_eq!(take(&consumer, 0..3).await, [0, 1, 2]);
+    assert_eq!(client.redrive_subscription("jobs").await.unwrap(), 0);
+    poll("only the originals are left", async || (lag("jobs").await, lag("sub").await) == (Some(0), Some(3)))
+        .await;
+    client.close(Duration::from_secs(10)).await.unwrap();
+}

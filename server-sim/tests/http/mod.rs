@@ -1,5 +1,6 @@
 //! Tests of a node's HTTP port, over real connections.
 
+mod backlog;
 mod console;
 mod cross_origin;
 mod large;

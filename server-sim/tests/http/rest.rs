@@ -466,6 +466,10 @@ async fn any_node_of_a_cluster_answers_for_what_another_one_serves() {
         assert_eq!(had, (0..8).map(Value::from).collect::<Vec<_>>());
         let offsets = format!("/v1/subscriptions/{id}/offsets");
         assert_eq!(one.get(&offsets).await, other.get(&offsets).await);
+        for (port, to, records) in [(one, "earliest", 8), (other, "latest", 0)] {
+            port.post(&format!("/v1/subscriptions/{id}/seek"), json!({"to": to, "force": true})).await;
+            assert_eq!(port.get(&format!("/v1/subscriptions/{id}/lag")).await["records"], records);
+        }
         assert_eq!(one.ask(Method::DELETE, &format!("/v1/subscriptions/{id}"), &[], "").await.0, 200);
         owners.insert(owner);
         if owners.len() == 2 {

@@ -249,30 +249,6 @@ async fn lookup_resource(
     Ok(Json(NodeInfo::new(found.await?, None)))
 }
 
-impl Rows {
-    /// Parses the output of an admin command.
-    ///
-    /// # Errors
-    /// 404 with the command's message if the output is not a table.
-    fn read(answer: &str) -> Result<Rows, Problem> {
-        #[derive(Deserialize)]
-        #[serde(tag = "type", content = "content", rename_all = "lowercase")]
-        enum Answer {
-            Table(Rows),
-            Plain(String),
-            Error(String),
-        }
-        match serde_json::from_str(answer) {
-            Ok(Answer::Table(rows)) => Ok(rows),
-            Ok(Answer::Plain(text) | Answer::Error(text)) => Err(Problem::not_found(&text)),
-            Err(error) => {
-                let text = format!("the answer of a node cannot be read: {error}");
-                Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &text))
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

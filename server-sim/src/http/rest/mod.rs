@@ -10,6 +10,7 @@
 //! | `calls` | gRPC calls to the responsible node |
 //! | `grpc_status` | converts gRPC errors |
 //! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | management endpoints |
+//! | `backlog` | lag, seek and redrive of subscriptions |
 //! | `sql`, `row` | SQL statements, and their rows as JSON |
 //! | `table` | tables of admin commands |
 //! | `record`, `hrecord`, `unpacked` | records as JSON |
@@ -20,6 +21,7 @@
 //! | `consume` | fetching and acknowledging |
 
 mod append;
+mod backlog;
 mod calls;
 mod cluster;
 mod connectors;
@@ -59,6 +61,7 @@ pub(super) fn routes() -> Router<HttpContext> {
             .merge(append::routes())
             .merge(read::routes())
             .merge(subscriptions::routes())
+            .merge(backlog::routes())
             .merge(consume::routes())
             .merge(connectors::routes())
             .merge(queries::routes())

@@ -4,9 +4,11 @@ use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, QueryParams, whole};
 use super::streams::{Done, done, format_time};
+use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
+use crate::subscription::{Policy, QueueSettings};
 use axum::Json;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{
@@ -70,6 +72,17 @@ struct NewSubscription {
     max_deliveries: u32,
     /// An existing stream. Required with `max_deliveries`.
     dead_letter_stream: Option<String>,
+    /// Milliseconds before a failed record is redelivered, doubled with each further failure; 0 means no back-off.
+    #[serde(default, deserialize_with = "whole")]
+    #[schema(maximum = 86400000)]
+    backoff_base_ms: u32,
+    /// Maximum milliseconds before a redelivery. 0 means ten minutes, or `backoff_base_ms` if that is longer.
+    #[serde(default, deserialize_with = "whole")]
+    #[schema(maximum = 86400000)]
+    backoff_max_ms: u32,
+    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    #[serde(default)]
+    strict_order: bool,
     /// Ignored.
     #[serde(rename = "creation_time")]
     _creation_time: Option<String>,
@@ -86,10 +99,16 @@ struct SubscriptionInfo {
     offset: Begin,
     #[schema(format = DateTime)]
     creation_time: String,
+    redeliver_on_disconnect: bool,
+    max_deliveries: u32,
+    dead_letter_stream: Option<String>,
+    backoff_base_ms: u64,
+    backoff_max_ms: u64,
+    strict_order: bool,
 }
 
-impl From<Subscription> for SubscriptionInfo {
-    fn from(subscription: Subscription) -> Self {
+impl SubscriptionInfo {
+    fn new(subscription: Subscription, policy: &Policy, queue: QueueSettings) -> Self {
         let offset = match subscription.offset() {
             SpecialOffset::Earliest => Begin::Earliest,
             SpecialOffset::Latest => Begin::Latest,
@@ -101,8 +120,18 @@ impl From<Subscription> for SubscriptionInfo {
             ack_timeout_seconds: subscription.ack_timeout_seconds,
             max_unacked_records: subscription.max_unacked_records,
             offset,
+            redeliver_on_disconnect: policy.redeliver_on_disconnect,
+            max_deliveries: policy.max_deliveries,
+            dead_letter_stream: policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
+            backoff_base_ms: queue.backoff_base_ms,
+            backoff_max_ms: queue.backoff_max_ms,
+            strict_order: queue.strict_order,
         }
     }
+}
+
+fn problem(error: ServerError) -> Problem {
+    status_to_problem(status(error))
 }
 
 async fn all(calls: &Calls) -> Result<Vec<Subscription>, Problem> {
@@ -115,7 +144,15 @@ async fn all(calls: &Calls) -> Result<Vec<Subscription>, Problem> {
 /// Lists all subscriptions.
 #[utoipa::path(get, path = "/v1/subscriptions", tag = "Subscriptions", responses((status = OK, body = [SubscriptionInfo])))]
 async fn list_subscriptions(calls: Calls) -> Result<Json<Vec<SubscriptionInfo>>, Problem> {
-    Ok(Json(all(&calls).await?.into_iter().map(SubscriptionInfo::from).collect()))
+    let (listed, node) = (all(&calls).await?, calls.access()?);
+    // The list call has checked the caller's rights, but its response has no room for the policies.
+    let subscriptions = &node.as_server().subscriptions;
+    let queues = subscriptions.all_queue_settings().await.map_err(problem)?;
+    let describe = |subscription: Subscription| {
+        let definition = subscriptions.get(&subscription.subscription_id).ok()?;
+        Some(SubscriptionInfo::new(subscription, &definition.policy, queues.of(&definition)))
+    };
+    Ok(Json(listed.into_iter().filter_map(describe).collect()))
 }
 
 /// Creates a subscription.
@@ -138,16 +175,24 @@ async fn create_subscription(
         offset: offset as i32,
         creation_time: None,
     };
-    let (at_once, most, dead_letter) =
-        (new.redeliver_on_disconnect, new.max_deliveries, new.dead_letter_stream);
+    let flags = [
+        (metadata::REDELIVER_ON_DISCONNECT, new.redeliver_on_disconnect),
+        (metadata::STRICT_ORDER, new.strict_order),
+    ];
+    let numbers = [
+        (metadata::MAX_DELIVERIES, new.max_deliveries),
+        (metadata::BACKOFF_BASE_MS, new.backoff_base_ms),
+        (metadata::BACKOFF_MAX_MS, new.backoff_max_ms),
+    ];
+    let dead_letter = new.dead_letter_stream;
     calls
         .here(message, |mut client, mut request| async move {
             let keys = request.metadata_mut();
-            if at_once {
-                keys.insert(metadata::REDELIVER_ON_DISCONNECT, MetadataValue::from_static("true"));
+            for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+                keys.insert(key, MetadataValue::from_static("true"));
             }
-            if most > 0 {
-                keys.insert(metadata::MAX_DELIVERIES, most.into());
+            for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
+                keys.insert(key, number.into());
             }
             if let Some(stream) = dead_letter {
                 keys.insert_bin(metadata::DEAD_LETTER_STREAM, MetadataValue::from_bytes(stream.as_bytes()));
@@ -171,9 +216,12 @@ async fn get_subscription(
         |mut client: Client, request| async move { client.list_subscriptions_with_prefix(request).await };
     let found =
         calls.here(message, call).await?.subscription.into_iter().find(|known| known.subscription_id == id);
-    let missing = || ServerError::new(Class::SubscriptionNotFound, id.as_str());
-    let found = found.ok_or_else(|| status_to_problem(status(missing())))?;
-    Ok(Json(found.into()))
+    let found = found.ok_or_else(|| problem(ServerError::new(Class::SubscriptionNotFound, id.as_str())))?;
+    let node = calls.access()?;
+    let subscriptions = &node.subscription(Right::Describe, &id).map_err(problem)?.subscriptions;
+    let definition = subscriptions.get(&id).map_err(problem)?;
+    let queue = subscriptions.queue_settings(&definition).await.map_err(problem)?;
+    Ok(Json(SubscriptionInfo::new(found, &definition.policy, queue)))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

@@ -1,7 +1,10 @@
-//! Converts the tables of admin commands to the format of the upstream gateway.
+//! Reads the tables of admin commands, and converts them to the format of the upstream gateway.
 
+use crate::http::problem::Problem;
+use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::str::FromStr;
 use utoipa::ToSchema;
 
 /// The column of a histogram table that names the node.
@@ -23,7 +26,53 @@ pub(super) struct Rows {
     rows: Vec<Vec<String>>,
 }
 
+/// One row of [`Rows`].
+pub(super) struct Row<'a> {
+    headers: &'a [String],
+    cells: &'a [String],
+}
+
+impl Row<'_> {
+    /// Parses a cell.
+    ///
+    /// # Errors
+    /// 500 if the column is missing or its value is invalid.
+    pub(super) fn get<T: FromStr>(&self, column: &str) -> Result<T, Problem> {
+        let cell = self.headers.iter().zip(self.cells).find(|(header, _)| *header == column);
+        cell.and_then(|(_, cell)| cell.parse().ok()).ok_or_else(|| {
+            let text = format!("the response of a node has no valid {column:?}");
+            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &text)
+        })
+    }
+}
+
 impl Rows {
+    /// Parses the output of an admin command.
+    ///
+    /// # Errors
+    /// 404 with the command's message if the output is not a table.
+    pub(super) fn read(answer: &str) -> Result<Rows, Problem> {
+        #[derive(Deserialize)]
+        #[serde(tag = "type", content = "content", rename_all = "lowercase")]
+        enum Answer {
+            Table(Rows),
+            Plain(String),
+            Error(String),
+        }
+        match serde_json::from_str(answer) {
+            Ok(Answer::Table(rows)) => Ok(rows),
+            Ok(Answer::Plain(text) | Answer::Error(text)) => Err(Problem::not_found(&text)),
+            Err(error) => {
+                let text = format!("the answer of a node cannot be read: {error}");
+                Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &text))
+            }
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
+        self.rows.iter().map(|cells| Row { headers: &self.headers, cells })
+    }
+
     pub(super) fn into_table(self) -> Table {
         let Rows { headers, rows } = self;
         let row = |row: Vec<String>| headers.iter().cloned().zip(row).collect();
