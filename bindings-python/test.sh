@@ -65,8 +65,8 @@ while read -r python; do
     extras=(uvloop)
     modules=""
     case ${#versions[@]} in
-    1) extras+=(pandas pyarrow flask) ;;
-    2) ;;
+    1) extras+=(pydantic msgspec protobuf opentelemetry-sdk pandas pyarrow polars duckdb flask) ;;
+    2) extras+=(pydantic protobuf opentelemetry-sdk) ;;
     *) [ -n "${HSTREAM_TEST_ALL:-}" ] || modules=$of_the_interpreter ;;
     esac
     [ "$(jobs -rp | wc -l)" -lt "$(nproc)" ] || wait -n

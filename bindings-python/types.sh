@@ -5,9 +5,11 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 python=${1:-.setup/python/bin/python}
-if [ ! -x .setup/types/bin/mypy ] || [ ! -x .setup/types/bin/pyright ] || [ ! -x .setup/types/bin/pytest ]; then
+if [ ! -x .setup/types/bin/mypy ] || [ ! -x .setup/types/bin/pyright ] || [ ! -x .setup/types/bin/pytest ] ||
+    ! .setup/types/bin/python -c 'import opentelemetry.sdk' 2>/dev/null; then
     python3 -m venv .setup/types
-    .setup/types/bin/pip install -q --disable-pip-version-check --no-compile 'mypy>=1.20,<2' 'pyright>=1.1.400,<2' 'pytest>=8' || exit 1
+    .setup/types/bin/pip install -q --disable-pip-version-check --no-compile 'mypy>=1.20,<2' 'pyright>=1.1.400,<2' 'pytest>=8' \
+        opentelemetry-sdk || exit 1
 fi
 passed=0
 failed=0

@@ -1,8 +1,8 @@
 //! Converts Python arguments: keyword options, durations and payloads.
 
 use crate::{
-    dict_encoder, errors, gate, hrecord::HRecord, position::StreamPosition, record::ReceivedRecord,
-    record_id, utf8,
+    codec::Codec, dict_encoder, errors, gate, hrecord::HRecord, position::StreamPosition,
+    record::ReceivedRecord, record_id, utf8,
 };
 use hstreamdb::{
     Error, ErrorKind, OptionValue, PayloadKind, RecordBatch,
@@ -171,8 +171,10 @@ fn text_pair(value: &Bound<'_, PyAny>) -> Option<(String, String)> {
 }
 
 /// Passes one record to `take`. Bytes-like objects and strings are raw payloads, and a dict is a structured record. A
-/// received record keeps its kind, and also its key and attributes unless they are overridden.
+/// received record keeps its kind, and also its key and attributes unless they are overridden. A codec encodes
+/// everything except received records.
 fn with_view<R>(
+    codec: Option<&Codec>,
     key: Option<&str>,
     payload: &Bound<'_, PyAny>,
     attributes: Option<&[(String, String)]>,
@@ -183,6 +185,11 @@ fn with_view<R>(
         ..RecordView::raw(key.unwrap_or_default(), &[])
     };
     let structured = RecordView { kind: PayloadKind::HRecord, ..raw };
+    if let Some(codec) = codec
+        && !payload.is_exact_instance_of::<ReceivedRecord>()
+    {
+        return codec.encode(payload, |kind, payload| take(RecordView { payload, kind, ..raw }));
+    }
     // The checks for exact types come first, because they make no call into the interpreter.
     if let Ok(bytes) = payload.cast_exact::<PyBytes>() {
         Ok(take(RecordView { payload: bytes.as_bytes(), ..raw }))
@@ -215,16 +222,6 @@ fn with_view<R>(
     }
 }
 
-/// Adds one record to a batch.
-fn push(
-    batch: &mut RecordBatch,
-    key: Option<&str>,
-    payload: &Bound<'_, PyAny>,
-    attributes: Option<&[(String, String)]>,
-) -> PyResult<()> {
-    with_view(key, payload, attributes, |view| batch.push_view(view))
-}
-
 fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
     let given = payload.get_type().name().map_or_else(|_| "something else".into(), |name| name.to_string());
     PyTypeError::new_err(format!(
@@ -234,6 +231,7 @@ fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
 
 /// Passes a single record to `take`, without copying it.
 pub fn with_single<R>(
+    codec: Option<&Codec>,
     payload: &Bound<'_, PyAny>,
     key: Option<&Bound<'_, PyString>>,
     attributes_of: Option<&Bound<'_, PyAny>>,
@@ -242,16 +240,17 @@ pub fn with_single<R>(
     let _staying = gate::stay(payload.py());
     let attributes = attributes(attributes_of)?;
     let key = key.map(utf8::of).transpose()?;
-    with_view(key.as_deref(), payload, attributes.as_deref(), take)?
+    with_view(codec, key.as_deref(), payload, attributes.as_deref(), take)?
 }
 
 /// The batch of a single record.
 pub fn single(
+    codec: Option<&Codec>,
     payload: &Bound<'_, PyAny>,
     key: Option<&Bound<'_, PyString>>,
     attributes: Option<&Bound<'_, PyAny>>,
 ) -> PyResult<RecordBatch> {
-    with_single(payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
+    with_single(codec, payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
 }
 
 /// The keys of `append_many`: none, one for all, or one per record.
@@ -307,6 +306,7 @@ impl Attributes {
 
 /// Builds the columnar batch of `append_many`.
 pub fn batch(
+    codec: Option<&Codec>,
     payloads: &Bound<'_, PyAny>,
     keys: Option<&Bound<'_, PyAny>>,
     attributes: Option<&Bound<'_, PyAny>>,
@@ -325,7 +325,7 @@ pub fn batch(
     // Iterating over a table gives its columns or their names.
     if !payloads.is_instance_of::<PyList>() && payloads.get_type().hasattr("columns")? {
         return Err(PyTypeError::new_err(
-            "payloads: expected a list of payloads, got a table; hstreamdb.frames.append and hstreamdb.arrow.append take tables",
+            "payloads: expected a list of payloads, got a table; producer.append_table, hstreamdb.frames.append and hstreamdb.arrow.append take tables",
         ));
     }
     let mut batch = RecordBatch::with_capacity(payloads.len().unwrap_or(0), expected_bytes(payloads));
@@ -339,11 +339,13 @@ pub fn batch(
                 None => return Err(count_mismatch(py, "attributes", each.len(), "fewer")),
             },
         };
+        let mut push =
+            |key: Option<&str>| with_view(codec, key, &payload, attributes, |view| batch.push_view(view));
         match &keys {
-            Keys::One(key) => push(&mut batch, key.as_deref(), &payload, attributes)?,
+            Keys::One(key) => push(key.as_deref())?,
             Keys::Each(keys) => match keys.get(index) {
-                Some(Some(key)) => push(&mut batch, Some(&utf8::of(key)?), &payload, attributes)?,
-                Some(None) => push(&mut batch, None, &payload, attributes)?,
+                Some(Some(key)) => push(Some(&utf8::of(key)?))?,
+                Some(None) => push(None)?,
                 None => return Err(count_mismatch(py, "keys", keys.len(), "fewer")),
             },
         }

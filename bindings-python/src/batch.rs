@@ -1,10 +1,12 @@
 //! `ReceivedBatch`: a lazily decoded batch, with access by column or by record.
 
 use crate::{
+    codec::Codec,
     dict_decoder::DictDecoder,
     errors, gate,
-    record::{Keys, ReceivedRecord, attributes_of, not_from_consumer},
+    record::{Keys, ReceivedRecord, Settler, attributes_of},
     record_id, row_values,
+    settlement::Settlement,
 };
 use hstreamdb::{
     Acker, PayloadKind,
@@ -26,13 +28,23 @@ pub struct ReceivedBatch {
     inner: hstreamdb::ReceivedBatch,
     /// Set for a consumer's batch. It does not keep the consumer attached, because a batch can live indefinitely.
     acker: Option<Acker>,
+    codec: Option<Codec>,
     records: PyOnceLock<Py<PyList>>,
 }
 
 impl ReceivedBatch {
     /// Wraps a batch. Acks go to `acker`.
     pub fn new(inner: hstreamdb::ReceivedBatch, acker: Option<Acker>) -> Self {
-        ReceivedBatch { inner, acker, records: PyOnceLock::new() }
+        ReceivedBatch { inner, acker, codec: None, records: PyOnceLock::new() }
+    }
+
+    /// Sets the codec of `values` and of the records.
+    pub fn with_codec(self, codec: Option<Codec>) -> Self {
+        ReceivedBatch { codec, ..self }
+    }
+
+    fn settle(&self, py: Python<'_>, settlement: &Settlement) -> PyResult<()> {
+        settlement.send(py, self.acker.as_ref(), self.inner.ids())
     }
 
     /// All records.
@@ -61,9 +73,13 @@ impl ReceivedBatch {
         let records = self.records.get_or_try_init(py, || {
             let decoded =
                 gate::detach(py, || self.inner.records()).map_err(|error| errors::raise(py, &error))?;
+            let settler = self.acker.clone().map_or(Settler::None, Settler::Consumer);
+            let count = self.inner.delivery_count();
             let records: Vec<_> = decoded
                 .into_iter()
-                .map(|record| Py::new(py, ReceivedRecord::new(record, self.acker.clone())))
+                .map(|record| {
+                    Py::new(py, ReceivedRecord::new(record, settler.clone(), self.codec.clone(), count))
+                })
                 .collect::<PyResult<_>>()?;
             PyResult::Ok(PyList::new(py, records)?.unbind())
         })?;
@@ -105,8 +121,11 @@ impl ReceivedBatch {
         column(py, records.iter().map(|record| Ok(PyString::intern(py, record.kind().name()))))
     }
 
-    /// Returns the payloads of all records: bytes for a raw record, a dict for a structured record.
+    /// Returns `ReceivedRecord.value` of every record.
     fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
+        if let Some(codec) = &self.codec {
+            return column(py, self.decoded(py)?.iter().map(|record| codec.decode(py, record)));
+        }
         let content = self.content(py)?;
         let mut decoder = DictDecoder::new(py);
         let value = |(record, id): (&RecordLocation, &hstreamdb::RecordId)| {
@@ -149,12 +168,28 @@ impl ReceivedBatch {
         self.inner.is_redelivered()
     }
 
+    /// `ReceivedRecord.delivery_count`, which is the same for all records of a batch.
+    #[getter]
+    fn delivery_count(&self) -> Option<u32> {
+        self.inner.delivery_count()
+    }
+
     /// Acknowledges every record of the batch. Never blocks: the consumer sends acks in groups.
     ///
     /// Raises `InvalidArgumentError` if the batch came from a reader, and `ClosedError` if the consumer has stopped.
     fn ack(&self, py: Python<'_>) -> PyResult<()> {
-        let acker = self.acker.as_ref().ok_or_else(|| not_from_consumer(py))?;
-        gate::detach(py, || acker.ack_batch(&self.inner)).map_err(|error| errors::raise(py, &error))
+        self.settle(py, &Settlement::Ack)
+    }
+
+    /// Like `ReceivedRecord.nack`, for every record of the batch.
+    #[pyo3(signature = (delay = None))]
+    fn nack(&self, py: Python<'_>, delay: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
+        self.settle(py, &Settlement::nack(delay)?)
+    }
+
+    /// Like `ReceivedRecord.reject`, for every record of the batch.
+    fn reject(&self, py: Python<'_>, reason: String) -> PyResult<()> {
+        self.settle(py, &Settlement::Reject(reason))
     }
 
     fn __len__(&self) -> usize {

@@ -2,24 +2,36 @@
 //!
 //! This is the only difference between the handles of `hstreamdb` and `hstreamdb.sync`.
 
-use crate::{blocking, bridge, errors, gate, process, runtime};
+use crate::{blocking, bridge, errors, gate, process, runtime, tracer::Tracer};
 use hstreamdb::bindings::Runtime;
 use pyo3::prelude::*;
 use std::sync::Arc;
 
-/// The runtime and waiting mode of a client, shared by all its handles.
+/// The runtime, waiting mode and tracer of a client, shared by all its handles.
 #[derive(Clone)]
 pub struct Caller {
     runtime: Arc<Runtime>,
     /// The process that owns the runtime.
     process: u32,
     blocking: bool,
+    tracer: Option<Tracer>,
 }
 
 impl Caller {
     /// Creates a caller on this process's runtime.
-    pub fn new(py: Python<'_>, blocking: bool) -> PyResult<Self> {
-        Ok(Caller { runtime: runtime::get(py)?, process: process::id(), blocking })
+    pub fn new(py: Python<'_>, blocking: bool, tracer: Option<Tracer>) -> PyResult<Self> {
+        Ok(Caller { runtime: runtime::get(py)?, process: process::id(), blocking, tracer })
+    }
+
+    /// The tracer, if the option `tracing` is on.
+    pub fn tracer(&self) -> Option<&Tracer> {
+        self.tracer.as_ref()
+    }
+
+    /// Waits until the spans of finished appends have ended. A blocking call does so before it returns, because the
+    /// program may exit next.
+    pub fn flush_spans(&self, py: Python<'_>) -> PyResult<()> {
+        self.tracer.as_ref().map_or(Ok(()), |tracer| tracer.flush(py))
     }
 
     /// Whether calls block the calling thread.

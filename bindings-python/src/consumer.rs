@@ -5,13 +5,15 @@ use crate::{
     batch::ReceivedBatch,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
+    codec::Codec,
     errors,
     fork_guard::ForkGuard,
     gate, handle,
     lazy_handle::LazyHandle,
     listener::{Callback, Listener},
     record_id, reports,
-    run::{self, DefaultActions, Run},
+    run::{self, Run},
+    settlement::Settlement,
 };
 use hstreamdb::{
     Consumer as CoreConsumer, ConsumerBuilder, ConsumerEvent, Error, ErrorKind, RunOptions, StopReport,
@@ -37,6 +39,7 @@ pub struct ConsumerBase {
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     subscription: String,
+    codec: Option<Codec>,
     on_event: Callback,
 }
 
@@ -61,6 +64,7 @@ impl ConsumerBase {
         builder: ConsumerBuilder,
         caller: &Caller,
         subscription: &str,
+        codec: Option<Codec>,
         on_event: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let base = ConsumerBase {
@@ -68,6 +72,7 @@ impl ConsumerBase {
             returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             subscription: subscription.to_owned(),
+            codec,
             on_event: Callback::new(on_event),
         };
         handle::make(py, base, caller, Consumer, SyncConsumer)
@@ -91,7 +96,7 @@ impl ConsumerBase {
         let delivery_source = self.delivery_source(py)?;
         let acker = delivery_source.source().acker();
         let limit = arguments::time_limit(timeout)?;
-        let subscription = self.subscription.clone();
+        let (subscription, codec) = (self.subscription.clone(), self.codec.clone());
         let next = async move {
             // A batch that arrives after the timeout is kept for the next call.
             tokio::time::timeout(limit, delivery_source.next()).await.map_err(|_| {
@@ -102,9 +107,13 @@ impl ConsumerBase {
             })
         };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
-            Some(batch) => ReceivedBatch::new(batch.clone(), Some(acker)).into_py_any(py),
+            Some(batch) => ReceivedBatch::new(batch.clone(), Some(acker)).with_codec(codec).into_py_any(py),
             None => at_end(py),
         })
+    }
+
+    fn settle(&self, py: Python<'_>, ids: &Bound<'_, PyAny>, settlement: &Settlement) -> PyResult<()> {
+        settlement.send(py, Some(&self.core(py)?.acker()), &record_id::list_argument(ids)?)
     }
 
     fn stop_with<'py>(
@@ -227,13 +236,16 @@ impl ConsumerBase {
         &self,
         py: Python<'_>,
         records: bool,
-        asks: bool,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Run> {
         let consumer = self.core(py)?;
         let run_options = arguments::apply(py, RunOptions::new(), options, RunOptions::set)?;
-        let asked = if asks { Some(DefaultActions::new(options)?) } else { None };
-        Run::start(py, consumer, run_options, records, asked, &self.caller)
+        Run::start(py, consumer, run_options, records, self.codec.clone(), &self.caller)
+    }
+
+    #[getter]
+    fn _tracer(&self) -> Option<&Py<PyAny>> {
+        self.caller.tracer().map(crate::tracer::Tracer::object)
     }
 
     /// Acknowledges one record id or an iterable of ids. Never blocks.
@@ -241,9 +253,40 @@ impl ConsumerBase {
     /// Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are waiting for
     /// a connection. None of the ids is acknowledged in that case.
     fn ack(&self, py: Python<'_>, ids: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.settle(py, ids, &Settlement::Ack)
+    }
+
+    /// Like `ReceivedRecord.nack`, for one record id or an iterable of ids.
+    #[pyo3(signature = (ids, delay = None))]
+    fn nack(&self, py: Python<'_>, ids: &Bound<'_, PyAny>, delay: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
+        self.settle(py, ids, &Settlement::nack(delay)?)
+    }
+
+    /// Like `ReceivedRecord.reject`, for one record id or an iterable of ids.
+    fn reject(&self, py: Python<'_>, ids: &Bound<'_, PyAny>, reason: String) -> PyResult<()> {
+        self.settle(py, ids, &Settlement::Reject(reason))
+    }
+
+    /// Pauses delivery until `resume`: no further handler or retry starts, and `next_batch` waits. Never blocks.
+    ///
+    /// The consumer stays attached, prefetches and sends acks.
+    fn pause(&self, py: Python<'_>) -> PyResult<()> {
         let consumer = self.core(py)?;
-        let ids = record_id::list_argument(ids)?;
-        gate::detach(py, || consumer.ack(&ids)).map_err(|error| errors::raise(py, &error))
+        gate::detach(py, || consumer.pause());
+        Ok(())
+    }
+
+    /// Resumes delivery after `pause`. Never blocks.
+    fn resume(&self, py: Python<'_>) -> PyResult<()> {
+        let consumer = self.core(py)?;
+        gate::detach(py, || consumer.resume());
+        Ok(())
+    }
+
+    /// Whether delivery is paused.
+    #[getter]
+    fn is_paused(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.core(py)?.is_paused())
     }
 
     /// Waits until all earlier acks have been sent.
@@ -264,6 +307,27 @@ impl ConsumerBase {
             delivery_source.source().stop_delivery();
         });
         self.returned.close();
+        Ok(())
+    }
+
+    /// Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it in the main thread, after `start`.
+    ///
+    /// On a signal, `run` returns once the running handlers have finished, and a loop over the consumer ends after its
+    /// current batch. Acks and appends keep working meanwhile, for at most `timeout` seconds (default 30; `None`:
+    /// unlimited). Earlier signal handlers are called too. A second signal has its usual effect.
+    #[pyo3(signature = (timeout = Some(30.0)))]
+    fn stop_on_signal(slf: &Bound<'_, Self>, timeout: Option<f64>) -> PyResult<()> {
+        let py = slf.py();
+        slf.get().core(py)?;
+        arguments::time_limit(timeout)?;
+        let _staying = gate::stay(py);
+        py.import("hstreamdb._signals")?.call_method1("watch", (slf, timeout)).map(|_| ())
+    }
+
+    /// Begins the shutdown for `hstreamdb._signals`.
+    fn _drain(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
+        let (consumer, timeout) = (self.core(py)?, arguments::time_limit(timeout)?);
+        gate::detach(py, || consumer.drain(timeout));
         Ok(())
     }
 

@@ -99,6 +99,23 @@ pub fn attach<R>(f: impl for<'py> FnOnce(Python<'py>) -> R) -> Option<R> {
     })
 }
 
+/// Like [`attach`], in a callback from a C library. Returns `argument` if the interpreter is exiting.
+///
+/// If this extension called the library, pyo3 assumes that the thread still has the GIL. The library may have released it.
+pub fn attach_from_library<A, R>(argument: A, f: impl for<'py> FnOnce(Python<'py>, A) -> R) -> Result<R, A> {
+    let shut = count_in(1);
+    let _inside = Inside;
+    if shut {
+        return Err(argument);
+    }
+    // SAFETY: the interpreter is running, and the gate delays its exit.
+    let state = unsafe { pyo3::ffi::PyGILState_Ensure() };
+    let result = Python::attach(|py| f(py, argument));
+    // SAFETY: it pairs with the call above.
+    unsafe { pyo3::ffi::PyGILState_Release(state) };
+    Ok(result)
+}
+
 /// Guard for a thread that is attaching.
 struct Entering;
 

@@ -4,6 +4,7 @@
 //! the core.
 
 mod arguments;
+mod arrow;
 mod batch;
 mod blocking;
 mod bridge;
@@ -11,6 +12,7 @@ mod caller;
 mod cancel_safe;
 mod classes;
 mod client;
+mod codec;
 mod consumer;
 mod dict_decoder;
 mod dict_encoder;
@@ -21,8 +23,10 @@ mod field_names;
 mod fields;
 mod fork_guard;
 mod gate;
+mod generic;
 mod handle;
 mod hrecord;
+mod jobs;
 mod lazy_handle;
 mod listener;
 mod lock;
@@ -40,6 +44,7 @@ mod query_start;
 mod reader;
 mod receipt;
 mod record;
+mod record_copy;
 mod record_id;
 mod reports;
 mod resources;
@@ -47,6 +52,10 @@ mod row_values;
 mod rows;
 mod run;
 mod runtime;
+mod settlement;
+mod tables;
+mod tracer;
+mod typed_encoder;
 mod utf8;
 
 use pyo3::prelude::*;

@@ -3,19 +3,25 @@
 //! An asyncio handle runs its callbacks on the event loop, and a blocking handle on a dedicated thread. The queue is
 //! bounded: if the application is too slow, calls are dropped and counted.
 
-use crate::{bridge::Port, caller::Caller, gate, lock::lock};
+use crate::{
+    bridge::Port,
+    caller::Caller,
+    gate,
+    jobs::{Job, Jobs},
+    lock::lock,
+};
 use pyo3::{PyTraverseError, PyVisit, exceptions::PyException, prelude::*, types::PyDict};
 use std::sync::{
     Arc, Mutex, MutexGuard,
     atomic::{AtomicUsize, Ordering::Relaxed},
-    mpsc::{Receiver, Sender, channel},
+    mpsc::Sender,
 };
 
 /// Maximum number of queued calls per listener.
 const CAPACITY: usize = 1024;
 
-/// A job that runs Python code on a dedicated thread.
-pub type Job = Box<dyn FnOnce() + Send>;
+/// The thread for application callbacks, which may be slow.
+static CALLBACKS: Jobs = Jobs::new("hstreamdb-callbacks");
 
 /// An application callback, shared by a handle and the core.
 ///
@@ -190,51 +196,5 @@ pub fn log(py: Python<'_>, level: &str, text: &str, error: Option<PyErr>) {
     };
     if let Err(problem) = logged() {
         problem.write_unraisable(py, None);
-    }
-}
-
-/// A lazily started thread, one per process, that runs jobs in order.
-#[derive(Debug)]
-pub struct Jobs {
-    name: &'static str,
-    /// Accessed only with the GIL, like the runtime.
-    thread: Mutex<Option<Thread>>,
-}
-
-#[derive(Debug)]
-struct Thread {
-    process: u32,
-    jobs: Sender<Job>,
-}
-
-/// The thread for application callbacks, which may be slow.
-static CALLBACKS: Jobs = Jobs::new("hstreamdb-callbacks");
-
-impl Jobs {
-    /// Creates the queue; `name` is the thread's name.
-    pub const fn new(name: &'static str) -> Self {
-        Jobs { name, thread: Mutex::new(None) }
-    }
-
-    /// Returns the job sender, and starts the thread if necessary.
-    pub fn thread(&self, _py: Python<'_>) -> Sender<Job> {
-        let mut thread = lock(&self.thread);
-        let process = std::process::id();
-        if let Some(thread) = &*thread
-            && thread.process == process
-        {
-            return thread.jobs.clone();
-        }
-        let (jobs, received) = channel::<Job>();
-        // If the spawn fails, no job runs, but everything else works.
-        let _ = std::thread::Builder::new().name(self.name.into()).spawn(move || work(&received));
-        *thread = Some(Thread { process, jobs: jobs.clone() });
-        jobs
-    }
-}
-
-fn work(jobs: &Receiver<Job>) {
-    while let Ok(job) = jobs.recv() {
-        job();
     }
 }

@@ -112,7 +112,8 @@ fn convert(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<Converted> {
     })
 }
 
-fn time_of(value: &Bound<'_, PyAny>) -> PyResult<Option<Converted>> {
+/// Converts a `datetime`, `date`, `time` or `timedelta`. Returns `None` for other types.
+pub fn time_of(value: &Bound<'_, PyAny>) -> PyResult<Option<Converted>> {
     Ok(Some(if value.is_instance_of::<PyDateTime>() {
         // As for the positions of readers, a time without a zone is local time.
         parsed(&value.call_method1("astimezone", (PyTzInfo::utc(value.py())?,))?, SqlValue::Timestamp)?

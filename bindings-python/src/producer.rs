@@ -5,6 +5,7 @@ use crate::{
     blocking::ResultSlot,
     bridge::Promise,
     caller::Caller,
+    codec::Codec,
     errors,
     fork_guard::ForkGuard,
     gate, handle,
@@ -12,9 +13,10 @@ use crate::{
     listener::{Callback, Listener},
     receipt::{Convert, Receipt, all_ids, only_id},
     reports,
+    tracer::Append,
 };
 use hstreamdb::{
-    CloseReport, Completion, Posted, Producer as CoreProducer, ProducerBuilder, RecordBatch,
+    AppendOutcome, CloseReport, Completion, Posted, Producer as CoreProducer, ProducerBuilder, RecordBatch,
     bindings::{RecordView, append_now, post_views, try_append_view},
 };
 use pyo3::{
@@ -34,8 +36,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Producer")]
 pub struct ProducerBase {
     slot: ForkGuard<Arc<LazyHandle<ProducerBuilder, CoreProducer>>>,
-    caller: Caller,
-    stream: String,
+    pub(crate) caller: Caller,
+    pub(crate) stream: String,
+    codec: Option<Codec>,
     on_batch: Callback,
     /// Calls `on_batch`. Set when the producer opens.
     listener: OnceLock<Listener>,
@@ -58,19 +61,21 @@ impl ProducerBase {
         builder: ProducerBuilder,
         caller: &Caller,
         stream: &str,
+        codec: Option<Codec>,
         on_batch: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let base = ProducerBase {
             slot: ForkGuard::new(Arc::new(LazyHandle::new("producer", "open", caller, builder))),
             caller: caller.clone(),
             stream: stream.to_owned(),
+            codec,
             on_batch: Callback::new(on_batch),
             listener: OnceLock::new(),
         };
         handle::make(py, base, caller, Producer, SyncProducer)
     }
 
-    fn core(&self, py: Python<'_>) -> PyResult<CoreProducer> {
+    pub(crate) fn core(&self, py: Python<'_>) -> PyResult<CoreProducer> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
     }
@@ -90,7 +95,9 @@ impl ProducerBase {
             }
             Ok(report)
         };
-        self.caller.call(py, close, convert)
+        let closed = self.caller.call(py, close, convert);
+        self.caller.flush_spans(py)?;
+        closed
     }
 
     /// Closes the producer at the end of a `with` block.
@@ -109,6 +116,38 @@ impl ProducerBase {
         Ok((Answer::Awaitable(awaitable), done))
     }
 
+    /// Posts records to the core, in a span if tracing is on.
+    fn send<R: Post>(
+        &self,
+        py: Python<'_>,
+        producer: &CoreProducer,
+        records: R,
+        done: Completion,
+    ) -> PyResult<Posted> {
+        if self.caller.tracer().is_none() {
+            return Ok(gate::detach(py, || records.post(producer, done)));
+        }
+        let (batch, done) = self.traced(py, records.into_batch(), R::APPEND, done)?;
+        Ok(gate::detach(py, || producer.post(batch, done)))
+    }
+
+    /// If tracing is on, starts a span that the returned completion ends.
+    fn traced(
+        &self,
+        py: Python<'_>,
+        batch: RecordBatch,
+        append: Append,
+        done: Completion,
+    ) -> PyResult<(RecordBatch, Completion)> {
+        let Some(tracer) = self.caller.tracer() else { return Ok((batch, done)) };
+        let (batch, span) = tracer.start_send(py, &self.stream, &batch, append)?;
+        let done = move |outcome| {
+            span.end(Ok(&outcome));
+            done(outcome);
+        };
+        Ok((batch, Box::new(done)))
+    }
+
     /// Submits a batch in call order. Returns an awaitable, or the converted outcome if blocking.
     fn submit<'py>(
         &self,
@@ -118,14 +157,16 @@ impl ProducerBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         let producer = self.core(py)?;
         let (answer, done) = self.answer(py, convert)?;
-        let posted = gate::detach(py, || records.post(&producer, done));
+        let posted = self.send(py, &producer, records, done)?;
         match answer {
             Answer::Receipt(receipt) => {
                 let waited = receipt.wait(py, None);
                 if waited.is_err() {
                     gate::detach(py, || posted.cancel());
                 }
-                match waited? {
+                let result = waited?;
+                self.caller.flush_spans(py)?;
+                match result {
                     Ok(value) => Ok(value.clone_ref(py).into_bound(py)),
                     Err(error) => Err(error.clone_ref(py)),
                 }
@@ -141,7 +182,7 @@ impl ProducerBase {
     fn submit_with_receipt(&self, py: Python<'_>, records: impl Post, convert: Convert) -> PyResult<Receipt> {
         let producer = self.core(py)?;
         let (receipt, done) = receipt(&self.caller, convert);
-        let posted = gate::detach(py, || records.post(&producer, done));
+        let posted = self.send(py, &producer, records, done)?;
         if posted.accepted().is_none() {
             let accepted = posted.clone();
             let waited = self.caller.call_none(py, async move {
@@ -160,16 +201,31 @@ impl ProducerBase {
 
 /// The records of one call: a batch, or a borrowed record that needs no batch of its own.
 trait Post: Send {
+    const APPEND: Append;
+
+    fn into_batch(self) -> RecordBatch;
     fn post(self, producer: &CoreProducer, done: Completion) -> Posted;
 }
 
 impl Post for RecordBatch {
+    const APPEND: Append = Append::Bulk;
+
+    fn into_batch(self) -> RecordBatch {
+        self
+    }
+
     fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
         producer.post(self, done)
     }
 }
 
 impl Post for RecordView<'_> {
+    const APPEND: Append = Append::Single;
+
+    fn into_batch(self) -> RecordBatch {
+        std::iter::once(self).collect()
+    }
+
     fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
         post_views(producer, &[self], done)
     }
@@ -238,6 +294,7 @@ impl ProducerBase {
     ///
     /// A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a mapping or
     /// pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them.
+    /// A producer with a codec encodes every other value with it.
     ///
     /// For throughput, call it many times before awaiting: records appended while others are in flight share a batch.
     ///
@@ -255,7 +312,9 @@ impl ProducerBase {
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        arguments::with_single(payload, key, attributes, |record| self.submit(py, record, only_id))
+        arguments::with_single(self.codec.as_ref(), payload, key, attributes, |record| {
+            self.submit(py, record, only_id)
+        })
     }
 
     /// Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
@@ -269,15 +328,16 @@ impl ProducerBase {
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::single(payload, key, attributes)?;
+        let batch = arguments::single(self.codec.as_ref(), payload, key, attributes)?;
         let producer = self.core(py)?;
         let (answer, done) = self.answer(py, only_id)?;
+        let (batch, done) = self.traced(py, batch, Append::Single, done)?;
         if let Err((error, done)) = gate::detach(py, || append_now(&producer, &batch, done)) {
             if let Answer::Awaitable(awaitable) = answer {
                 // The caller never gets this future: cancelled, it takes whatever the completion reports silently.
                 awaitable.call_method0("cancel")?;
             }
-            drop(done);
+            done(AppendOutcome { ids: vec![None], errors: vec![(0..1, error.clone())] });
             return Err(errors::raise(py, &error));
         }
         match answer {
@@ -301,7 +361,7 @@ impl ProducerBase {
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.submit(py, arguments::batch(payloads, keys, attributes)?, all_ids)
+        self.submit(py, arguments::batch(self.codec.as_ref(), payloads, keys, attributes)?, all_ids)
     }
 
     /// Sends all open batches and waits until every earlier record is stored or has failed.
@@ -344,11 +404,11 @@ impl ProducerBase {
         attributes: Option<&Bound<'py, PyAny>>,
         tag: u64,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(payloads, keys, attributes)?.with_tag(tag);
+        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes)?.with_tag(tag);
         let producer = self.core(py)?;
         self.caller.check_loop(py)?;
         // Submit now, so that the order of calls counts and not the order of awaits.
-        let posted = gate::detach(py, || producer.post(batch, Box::new(|_| {})));
+        let posted = self.send(py, &producer, batch, Box::new(|_| {}))?;
         if let Some(accepted) = posted.accepted() {
             return self.caller.ready_none(py, accepted);
         }
@@ -406,7 +466,10 @@ impl SyncProducer {
         attributes: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let (py, this) = (slf.py(), slf.as_super().get());
-        arguments::with_single(payload, key, attributes, |record| {
+        arguments::with_single(this.codec.as_ref(), payload, key, attributes, |record| {
+            if this.caller.tracer().is_some() {
+                return this.submit_with_receipt(py, record, only_id);
+            }
             // This short call keeps the GIL. A record that must wait or is rejected takes the general path.
             match try_append_view(&this.core(py)?, &record) {
                 Ok(receipt) => Ok(Receipt::of_record(&this.caller, receipt)),
@@ -423,8 +486,9 @@ impl SyncProducer {
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
-        let batch = arguments::batch(payloads, keys, attributes)?;
-        slf.as_super().get().submit_with_receipt(slf.py(), batch, all_ids)
+        let this = slf.as_super().get();
+        let batch = arguments::batch(this.codec.as_ref(), payloads, keys, attributes)?;
+        this.submit_with_receipt(slf.py(), batch, all_ids)
     }
 }
 

@@ -6,7 +6,8 @@
 use crate::{
     errors::Raised,
     gate,
-    listener::{self, Callback, Job, Jobs},
+    jobs::{Job, Jobs},
+    listener::{self, Callback},
     lock::lock,
 };
 use hstreamdb::{AuthToken, ClientBuilder, Error, ErrorKind};

@@ -1,9 +1,11 @@
 //! The `Reader` and `SyncReader` classes, which read from a position without a subscription or acks.
 
 use crate::{
+    arrow::{Origin, TableExport},
     batch::ReceivedBatch,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
+    codec::Codec,
     errors,
     fork_guard::ForkGuard,
     handle,
@@ -25,8 +27,11 @@ use std::sync::Arc;
 pub struct ReaderBase {
     slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, CancelSafe<CoreReader>>>>,
     returned: ForkGuard<Arc<PendingBatches>>,
-    caller: Caller,
+    pub(crate) caller: Caller,
     stream: String,
+    codec: Option<Codec>,
+    is_bounded: bool,
+    pub(crate) table: TableExport,
 }
 
 /// Reads a shard, stream or key from a position, without a subscription. Open it with `async with` or `await`.
@@ -50,14 +55,23 @@ impl ReaderBase {
         builder: ReaderBuilder,
         caller: &Caller,
         stream: &str,
+        codec: Option<Codec>,
     ) -> PyResult<Py<PyAny>> {
         let base = ReaderBase {
+            is_bounded: builder.is_bounded(),
+            table: TableExport::default(),
             slot: ForkGuard::new(Arc::new(LazyHandle::new("reader", "open", caller, builder))),
             returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             stream: stream.to_owned(),
+            codec,
         };
         handle::make(py, base, caller, Reader, SyncReader)
+    }
+
+    /// The source of this reader's table.
+    pub(crate) fn origin(&self) -> Origin {
+        Origin::Reader { slot: self.slot.clone(), stream: self.stream.clone(), is_bounded: self.is_bounded }
     }
 
     fn delivery_source(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
@@ -71,9 +85,11 @@ impl ReaderBase {
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let delivery_source = self.delivery_source(py)?;
+        self.table.check_unused(py)?;
+        let codec = self.codec.clone();
         let next = async move { Ok(delivery_source.next().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
-            Some(batch) => ReceivedBatch::new(batch.clone(), None).into_py_any(py),
+            Some(batch) => ReceivedBatch::new(batch.clone(), None).with_codec(codec).into_py_any(py),
             None => at_end(py),
         })
     }

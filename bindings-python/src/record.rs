@@ -1,28 +1,92 @@
 //! The `ReceivedRecord` class and conversions of received records.
 
-use crate::{dict_decoder::DictDecoder, errors, gate, record_id, row_values};
+use crate::{
+    codec::Codec, dict_decoder::DictDecoder, errors, gate, lock::lock, record_id, row_values,
+    settlement::Settlement,
+};
 use hstreamdb::{Acker, PayloadKind, bindings::RecordView};
 use pyo3::{
+    IntoPyObjectExt as _,
     exceptions::PyValueError,
     prelude::*,
     sync::PyOnceLock,
     types::{PyBytes, PyDict, PyString},
 };
+use std::sync::{Arc, Mutex};
 
-/// One received record.
+/// The receiver of a record's `ack`, `nack` and `reject`.
+#[derive(Debug, Clone)]
+pub enum Settler {
+    /// The record came from a reader, or was unpickled.
+    None,
+    /// The consumer that delivered the record. This does not keep it attached.
+    Consumer(Acker),
+    /// A constructed record keeps the last decision for `outcome`.
+    Test(Arc<Mutex<Option<Settlement>>>),
+}
+
+/// One received record. It can be appended as it is, and pickled. An unpickled record cannot be acknowledged.
+///
+/// To test a handler, construct a record from a value: anything that `append` takes, or an instance of a class that
+/// works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack` or `reject`.
+///
+/// >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
+/// >>> record.reject("the quantity must be positive")
+/// >>> record.value(), record.outcome
+/// ({'quantity': 0}, ('reject', 'the quantity must be positive'))
 #[pyclass(frozen, module = "hstreamdb")]
 pub struct ReceivedRecord {
     inner: hstreamdb::ReceivedRecord,
-    /// Set for a consumer's record. It does not keep the consumer attached.
-    acker: Option<Acker>,
+    settler: Settler,
+    codec: Option<Codec>,
+    delivery_count: Option<u32>,
     id: PyOnceLock<Py<PyAny>>,
     payload: PyOnceLock<Py<PyBytes>>,
+    /// The result of `validate`, until `value` takes it. Locked only while holding the GIL.
+    validated: Mutex<Option<Py<PyAny>>>,
 }
 
 impl ReceivedRecord {
-    /// Wraps a record. Its ack goes to `acker`.
-    pub fn new(inner: hstreamdb::ReceivedRecord, acker: Option<Acker>) -> Self {
-        ReceivedRecord { inner, acker, id: PyOnceLock::new(), payload: PyOnceLock::new() }
+    /// Wraps a record.
+    pub fn new(
+        inner: hstreamdb::ReceivedRecord,
+        settler: Settler,
+        codec: Option<Codec>,
+        delivery_count: Option<u32>,
+    ) -> Self {
+        let (id, payload, validated) = (PyOnceLock::new(), PyOnceLock::new(), Mutex::new(None));
+        ReceivedRecord { inner, settler, codec, delivery_count, id, payload, validated }
+    }
+
+    /// The core's record.
+    pub fn inner(&self) -> &hstreamdb::ReceivedRecord {
+        &self.inner
+    }
+
+    /// The codec of `value`.
+    pub fn codec(&self) -> Option<&Codec> {
+        self.codec.as_ref()
+    }
+
+    /// Raises `CodecError` if the codec refuses the record. Otherwise keeps the value, so that it is decoded once.
+    pub fn validate(&self, py: Python<'_>) -> PyResult<()> {
+        if let Some(codec) = &self.codec {
+            let value = codec.decode(py, &self.inner)?.unbind();
+            // The replaced value is dropped outside the lock.
+            let _replaced = lock(&self.validated).replace(value);
+        }
+        Ok(())
+    }
+
+    fn settle(&self, py: Python<'_>, settlement: Settlement) -> PyResult<()> {
+        match &self.settler {
+            Settler::None => settlement.send(py, None, &[]),
+            Settler::Consumer(acker) => settlement.send(py, Some(acker), &[self.inner.id]),
+            Settler::Test(outcome) => {
+                *lock(outcome) = Some(settlement);
+                Ok(())
+            }
+        }
     }
 
     /// The same payload, kind, key and attributes, for another append.
@@ -47,10 +111,14 @@ impl ReceivedRecord {
         &self.inner.key
     }
 
-    /// Returns the payload: bytes for a raw record, a dict for a structured record.
+    /// Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a structured one.
     ///
-    /// Raises `CodecError` if a structured record is malformed.
+    /// Raises `CodecError` if a structured record is malformed or the codec refuses the record.
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        if let Some(codec) = &self.codec {
+            let validated = lock(&self.validated).take();
+            return validated.map_or_else(|| codec.decode(py, &self.inner), |value| Ok(value.into_bound(py)));
+        }
         match self.inner.kind {
             PayloadKind::HRecord => DictDecoder::new(py).dict(self.inner.id, &self.inner.payload),
             _ => Ok(self.payload(py).into_any()),
@@ -73,6 +141,13 @@ impl ReceivedRecord {
     #[getter]
     fn publish_time_ms(&self) -> i64 {
         self.inner.publish_time_ms
+    }
+
+    /// The number of this delivery attempt as the server counts it, starting at 1. `None` for a reader's record, and
+    /// with servers that do not report it.
+    #[getter]
+    pub fn delivery_count(&self) -> Option<u32> {
+        self.delivery_count
     }
 
     /// The record's attributes, as a dict of strings.
@@ -112,8 +187,38 @@ impl ReceivedRecord {
     ///
     /// Raises `InvalidArgumentError` if the record came from a reader, and `ClosedError` if the consumer has stopped.
     fn ack(&self, py: Python<'_>) -> PyResult<()> {
-        let acker = self.acker.as_ref().ok_or_else(|| not_from_consumer(py))?;
-        gate::detach(py, || acker.ack(&[self.inner.id])).map_err(|error| errors::raise(py, &error))
+        self.settle(py, Settlement::Ack)
+    }
+
+    /// Asks the server to redeliver this record after `delay`, in seconds or as a `timedelta`. Never blocks.
+    ///
+    /// The default is the subscription's back-off. A server without work queues waits for the ack timeout instead.
+    /// Raises the errors of `ack`.
+    #[pyo3(signature = (delay = None))]
+    fn nack(&self, py: Python<'_>, delay: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
+        self.settle(py, Settlement::nack(delay)?)
+    }
+
+    /// Moves this record to the dead-letter stream, with `reason` in the attribute `dead-letter-reason`. Never blocks.
+    ///
+    /// Raises the errors of `ack`, and `FailedPreconditionError` if the subscription has no dead-letter stream or the
+    /// server has no work queues.
+    fn reject(&self, py: Python<'_>, reason: String) -> PyResult<()> {
+        self.settle(py, Settlement::Reject(reason))
+    }
+
+    /// For a record that a test constructed, the last of `("ack", None)`, `("nack", seconds)` and `("reject", reason)`.
+    /// Otherwise `None`.
+    #[getter]
+    fn outcome(&self, py: Python<'_>) -> PyResult<Option<(&'static str, Py<PyAny>)>> {
+        let Settler::Test(outcome) = &self.settler else { return Ok(None) };
+        let Some(settlement) = lock(outcome).clone() else { return Ok(None) };
+        let detail = match &settlement {
+            Settlement::Ack => py.None(),
+            Settlement::Nack(delay) => delay.map(|delay| delay.as_secs_f64()).into_py_any(py)?,
+            Settlement::Reject(reason) => reason.into_py_any(py)?,
+        };
+        Ok(Some((settlement.name(), detail)))
     }
 
     fn __repr__(&self) -> String {
@@ -150,11 +255,4 @@ pub fn attributes_of<'py>(
         attributes.set_item(name, value)?;
     }
     Ok(attributes)
-}
-
-/// Returns the error for acknowledging a reader's record.
-pub fn not_from_consumer(py: Python<'_>) -> PyErr {
-    let error = hstreamdb::Error::new(hstreamdb::ErrorKind::InvalidArgument, "ack")
-        .with_message("it came from a reader; only what a consumer delivered can be acknowledged");
-    errors::raise(py, &error)
 }

@@ -49,7 +49,8 @@ pub fn decimal_class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
     DECIMAL.import(py, "decimal", "Decimal")
 }
 
-fn dict_of<'py>(py: Python<'py>, fields: &TypedRow) -> PyResult<Bound<'py, PyAny>> {
+/// Returns typed fields as a dict of native values.
+pub fn dict_of<'py>(py: Python<'py>, fields: &TypedRow) -> PyResult<Bound<'py, PyAny>> {
     let dict = PyDict::new(py);
     for (name, value) in fields {
         dict.set_item(name, object_of(py, value)?)?;

@@ -1,6 +1,7 @@
 //! The `Rows` and `SyncRows` classes, which iterate over the result of a query.
 
 use crate::{
+    arrow::{Origin, TableExport},
     blocking,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
@@ -12,7 +13,7 @@ use crate::{
     reports, row_values,
 };
 use hstreamdb::{
-    Client, Parameters,
+    Client, ErrorKind, Parameters,
     bindings::{CancelToken, QueryDelivery},
 };
 use pyo3::{
@@ -32,8 +33,9 @@ use std::{
 pub struct RowsBase {
     start: ForkGuard<Arc<QueryStart>>,
     returned: ForkGuard<Arc<PendingBatches>>,
-    caller: Caller,
+    pub(crate) caller: Caller,
     native: bool,
+    pub(crate) table: TableExport,
     /// The rows of the current batch that the iterator has not returned yet.
     left: Mutex<VecDeque<Py<PyAny>>>,
 }
@@ -79,12 +81,23 @@ impl RowsBase {
             drop(blocking::run(py, caller.runtime(), async move { start.wait().await })?);
         }
         let returned = ForkGuard::new(Arc::default());
-        let base = RowsBase { start, returned, caller: caller.clone(), native, left: Mutex::default() };
+        let (table, left) = (TableExport::default(), Mutex::default());
+        let base = RowsBase { start, returned, caller: caller.clone(), native, table, left };
         handle::make(py, base, caller, Rows, SyncRows)
     }
 
     fn left(&self) -> MutexGuard<'_, VecDeque<Py<PyAny>>> {
         lock(&self.left)
+    }
+
+    /// The source of this query's table. Fails if the table would lack the rows that the iterator has buffered.
+    pub(crate) fn origin(&self, py: Python<'_>) -> PyResult<Origin> {
+        let origin = Origin::Query(self.start.clone());
+        if self.left().is_empty() {
+            return Ok(origin);
+        }
+        let message = "a loop has begun to read the rows; run the query again for a table";
+        Err(errors::raise(py, &origin.error(ErrorKind::FailedPrecondition, message)))
     }
 
     fn started(&self, py: Python<'_>) -> PyResult<QueryDelivery> {
@@ -99,6 +112,7 @@ impl RowsBase {
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check(py)?;
+        self.table.check_unused(py)?;
         let (start, native) = (self.start.clone(), self.native);
         let next = async move { Ok(start.wait().await?.read().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {

@@ -6,30 +6,28 @@
 use crate::{
     batch::ReceivedBatch,
     caller::Caller,
+    codec::{self, Codec},
     errors::{self, Raised},
     fork_guard::ForkGuard,
     gate,
     lock::lock,
-    record::ReceivedRecord,
+    record::{ReceivedRecord, Settler},
+    settlement,
 };
 use hstreamdb::{
-    Acker, Consumer as CoreConsumer, FailureAction, FailureReason, HandlerContext as CoreContext, Result,
-    RunOptions,
-    bindings::{CancelToken, OptionScope, admit_handler},
+    Acker, Consumer as CoreConsumer, FailureAction, HandlerContext as CoreContext, Result, RunOptions,
+    bindings::{CancelToken, InvalidRecord, admit_handler},
 };
 use pyo3::{
     IntoPyObjectExt,
     exceptions::{PyTypeError, PyValueError},
     prelude::*,
     sync::PyOnceLock,
-    types::{PyDict, PyString},
+    types::PyString,
 };
-use std::{
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -53,6 +51,8 @@ type Outcome = std::result::Result<(), Raised>;
 struct Reply {
     outcome: Mutex<Option<oneshot::Sender<Outcome>>>,
     abandoned: AtomicBool,
+    /// Whether the codec refused the record.
+    invalid: AtomicBool,
 }
 
 impl Reply {
@@ -86,7 +86,8 @@ async fn call(
     messages: mpsc::UnboundedSender<Message>,
 ) -> std::result::Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let (sender, outcome) = oneshot::channel();
-    let reply = Arc::new(Reply { outcome: Mutex::new(Some(sender)), abandoned: AtomicBool::new(false) });
+    let (abandoned, invalid) = Default::default();
+    let reply = Arc::new(Reply { outcome: Mutex::new(Some(sender)), abandoned, invalid });
     let mut waiting = AbandonGuard { reply: reply.clone(), messages, ended: false };
     if waiting.messages.send(Message::Call(work, context, reply)).is_err() {
         waiting.ended = true;
@@ -96,34 +97,9 @@ async fn call(
     waiting.ended = true;
     match outcome {
         Ok(Ok(())) => Ok(()),
+        Ok(Err(raised)) if waiting.reply.invalid.load(Relaxed) => Err(InvalidRecord::new(raised).into()),
         Ok(Err(raised)) => Err(raised.into()),
         Err(_) => Err("the handler was abandoned".into()),
-    }
-}
-
-/// The actions for failures that `on_failure` did not decide, such as unreadable batches.
-#[derive(Debug, Clone, Copy)]
-pub struct DefaultActions {
-    on_error: FailureAction,
-    on_unreadable: FailureAction,
-}
-
-impl DefaultActions {
-    /// Reads the actions from options that are already validated.
-    pub fn new(options: Option<&Bound<'_, PyDict>>) -> PyResult<Self> {
-        let action = |name: &str| -> PyResult<FailureAction> {
-            let given = options.map(|options| options.get_item(name)).transpose()?.flatten();
-            let given: Option<String> =
-                given.filter(|given| !given.is_none()).map(|given| given.extract()).transpose()?;
-            let default = || {
-                let mut rows = hstreamdb::bindings::option_table().iter();
-                let row = rows.find(|row| row.scope == OptionScope::Handler && row.name == name);
-                row.map(|row| row.default.to_owned())
-            };
-            let action = given.or_else(default).as_deref().and_then(FailureAction::from_name);
-            Ok(action.unwrap_or(FailureAction::Stop))
-        };
-        Ok(DefaultActions { on_error: action("on_error")?, on_unreadable: action("on_unreadable")? })
     }
 }
 
@@ -132,6 +108,7 @@ impl DefaultActions {
 pub struct Run {
     messages: ForkGuard<Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Message>>>>,
     acker: Acker,
+    codec: Option<Codec>,
     cancel: ForkGuard<CancelToken>,
     caller: Caller,
 }
@@ -141,19 +118,22 @@ impl Run {
     pub fn start(
         py: Python<'_>,
         consumer: CoreConsumer,
-        mut options: RunOptions,
+        options: RunOptions,
         records: bool,
-        asked: Option<DefaultActions>,
+        codec: Option<Codec>,
         caller: &Caller,
     ) -> PyResult<Run> {
         caller.check(py)?;
-        if let Some(unasked) = asked {
-            options = options.on_failure(move |failure| match Raised::of(failure.error()) {
-                Some(Raised { action: Some(action), .. }) => *action,
-                _ if failure.reason() == FailureReason::Unreadable => unasked.on_unreadable,
-                _ => unasked.on_error,
+        let options = options
+            .on_failure(|failure| {
+                Raised::of(failure.error()).and_then(|raised| raised.action).unwrap_or(FailureAction::Default)
+            })
+            .report_failures(|failure, action| {
+                // `hstreamdb._handlers` has logged an exception already, with its traceback.
+                if Raised::of(failure.error()).is_none() {
+                    failure.log(action);
+                }
             });
-        }
         let (messages, received) = mpsc::unbounded_channel();
         let cancel = CancelToken::new();
         let acker = consumer.acker();
@@ -173,7 +153,7 @@ impl Run {
             });
         });
         let messages = ForkGuard::new(Arc::new(tokio::sync::Mutex::new(received)));
-        Ok(Run { messages, acker, cancel: ForkGuard::new(cancel), caller: caller.clone() })
+        Ok(Run { messages, acker, codec, cancel: ForkGuard::new(cancel), caller: caller.clone() })
     }
 }
 
@@ -190,7 +170,7 @@ impl Run {
     /// Returns the next call, an abandoned call, or `None` at the end. Raises the error that ended the run.
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (messages, acker, caller) = (self.messages.clone(), self.acker.clone(), self.caller.clone());
-        let run = self.cancel.clone();
+        let (run, codec) = (self.cancel.clone(), self.codec.clone());
         let next = async move { Ok(messages.lock().await.recv().await) };
         self.caller.call(py, next, move |py, message| match message {
             None | Some(Message::End(Ok(()))) => Ok(py.None()),
@@ -200,8 +180,13 @@ impl Run {
             }
             Some(Message::Call(work, context, reply)) => {
                 let work = match work {
-                    Work::Batch(batch) => ReceivedBatch::new(batch, Some(acker)).into_py_any(py)?,
-                    Work::Record(record) => ReceivedRecord::new(record, Some(acker)).into_py_any(py)?,
+                    Work::Batch(batch) => {
+                        ReceivedBatch::new(batch, Some(acker)).with_codec(codec).into_py_any(py)?
+                    }
+                    Work::Record(record) => {
+                        ReceivedRecord::new(record, Settler::Consumer(acker), codec, context.delivery_count())
+                            .into_py_any(py)?
+                    }
                 };
                 let context = Py::new(
                     py,
@@ -241,6 +226,16 @@ impl HandlerCall {
         self.work.as_ref().map(|work| work.clone_ref(py))
     }
 
+    /// Returns `work` for the handler. Raises `CodecError` if it is a record that the codec refuses.
+    fn decoded_work(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
+        if let Some(record) =
+            self.work.as_ref().and_then(|work| work.bind(py).cast_exact::<ReceivedRecord>().ok())
+        {
+            record.get().validate(py)?;
+        }
+        Ok(self.work(py))
+    }
+
     #[getter]
     fn context(&self, py: Python<'_>) -> Option<Py<HandlerContext>> {
         self.context.as_ref().map(|context| context.clone_ref(py))
@@ -252,7 +247,7 @@ impl HandlerCall {
         self.reply.abandoned.load(Relaxed)
     }
 
-    /// Returns whether the handler may be called. If the consumer has stopped since, it completes the call instead.
+    /// Returns whether the handler may be called. After a stop or a pause, it completes the call instead.
     fn admit(&self) -> bool {
         let is_admitted = self.context.as_ref().is_some_and(|context| admit_handler(&context.get().inner));
         if !is_admitted {
@@ -274,24 +269,22 @@ impl HandlerCall {
         action: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
         let action = action.map(failure_action).transpose()?;
+        self.reply.invalid.store(codec::is_refusal(&exception), Relaxed);
         self.reply.give(Err(Raised::new(py, PyErr::from_value(exception), action)));
         Ok(())
     }
 }
 
-/// Converts the result of `on_failure`: an action name, or a retry delay in seconds.
+/// Converts the result of `on_failure`: an action name, or a retry delay.
 fn failure_action(value: &Bound<'_, PyAny>) -> PyResult<FailureAction> {
-    const WANTED: &str =
-        "on_failure must return \"skip\", \"acknowledge\", \"stop\" or a retry delay in seconds";
+    const WANTED: &str = "on_failure must return \"skip\", \"acknowledge\", \"nack\", \"reject\", \"stop\", a retry delay or None";
     if let Ok(text) = value.cast::<PyString>() {
         let name = text.to_cow()?;
         return FailureAction::from_name(&name)
             .ok_or_else(|| PyValueError::new_err(format!("{WANTED}, not {name:?}")));
     }
-    let seconds: f64 = value.extract().map_err(|_| PyTypeError::new_err(WANTED))?;
-    let delay = Duration::try_from_secs_f64(seconds)
-        .map_err(|_| PyValueError::new_err(format!("{WANTED}, not {seconds}")))?;
-    Ok(FailureAction::Retry(delay))
+    let delay = settlement::delay_of(value);
+    delay.map(FailureAction::Retry).map_err(|_| PyTypeError::new_err(format!("{WANTED}, not {value}")))
 }
 
 /// Returns the context of the calling handler, if any. `stop` and `close` must not wait for that handler.

@@ -538,17 +538,11 @@ class Logs(unittest.TestCase):
         client = hstreamdb.sync.connect(server.url)
         client.create_stream("s")
         client.create_subscription("s", "s")
-        handled = threading.Event()
-
-        def handle(batch):
-            handled.set()
-            raise ValueError("on purpose")
-
         consumer = client.consumer("s").start()
-        runner = threading.Thread(target=consumer.run, args=(handle,), daemon=True)
+        runner = threading.Thread(target=lambda: consumer.run_records(print, expect="hrecord"), daemon=True)
         runner.start()
         client.append("s", b"x")
-        # "left unacknowledged" is a warning of the core.
+        # The core logs the record of an unexpected kind.
         self.assertTrue(handler.entered.wait(20))
         self.assertTrue(handler.lines[0][0].startswith("hstreamdb."), handler.lines)
         for number in range(20):

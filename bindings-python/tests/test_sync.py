@@ -374,7 +374,7 @@ class Parity(unittest.TestCase):
                 if "Awaitable[" in here[method]:
                     wanted = self.without_last_bracket(wanted)
                 for handle in self.PAIRS:
-                    wanted = wanted.replace('"%s"' % handle, '"Sync%s"' % handle)
+                    wanted = re.sub(r'"%s\b' % handle, '"Sync%s' % handle, wanted)
                 self.assertEqual(wanted, there[method], (name, method))
 
     @staticmethod
@@ -401,7 +401,7 @@ class Parity(unittest.TestCase):
         for methods in classes.values():
             for key, definition in methods.items():
                 # Ignore line breaks.
-                methods[key] = definition.replace("( ", "(").replace(", )", ")")
+                methods[key] = definition.replace("( ", "(").replace(", )", ")").replace(" )", ")")
         return classes
 
     def test_every_method_is_documented(self):

@@ -16,10 +16,8 @@
     asyncio.run(main())
 
 Client errors are subclasses of :class:`HStreamError`, listed in :mod:`hstreamdb.errors`. The client logs to the logger
-``hstreamdb`` and its children.
+``hstreamdb`` and its children. Unless logging is configured, warnings and errors go to stderr.
 """
-
-import logging
 
 from . import _interpreter  # noqa: F401  # isort: skip
 from . import _handlers  # noqa: F401  # isort: skip
@@ -49,6 +47,7 @@ from ._native import (
 from .aio.client import HStreamDBClient, insecure_client, secure_client
 from .aio.messages import ShardOffset, SpecialOffset
 from .aio.producer import BufferedProducer
+from .codec import Codec
 from .errors import *  # noqa: F401,F403
 from .errors import __all__ as _errors
 from .record_id import RecordId
@@ -57,9 +56,6 @@ from .reports import __all__ as _reports
 from .resources import *  # noqa: F401,F403
 from .resources import __all__ as _resources
 from .types import Record, RecordHeader, TimeStamp
-
-# The application configures the log output.
-logging.getLogger("hstreamdb").addHandler(logging.NullHandler())
 
 # These two classes would shadow the builtin and the asyncio class in `import *`.
 __all__ = [name for name in _errors if name not in ("TimeoutError", "CancelledError")]
@@ -79,6 +75,7 @@ __all__ += [
 ]
 __all__ += [
     "Client",
+    "Codec",
     "Consumer",
     "Events",
     "HRecord",

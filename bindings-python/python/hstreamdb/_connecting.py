@@ -40,6 +40,7 @@ def connect(
     *,
     token_provider: "Optional[TokenProvider]" = None,
     name_resolver: "Optional[NameResolver]" = None,
+    tracing: Any = False,
     **options: "Option",
 ) -> Connecting:
     """Connects to a cluster: `hstream://host:6570,host2`, or `hstreams://` for TLS. One reachable address is enough.
@@ -50,7 +51,12 @@ def connect(
     `token_provider` returns a token, or a tuple of a token and its lifetime in seconds. `name_resolver` returns the
     addresses of a host.
 
+    `tracing` turns on OpenTelemetry spans for appends and handlers. It is `True` for the global tracer provider, or a
+    `TracerProvider`.
+
     Raises `InvalidArgumentError` for a malformed URL or an unknown or invalid option. If it cannot connect within
     `connect_timeout_ms`, it raises `UnauthenticatedError`, or `UnavailableError` with the failure of each address.
     """
-    return Connecting(_native.connect(url, token_provider=token_provider, name_resolver=name_resolver, **options))
+    return Connecting(
+        _native.connect(url, token_provider=token_provider, name_resolver=name_resolver, tracing=tracing, **options)
+    )

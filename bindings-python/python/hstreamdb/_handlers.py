@@ -6,16 +6,21 @@ methods `run` and `run_records` to the consumer classes.
 
 import asyncio
 import concurrent.futures
+import contextlib
 import contextvars
 import functools
 import inspect
-from typing import Any, Callable, Dict, Generator, Optional, Union
+import logging
+from typing import Any, Callable, Dict, Generator, Optional
 
-from ._native import Consumer, HandlerContext, SyncConsumer
+from ._native import Consumer, HandlerContext, ReceivedRecord, SyncConsumer
 from .reports import HandlerFailure
 
 Handler = Callable[..., Any]
-OnFailure = Optional[Callable[[HandlerFailure], Union[str, float]]]
+OnFailure = Optional[Callable[[HandlerFailure], Any]]
+
+logger = logging.getLogger("hstreamdb.handler")
+_NO_SPAN = contextlib.nullcontext()
 
 #: The handler running in this context. Stopping a consumer or closing a client must not wait for it.
 current_handler: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvars.ContextVar(
@@ -39,41 +44,105 @@ class Stopping:
         return (self._at_once if asyncio.current_task() is self._caller else self._at_the_end).__await__()
 
 
-def _failed(call: Any, error: BaseException, on_failure: OnFailure) -> None:
-    """Reports a handler's exception to the core, with the action that `on_failure` chose."""
-    try:
-        action = None
-        if on_failure is not None:
-            action = on_failure(HandlerFailure(call.work, error, call.context.tries))
-        call.fail(error, action)
-    except Exception as problem:
-        # If `on_failure` itself fails, stop and show both exceptions.
-        problem.__context__ = error
-        call.fail(problem, "stop")
+class _Handling:
+    """The application's functions for one run."""
 
+    def __init__(self, consumer: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
+        self._subscription = consumer.subscription
+        self._tracer = consumer._tracer
+        self._handler = handler
+        self._on_failure = on_failure
+        self._with_context = with_context
 
-async def _handle(call: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
-    if not call.admit():
-        return
-    # Affects only this task.
-    current_handler.set(call.context)
-    try:
-        result = handler(call.work, call.context) if with_context else handler(call.work)
-        if inspect.isawaitable(result):
-            await result
-    except asyncio.CancelledError as error:
-        call.fail(error)
-        raise
-    except Exception as error:
-        _failed(call, error, on_failure)
-    except BaseException as error:
+    async def handle(self, call: Any) -> None:
+        if not call.admit():
+            return
+        # Affects only this task.
+        current_handler.set(call.context)
+        try:
+            try:
+                with self._span(call):
+                    result = self._call_handler(call)
+                    if inspect.isawaitable(result):
+                        await result
+            except asyncio.CancelledError:
+                # It is an `Exception` in Python 3.7.
+                raise
+            except Exception as error:
+                action = self._report(call, error)
+                call.fail(error, await action if inspect.isawaitable(action) else action)
+            else:
+                call.succeed()
+        except asyncio.CancelledError as error:
+            # A stop or a cancelled run is no failure of the handler.
+            if not call.abandoned and not call.context.is_stopping:
+                self._log(call, "the handler was cancelled", error)
+            call.fail(error)
+            raise
+        except Exception as error:
+            self._stop(call, error)
+        except BaseException as error:
+            call.fail(error, "stop")
+            raise
+
+    def handle_now(self, call: Any) -> None:
+        if call.abandoned or not call.admit():
+            return
+        before = current_handler.set(call.context)
+        try:
+            try:
+                with self._span(call):
+                    _require_plain("a handler", self._call_handler(call))
+            except Exception as error:
+                call.fail(error, _require_plain("on_failure", self._report(call, error)))
+            else:
+                call.succeed()
+        except Exception as error:
+            self._stop(call, error)
+        except BaseException as error:
+            call.fail(error, "stop")
+            raise
+        finally:
+            current_handler.reset(before)
+
+    def _span(self, call: Any) -> Any:
+        return _NO_SPAN if self._tracer is None else self._tracer.process(self._subscription, call.work)
+
+    def _call_handler(self, call: Any) -> Any:
+        work = call.decoded_work()
+        return self._handler(work, call.context) if self._with_context else self._handler(work)
+
+    def _report(self, call: Any, error: Exception) -> Any:
+        """Logs a handler's exception and returns the result of `on_failure`."""
+        self._log(call, "the handler failed", error)
+        if self._on_failure is None:
+            return None
+        return self._on_failure(HandlerFailure(call.work, error, call.context.tries))
+
+    def _stop(self, call: Any, error: Exception) -> None:
+        """Stops the consumer because `on_failure` raised `error`. Its context is the handler's exception."""
+        self._log(call, "on_failure failed", error)
         call.fail(error, "stop")
-        raise
-    else:
-        call.succeed()
+
+    def _log(self, call: Any, event: str, error: BaseException) -> None:
+        work = call.work
+        if isinstance(work, ReceivedRecord):
+            name = "record %s" % (work.id,)
+        else:
+            name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
+        text = '%s on %s of subscription "%s" (attempt %d)'
+        logger.error(text, event, name, self._subscription, call.context.tries, exc_info=error)
 
 
-async def _run(run: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
+def _require_plain(noun: str, result: Any) -> Any:
+    if inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError("%s of hstreamdb.sync has to be a plain function, not a coroutine function" % noun)
+    return result
+
+
+async def _run(run: Any, handling: _Handling) -> None:
     loop = asyncio.get_running_loop()
     tasks: "Dict[int, asyncio.Task[None]]" = {}
     try:
@@ -86,7 +155,7 @@ async def _run(run: Any, handler: Handler, on_failure: OnFailure, with_context: 
                 if task is not None:
                     task.cancel()
                 continue
-            task = loop.create_task(_handle(call, handler, on_failure, with_context))
+            task = loop.create_task(handling.handle(call))
             number = call.number
             tasks[number] = task
             # Discards the task's exception, which the core already has.
@@ -106,48 +175,28 @@ def _seen(tasks: "Dict[int, asyncio.Task[None]]", number: int, task: "asyncio.Ta
         task.exception()
 
 
-def _handle_now(call: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
-    if call.abandoned or not call.admit():
-        return
-    before = current_handler.set(call.context)
-    try:
-        result = handler(call.work, call.context) if with_context else handler(call.work)
-        if inspect.isawaitable(result):
-            if inspect.iscoroutine(result):
-                result.close()
-            raise TypeError("a handler of hstreamdb.sync has to be a plain function, not a coroutine function")
-    except Exception as error:
-        _failed(call, error, on_failure)
-    except BaseException as error:
-        call.fail(error, "stop")
-        raise
-    else:
-        call.succeed()
-    finally:
-        current_handler.reset(before)
-
-
-def _run_sync(run: Any, handler: Handler, on_failure: OnFailure, with_context: bool, concurrency: int) -> None:
+def _run_sync(run: Any, handling: _Handling, concurrency: int) -> None:
     if concurrency > 1:
-        return _run_in_threads(run, handler, on_failure, with_context, concurrency)
+        return _run_in_threads(run, handling, concurrency)
     try:
         while True:
             call = run.next()
             if call is None:
                 return None
-            _handle_now(call, handler, on_failure, with_context)
+            handling.handle_now(call)
     finally:
         run.cancel()
 
 
-def _run_in_threads(run: Any, handler: Handler, on_failure: OnFailure, with_context: bool, concurrency: int) -> None:
+def _run_in_threads(run: Any, handling: _Handling, concurrency: int) -> None:
     with concurrent.futures.ThreadPoolExecutor(concurrency, thread_name_prefix="hstreamdb-handler") as threads:
         try:
             while True:
                 call = run.next()
                 if call is None:
                     return None
-                threads.submit(_handle_now, call, handler, on_failure, with_context)
+                # Each call gets a copy of the caller's context variables, as a task does.
+                threads.submit(contextvars.copy_context().run, handling.handle_now, call)
         finally:
             run.cancel()
 
@@ -158,8 +207,11 @@ Runs until the consumer ends. `handler` is a coroutine function or a plain funct
 
 Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true), `retries` (0), `on_error`
 (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and `stop_timeout_ms`. With `with_context`, the handler
-receives a `HandlerContext` as its second argument. `on_failure` receives a `HandlerFailure` each time the handler
-raises. It returns `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+receives a `HandlerContext` as its second argument. Handlers see the caller's context variables.
+
+Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to `on_failure` as a
+`HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`, `"reject"`, `"stop"`, a retry delay in
+seconds or as a `timedelta`, or `None` to apply `retries` and `on_error`. It can be a coroutine function.
 
 With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in `concurrency` threads.
 
@@ -172,10 +224,11 @@ def _methods(consumer_class: Any, records: bool, blocking: bool) -> None:
     def run(
         self: Any, handler: Handler, *, on_failure: OnFailure = None, with_context: bool = False, **options: Any
     ) -> Any:
-        started = self._start_run(records, on_failure is not None, options)
+        handling = _Handling(self, handler, on_failure, with_context)
+        started = self._start_run(records, options)
         if blocking:
-            return _run_sync(started, handler, on_failure, with_context, int(options.get("concurrency") or 1))
-        return _run(started, handler, on_failure, with_context)
+            return _run_sync(started, handling, int(options.get("concurrency") or 1))
+        return _run(started, handling)
 
     run.__name__ = "run_records" if records else "run"
     run.__qualname__ = "%s.%s" % (consumer_class.__name__, run.__name__)

@@ -7,19 +7,25 @@ from typing import (
     Callable,
     Dict,
     Generator,
+    Generic,
     Iterable,
     Iterator,
     List,
     Mapping,
     Optional,
+    Protocol,
     Sequence,
     Tuple,
     Type,
     Union,
     final,
+    overload,
 )
 
+from typing_extensions import TypeVar
+
 from ._calls import ClientCalls, SyncClientCalls
+from .codec import Codec
 from .record_id import RecordId
 from .reports import (
     BatchReport,
@@ -37,7 +43,7 @@ from .resources import ClientEvent, Node, ReadGap
 __version__: str
 ERROR_CLASSES: List[Type["HStreamError"]]
 
-Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "HRecord", "ReceivedRecord"]
+Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "HRecord", "ReceivedRecord[Any]"]
 Keys = Union[None, str, Iterable[Optional[str]]]
 Attributes = Union[None, Mapping[str, str], Iterable[Tuple[str, str]]]
 ManyAttributes = Union[Attributes, Iterable[Attributes]]
@@ -65,12 +71,22 @@ Params = Union[None, Sequence[object], Mapping[str, object]]
 Token = Union[str, Tuple[str, float]]
 TokenProvider = Callable[[], Union[Token, Awaitable[Token]]]
 NameResolver = Callable[[str], Union[Iterable[str], Awaitable[Iterable[str]]]]
+#: Seconds, or a `timedelta`.
+_Delay = Union[None, float, timedelta]
+_OnFailure = Callable[[HandlerFailure], Union[str, _Delay, Awaitable[Union[str, _Delay]]]]
+#: The type of received values, and of the values that a producer takes. The defaults apply without a codec.
+_T = TypeVar("_T", default=Union[bytes, Dict[str, Any]])
+_P = TypeVar("_P", default=Payload)
+_V = TypeVar("_V")
+_Codec = Union[Type[_V], Codec[_V], None]
+_Handler = Union[Callable[[_V], Any], Callable[[_V, "HandlerContext"], Any]]
 
 def connect(
     url: str,
     *,
     token_provider: Optional[TokenProvider] = ...,
     name_resolver: Optional[NameResolver] = ...,
+    tracing: Any = ...,
     **options: Option,
 ) -> Awaitable["Client"]:
     """Implements `hstreamdb.connect` and returns a future."""
@@ -112,6 +128,12 @@ def hrecord_decode(encoded: bytes) -> Dict[str, Any]:
 def _number_key(number: str) -> str: ...
 def _parse_record_id(text: str) -> Tuple[int, int, int]: ...
 def _published_records(batch: "ReceivedBatch", record: type, header: type, time: Any) -> List[Any]: ...
+
+class _ArrowSchema(Protocol):
+    def __arrow_c_schema__(self) -> object: ...
+
+class _ArrowStream(Protocol):
+    def __arrow_c_stream__(self) -> object: ...
 
 @final
 class HRecord:
@@ -163,9 +185,44 @@ class StreamPosition:
     __hash__: None  # type: ignore[assignment]
 
 @final
-class ReceivedRecord:
-    """One received record."""
+class ReceivedRecord(Generic[_T]):
+    """One received record. It can be appended as it is, and pickled. An unpickled record cannot be
+    acknowledged.
 
+    To test a handler, construct a record from a value: anything that `append` takes, or an instance of
+    a class that works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack` or
+    `reject`.
+
+    >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
+    >>> record.reject("the quantity must be positive")
+    >>> record.value(), record.outcome
+    ({'quantity': 0}, ('reject', 'the quantity must be positive'))
+    """
+
+    @overload
+    def __new__(
+        cls,
+        value: Payload,
+        key: Optional[str] = None,
+        attributes: Attributes = None,
+        *,
+        codec: None = None,
+        id: Optional[Id] = None,
+        publish_time_ms: int = 0,
+        delivery_count: int = 1,
+    ) -> "ReceivedRecord[Union[bytes, Dict[str, Any]]]": ...
+    @overload
+    def __new__(
+        cls,
+        value: _V,
+        key: Optional[str] = None,
+        attributes: Attributes = None,
+        *,
+        codec: _Codec[_V] = None,
+        id: Optional[Id] = None,
+        publish_time_ms: int = 0,
+        delivery_count: int = 1,
+    ) -> "ReceivedRecord[_V]": ...
     @property
     def id(self) -> RecordId:
         """The record's `RecordId`."""
@@ -192,10 +249,11 @@ class ReceivedRecord:
     def publish_time_ms(self) -> int:
         """Time of the append in milliseconds since 1970, set by the server."""
 
-    def value(self) -> Union[bytes, Dict[str, Any]]:
-        """Returns the payload: bytes for a raw record, a dict for a structured record.
+    def value(self) -> _T:
+        """Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a
+        structured one.
 
-        Raises `CodecError` if a structured record is malformed.
+        Raises `CodecError` if a structured record is malformed or the codec refuses the record.
         """
 
     def row(self, *, native: bool = ...) -> Dict[str, Any]:
@@ -219,8 +277,36 @@ class ReceivedRecord:
         has stopped.
         """
 
+    def nack(self, delay: _Delay = None) -> None:
+        """Asks the server to redeliver this record after `delay`, in seconds or as a `timedelta`. Never
+        blocks.
+
+        The default is the subscription's back-off. A server without work queues waits for the ack timeout
+        instead. Raises the errors of `ack`.
+        """
+
+    def reject(self, reason: str) -> None:
+        """Moves this record to the dead-letter stream, with `reason` in the attribute `dead-letter-reason`.
+        Never blocks.
+
+        Raises the errors of `ack`, and `FailedPreconditionError` if the subscription has no dead-letter
+        stream or the server has no work queues.
+        """
+
+    @property
+    def delivery_count(self) -> Optional[int]:
+        """The number of this delivery attempt as the server counts it, starting at 1. `None` for a reader's
+        record, and with servers that do not report it.
+        """
+
+    @property
+    def outcome(self) -> Optional[Tuple[str, Union[None, float, str]]]:
+        """For a record that a test constructed, the last of `("ack", None)`, `("nack", seconds)` and
+        `("reject", reason)`. Otherwise `None`.
+        """
+
 @final
-class ReceivedBatch:
+class ReceivedBatch(Generic[_T]):
     """A batch of records from one shard, decoded on first access.
 
     `payloads`, `keys`, `ids` and the other columns each return the values of the whole batch in one
@@ -229,7 +315,7 @@ class ReceivedBatch:
     """
 
     @property
-    def records(self) -> List[ReceivedRecord]:
+    def records(self) -> List[ReceivedRecord[_T]]:
         """One `ReceivedRecord` per record, created on first access."""
 
     @property
@@ -255,8 +341,8 @@ class ReceivedBatch:
     def rows(self, *, native: bool = ...) -> List[Dict[str, Any]]:
         """Returns `ReceivedRecord.row` of every record."""
 
-    def values(self) -> List[Union[bytes, Dict[str, Any]]]:
-        """Returns the payloads of all records: bytes for a raw record, a dict for a structured record."""
+    def values(self) -> List[_T]:
+        """Returns `ReceivedRecord.value` of every record."""
 
     @property
     def shard_id(self) -> int:
@@ -283,8 +369,18 @@ class ReceivedBatch:
         stopped.
         """
 
+    def nack(self, delay: _Delay = None) -> None:
+        """Like `ReceivedRecord.nack`, for every record of the batch."""
+
+    def reject(self, reason: str) -> None:
+        """Like `ReceivedRecord.reject`, for every record of the batch."""
+
+    @property
+    def delivery_count(self) -> Optional[int]:
+        """`ReceivedRecord.delivery_count`, which is the same for all records of a batch."""
+
     def __len__(self) -> int: ...
-    def __iter__(self) -> Iterator[ReceivedRecord]: ...
+    def __iter__(self) -> Iterator[ReceivedRecord[_T]]: ...
 
 @final
 class HandlerContext:
@@ -426,14 +522,18 @@ class Client(ClientCalls):
         self,
         stream: str,
         *,
+        codec: _Codec[_P] = None,
         on_batch: Optional[Callable[[BatchReport], Any]] = None,
         **options: Option,
-    ) -> "Producer":
+    ) -> "Producer[_P]":
         """Creates a producer for a stream.
 
         Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`,
         `batch_max_age_ms`, `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for
         every batch. It runs on the event loop, or on a callback thread with `hstreamdb.sync`.
+
+        With `codec`, the producer takes values of the codec's type. See `hstreamdb.Codec` for the possible
+        codecs.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
@@ -442,37 +542,41 @@ class Client(ClientCalls):
         self,
         subscription: str,
         *,
+        codec: _Codec[_T] = None,
         on_event: Optional[Callable[[ConsumerEvent], Any]] = None,
         **options: Option,
-    ) -> "Consumer":
+    ) -> "Consumer[_T]":
         """Creates a consumer for a subscription.
 
         Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
         `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a
         callback thread with `hstreamdb.sync`.
 
+        With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible
+        codecs.
+
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
 
-    def shard_reader(self, stream: str, shard_id: int, **options: Option) -> "Reader":
+    def shard_reader(self, stream: str, shard_id: int, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
         """Creates a reader for one shard.
 
         Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
         `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the
-        `StreamPosition` of an earlier reader.
+        `StreamPosition` of an earlier reader. `codec` is as for `consumer`.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
 
-    def stream_reader(self, stream: str, **options: Option) -> "Reader":
+    def stream_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
         """Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
         `shard_reader`.
         """
 
-    def single_shard_reader(self, stream: str, **options: Option) -> "Reader":
+    def single_shard_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
         """Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`."""
 
-    def key_reader(self, stream: str, key: str, **options: Option) -> "Reader":
+    def key_reader(self, stream: str, key: str, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
         """Creates a reader for the records of one key. It ends at the record that was newest when it opened.
         Options and errors as for `shard_reader`.
         """
@@ -608,14 +712,18 @@ class SyncClient(SyncClientCalls):
         self,
         stream: str,
         *,
+        codec: _Codec[_P] = None,
         on_batch: Optional[Callable[[BatchReport], Any]] = None,
         **options: Option,
-    ) -> "SyncProducer":
+    ) -> "SyncProducer[_P]":
         """Creates a producer for a stream.
 
         Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`,
         `batch_max_age_ms`, `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for
         every batch. It runs on the event loop, or on a callback thread with `hstreamdb.sync`.
+
+        With `codec`, the producer takes values of the codec's type. See `hstreamdb.Codec` for the possible
+        codecs.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
@@ -624,37 +732,48 @@ class SyncClient(SyncClientCalls):
         self,
         subscription: str,
         *,
+        codec: _Codec[_T] = None,
         on_event: Optional[Callable[[ConsumerEvent], Any]] = None,
         **options: Option,
-    ) -> "SyncConsumer":
+    ) -> "SyncConsumer[_T]":
         """Creates a consumer for a subscription.
 
         Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
         `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a
         callback thread with `hstreamdb.sync`.
 
+        With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible
+        codecs.
+
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
 
-    def shard_reader(self, stream: str, shard_id: int, **options: Option) -> "SyncReader":
+    def shard_reader(
+        self,
+        stream: str,
+        shard_id: int,
+        *,
+        codec: _Codec[_T] = None,
+        **options: Option,
+    ) -> "SyncReader[_T]":
         """Creates a reader for one shard.
 
         Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
         `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the
-        `StreamPosition` of an earlier reader.
+        `StreamPosition` of an earlier reader. `codec` is as for `consumer`.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
 
-    def stream_reader(self, stream: str, **options: Option) -> "SyncReader":
+    def stream_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "SyncReader[_T]":
         """Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
         `shard_reader`.
         """
 
-    def single_shard_reader(self, stream: str, **options: Option) -> "SyncReader":
+    def single_shard_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "SyncReader[_T]":
         """Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`."""
 
-    def key_reader(self, stream: str, key: str, **options: Option) -> "SyncReader":
+    def key_reader(self, stream: str, key: str, *, codec: _Codec[_T] = None, **options: Option) -> "SyncReader[_T]":
         """Creates a reader for the records of one key. It ends at the record that was newest when it opened.
         Options and errors as for `shard_reader`.
         """
@@ -698,7 +817,7 @@ class SyncClient(SyncClientCalls):
     def __exit__(self, *_exception: object) -> None: ...
 
 @final
-class Producer:
+class Producer(Generic[_P]):
     """Appends records to one stream. Open it with `async with` or `await`."""
 
     @property
@@ -709,7 +828,7 @@ class Producer:
     def pending(self) -> Pending:
         """The number of unresolved records and their payload bytes, as `Pending`."""
 
-    def open(self) -> Awaitable["Producer"]:
+    def open(self) -> Awaitable["Producer[_P]"]:
         """Looks up the stream's shards and returns the open producer.
 
         Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError` or `ClosedError`.
@@ -717,7 +836,7 @@ class Producer:
 
     def append(
         self,
-        payload: Payload,
+        payload: Union[_P, ReceivedRecord[Any]],
         key: Optional[str] = None,
         attributes: Attributes = None,
     ) -> Awaitable[RecordId]:
@@ -725,7 +844,7 @@ class Producer:
 
         A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
         mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
-        unless you override them.
+        unless you override them. A producer with a codec encodes every other value with it.
 
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
@@ -740,7 +859,7 @@ class Producer:
 
     def append_nowait(
         self,
-        payload: Payload,
+        payload: Union[_P, ReceivedRecord[Any]],
         key: Optional[str] = None,
         attributes: Attributes = None,
     ) -> Awaitable[RecordId]:
@@ -751,7 +870,7 @@ class Producer:
 
     def append_many(
         self,
-        payloads: Iterable[Payload],
+        payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
     ) -> Awaitable[List[RecordId]]:
@@ -768,7 +887,7 @@ class Producer:
 
     def post(
         self,
-        payloads: Iterable[Payload],
+        payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
         *,
@@ -782,6 +901,19 @@ class Producer:
         Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the
         flow-control limit. A failed call is partly appended only if its total size exceeds that limit;
         `on_batch` reports that part.
+        """
+
+    def append_table(self, table: _ArrowStream, *, key: Optional[str] = None) -> Awaitable[int]:
+        """Appends each row of a table as a structured record, and returns the number of rows once all are
+        stored.
+
+        `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or
+        DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
+        decimals, bytes and large integers keep their types.
+
+        Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
+        `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
+        other rows are stored.
         """
 
     def flush(self) -> Awaitable[None]:
@@ -809,12 +941,12 @@ class Producer:
         the rest.
         """
 
-    def __await__(self) -> Generator[Any, None, "Producer"]: ...
-    def __aenter__(self) -> Awaitable["Producer"]: ...
+    def __await__(self) -> Generator[Any, None, "Producer[_P]"]: ...
+    def __aenter__(self) -> Awaitable["Producer[_P]"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
 
 @final
-class SyncProducer:
+class SyncProducer(Generic[_P]):
     """Appends records to one stream. Open it with `with` or `open`."""
 
     @property
@@ -825,18 +957,20 @@ class SyncProducer:
     def pending(self) -> Pending:
         """The number of unresolved records and their payload bytes, as `Pending`."""
 
-    def open(self) -> "SyncProducer":
+    def open(self) -> "SyncProducer[_P]":
         """Looks up the stream's shards and returns the open producer.
 
         Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def append(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> RecordId:
+    def append(
+        self, payload: Union[_P, ReceivedRecord[Any]], key: Optional[str] = None, attributes: Attributes = None
+    ) -> RecordId:
         """Appends one record and returns its id once it is stored.
 
         A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
         mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
-        unless you override them.
+        unless you override them. A producer with a codec encodes every other value with it.
 
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
@@ -849,7 +983,9 @@ class SyncProducer:
         was deleted, `TimeoutError` after `delivery_timeout_ms`, or `ClosedError`.
         """
 
-    def append_nowait(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> Receipt:
+    def append_nowait(
+        self, payload: Union[_P, ReceivedRecord[Any]], key: Optional[str] = None, attributes: Attributes = None
+    ) -> Receipt:
         """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
 
         With `hstreamdb.sync` it returns a `Receipt` instead of waiting for the outcome.
@@ -857,7 +993,7 @@ class SyncProducer:
 
     def append_many(
         self,
-        payloads: Iterable[Payload],
+        payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
     ) -> List[RecordId]:
@@ -874,7 +1010,7 @@ class SyncProducer:
 
     def post(
         self,
-        payloads: Iterable[Payload],
+        payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
         *,
@@ -888,6 +1024,19 @@ class SyncProducer:
         Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the
         flow-control limit. A failed call is partly appended only if its total size exceeds that limit;
         `on_batch` reports that part.
+        """
+
+    def append_table(self, table: _ArrowStream, *, key: Optional[str] = None) -> int:
+        """Appends each row of a table as a structured record, and returns the number of rows once all are
+        stored.
+
+        `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or
+        DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
+        decimals, bytes and large integers keep their types.
+
+        Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
+        `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
+        other rows are stored.
         """
 
     def flush(self) -> None:
@@ -915,24 +1064,26 @@ class SyncProducer:
         the rest.
         """
 
-    def submit(self, payload: Payload, key: Optional[str] = None, attributes: Attributes = None) -> Receipt:
+    def submit(
+        self, payload: Union[_P, ReceivedRecord[Any]], key: Optional[str] = None, attributes: Attributes = None
+    ) -> Receipt:
         """Appends one record and returns a `Receipt`. Waits for buffer space but not for the outcome, so
         consecutive records share a batch.
         """
 
     def submit_many(
         self,
-        payloads: Iterable[Payload],
+        payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
     ) -> Receipt:
         """Like `submit`, for many records. The receipt's result is the list of their ids."""
 
-    def __enter__(self) -> "SyncProducer": ...
+    def __enter__(self) -> "SyncProducer[_P]": ...
     def __exit__(self, *_exception: object) -> None: ...
 
 @final
-class Consumer:
+class Consumer(Generic[_T]):
     """Receives the records of a subscription. Start it with `async with` or `await`.
 
     Unacknowledged records are redelivered. The consumer reconnects automatically.
@@ -954,7 +1105,7 @@ class Consumer:
     def stats(self) -> ConsumerStats:
         """The consumer's counters, as `ConsumerStats`."""
 
-    def start(self) -> Awaitable["Consumer"]:
+    def start(self) -> Awaitable["Consumer[_T]"]:
         """Starts the consumer and returns it.
 
         Returns once the consumer is attached, or after the request timeout. In the second case it keeps
@@ -964,7 +1115,7 @@ class Consumer:
         `UnauthenticatedError` or `ClosedError`.
         """
 
-    async def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch]:
+    async def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no
         batch.
 
@@ -978,9 +1129,9 @@ class Consumer:
 
     async def run(
         self,
-        handler: Callable[..., Any],
+        handler: _Handler[ReceivedBatch[_T]],
         *,
-        on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
+        on_failure: Optional[_OnFailure] = None,
         with_context: bool = False,
         **options: Option,
     ) -> None:
@@ -991,8 +1142,12 @@ class Consumer:
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
         `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
-        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+        argument. Handlers see the caller's context variables.
+
+        Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
+        `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
+        `"reject"`, `"stop"`, a retry delay in seconds or as a `timedelta`, or `None` to apply `retries` and
+        `on_error`. It can be a coroutine function.
 
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
@@ -1003,9 +1158,9 @@ class Consumer:
 
     async def run_records(
         self,
-        handler: Callable[..., Any],
+        handler: _Handler[ReceivedRecord[_T]],
         *,
-        on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
+        on_failure: Optional[_OnFailure] = None,
         with_context: bool = False,
         **options: Option,
     ) -> None:
@@ -1016,8 +1171,12 @@ class Consumer:
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
         `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
-        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+        argument. Handlers see the caller's context variables.
+
+        Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
+        `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
+        `"reject"`, `"stop"`, a retry delay in seconds or as a `timedelta`, or `None` to apply `retries` and
+        `on_error`. It can be a coroutine function.
 
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
@@ -1031,6 +1190,36 @@ class Consumer:
 
         Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are
         waiting for a connection. None of the ids is acknowledged in that case.
+        """
+
+    def nack(self, ids: Union[Id, Iterable[Id]], delay: _Delay = None) -> None:
+        """Like `ReceivedRecord.nack`, for one record id or an iterable of ids."""
+
+    def reject(self, ids: Union[Id, Iterable[Id]], reason: str) -> None:
+        """Like `ReceivedRecord.reject`, for one record id or an iterable of ids."""
+
+    def pause(self) -> None:
+        """Pauses delivery until `resume`: no further handler or retry starts, and `next_batch` waits. Never
+        blocks.
+
+        The consumer stays attached, prefetches and sends acks.
+        """
+
+    def resume(self) -> None:
+        """Resumes delivery after `pause`. Never blocks."""
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether delivery is paused."""
+
+    def stop_on_signal(self, timeout: Optional[float] = ...) -> None:
+        """Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it in the main thread, after
+        `start`.
+
+        On a signal, `run` returns once the running handlers have finished, and a loop over the consumer
+        ends after its current batch. Acks and appends keep working meanwhile, for at most `timeout` seconds
+        (default 30; `None`: unlimited). Earlier signal handlers are called too. A second signal has its
+        usual effect.
         """
 
     def flush_acks(self) -> Awaitable[None]:
@@ -1052,14 +1241,14 @@ class Consumer:
         immediately and reports that handler as unfinished.
         """
 
-    def __await__(self) -> Generator[Any, None, "Consumer"]: ...
-    def __aenter__(self) -> Awaitable["Consumer"]: ...
+    def __await__(self) -> Generator[Any, None, "Consumer[_T]"]: ...
+    def __aenter__(self) -> Awaitable["Consumer[_T]"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
-    def __aiter__(self) -> "Consumer": ...
-    async def __anext__(self) -> ReceivedBatch: ...
+    def __aiter__(self) -> "Consumer[_T]": ...
+    async def __anext__(self) -> ReceivedBatch[_T]: ...
 
 @final
-class SyncConsumer:
+class SyncConsumer(Generic[_T]):
     """Receives the records of a subscription. Start it with `with` or `start`.
 
     Unacknowledged records are redelivered. The consumer reconnects automatically.
@@ -1081,7 +1270,7 @@ class SyncConsumer:
     def stats(self) -> ConsumerStats:
         """The consumer's counters, as `ConsumerStats`."""
 
-    def start(self) -> "SyncConsumer":
+    def start(self) -> "SyncConsumer[_T]":
         """Starts the consumer and returns it.
 
         Returns once the consumer is attached, or after the request timeout. In the second case it keeps
@@ -1091,7 +1280,7 @@ class SyncConsumer:
         `UnauthenticatedError` or `ClosedError`.
         """
 
-    def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch]:
+    def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no
         batch.
 
@@ -1105,9 +1294,9 @@ class SyncConsumer:
 
     def run(
         self,
-        handler: Callable[..., Any],
+        handler: _Handler[ReceivedBatch[_T]],
         *,
-        on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
+        on_failure: Optional[_OnFailure] = None,
         with_context: bool = False,
         **options: Option,
     ) -> None:
@@ -1118,8 +1307,12 @@ class SyncConsumer:
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
         `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
-        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+        argument. Handlers see the caller's context variables.
+
+        Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
+        `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
+        `"reject"`, `"stop"`, a retry delay in seconds or as a `timedelta`, or `None` to apply `retries` and
+        `on_error`. It can be a coroutine function.
 
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
@@ -1130,9 +1323,9 @@ class SyncConsumer:
 
     def run_records(
         self,
-        handler: Callable[..., Any],
+        handler: _Handler[ReceivedRecord[_T]],
         *,
-        on_failure: Optional[Callable[[HandlerFailure], Union[str, float]]] = None,
+        on_failure: Optional[_OnFailure] = None,
         with_context: bool = False,
         **options: Option,
     ) -> None:
@@ -1143,8 +1336,12 @@ class SyncConsumer:
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
         `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. `on_failure` receives a `HandlerFailure` each time the handler raises. It returns
-        `"skip"`, `"acknowledge"`, `"stop"` or a retry delay in seconds.
+        argument. Handlers see the caller's context variables.
+
+        Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
+        `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
+        `"reject"`, `"stop"`, a retry delay in seconds or as a `timedelta`, or `None` to apply `retries` and
+        `on_error`. It can be a coroutine function.
 
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
@@ -1158,6 +1355,36 @@ class SyncConsumer:
 
         Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are
         waiting for a connection. None of the ids is acknowledged in that case.
+        """
+
+    def nack(self, ids: Union[Id, Iterable[Id]], delay: _Delay = None) -> None:
+        """Like `ReceivedRecord.nack`, for one record id or an iterable of ids."""
+
+    def reject(self, ids: Union[Id, Iterable[Id]], reason: str) -> None:
+        """Like `ReceivedRecord.reject`, for one record id or an iterable of ids."""
+
+    def pause(self) -> None:
+        """Pauses delivery until `resume`: no further handler or retry starts, and `next_batch` waits. Never
+        blocks.
+
+        The consumer stays attached, prefetches and sends acks.
+        """
+
+    def resume(self) -> None:
+        """Resumes delivery after `pause`. Never blocks."""
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether delivery is paused."""
+
+    def stop_on_signal(self, timeout: Optional[float] = ...) -> None:
+        """Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it in the main thread, after
+        `start`.
+
+        On a signal, `run` returns once the running handlers have finished, and a loop over the consumer
+        ends after its current batch. Acks and appends keep working meanwhile, for at most `timeout` seconds
+        (default 30; `None`: unlimited). Earlier signal handlers are called too. A second signal has its
+        usual effect.
         """
 
     def flush_acks(self) -> None:
@@ -1179,13 +1406,13 @@ class SyncConsumer:
         immediately and reports that handler as unfinished.
         """
 
-    def __enter__(self) -> "SyncConsumer": ...
+    def __enter__(self) -> "SyncConsumer[_T]": ...
     def __exit__(self, *_exception: object) -> None: ...
-    def __iter__(self) -> "SyncConsumer": ...
-    def __next__(self) -> ReceivedBatch: ...
+    def __iter__(self) -> "SyncConsumer[_T]": ...
+    def __next__(self) -> ReceivedBatch[_T]: ...
 
 @final
-class Reader:
+class Reader(Generic[_T]):
     """Reads a shard, stream or key from a position, without a subscription. Open it with `async with` or
     `await`.
 
@@ -1196,14 +1423,14 @@ class Reader:
     def stream(self) -> str:
         """Name of the stream."""
 
-    def open(self) -> Awaitable["Reader"]:
+    def open(self) -> Awaitable["Reader[_T]"]:
         """Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
 
         Raises `NotFoundError` for an unknown stream or shard, `InvalidArgumentError` for contradictory
         bounds or a position or record id of other shards, `UnavailableError` or `ClosedError`.
         """
 
-    async def next_batch(self) -> Optional[ReceivedBatch]:
+    async def next_batch(self) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
 
         Cancel-safe: a cancellation or timeout loses no batch.
@@ -1229,17 +1456,43 @@ class Reader:
     def gap_count(self) -> int:
         """Total number of gaps so far."""
 
+    def as_table(
+        self,
+        schema: Optional[_ArrowSchema] = None,
+        *,
+        infer_records: Optional[int] = 10000,
+        ignore_extra: bool = False,
+        metadata: bool = False,
+    ) -> "Reader[_T]":
+        """Sets how records become the columns of a table, and returns this reader.
+
+        `schema` is a `pyarrow.Schema`, a `polars.Schema` or another Arrow schema. Without one, the first
+        `infer_records` records (`None`: all) determine it. A field that is not in the schema is an error,
+        unless `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
+
+        Raises `InvalidArgumentError` for a type as which records cannot be read.
+        """
+
+    def __arrow_c_stream__(self, requested_schema: Optional[object] = None) -> object:
+        """Exports the remaining records as an Arrow stream, for `polars.DataFrame(reader)`,
+        `pyarrow.table(reader)` or DuckDB. It opens the reader if necessary. It blocks the calling thread,
+        also with asyncio.
+
+        Raises `InvalidArgumentError` unless the reader has an end, `CodecError` if no schema can be
+        inferred, `FailedPreconditionError` for a second read, and the errors of `open` and `next_batch`.
+        """
+
     def close(self) -> Awaitable[None]:
         """Stops reading. Idempotent."""
 
-    def __await__(self) -> Generator[Any, None, "Reader"]: ...
-    def __aenter__(self) -> Awaitable["Reader"]: ...
+    def __await__(self) -> Generator[Any, None, "Reader[_T]"]: ...
+    def __aenter__(self) -> Awaitable["Reader[_T]"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
-    def __aiter__(self) -> "Reader": ...
-    async def __anext__(self) -> ReceivedBatch: ...
+    def __aiter__(self) -> "Reader[_T]": ...
+    async def __anext__(self) -> ReceivedBatch[_T]: ...
 
 @final
-class SyncReader:
+class SyncReader(Generic[_T]):
     """Reads a shard, stream or key from a position, without a subscription. Open it with `with` or `open`.
 
     After a lost connection it resumes automatically, without duplicates or gaps.
@@ -1249,14 +1502,14 @@ class SyncReader:
     def stream(self) -> str:
         """Name of the stream."""
 
-    def open(self) -> "SyncReader":
+    def open(self) -> "SyncReader[_T]":
         """Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
 
         Raises `NotFoundError` for an unknown stream or shard, `InvalidArgumentError` for contradictory
         bounds or a position or record id of other shards, `UnavailableError` or `ClosedError`.
         """
 
-    def next_batch(self) -> Optional[ReceivedBatch]:
+    def next_batch(self) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
 
         Cancel-safe: a cancellation or timeout loses no batch.
@@ -1282,13 +1535,39 @@ class SyncReader:
     def gap_count(self) -> int:
         """Total number of gaps so far."""
 
+    def as_table(
+        self,
+        schema: Optional[_ArrowSchema] = None,
+        *,
+        infer_records: Optional[int] = 10000,
+        ignore_extra: bool = False,
+        metadata: bool = False,
+    ) -> "SyncReader[_T]":
+        """Sets how records become the columns of a table, and returns this reader.
+
+        `schema` is a `pyarrow.Schema`, a `polars.Schema` or another Arrow schema. Without one, the first
+        `infer_records` records (`None`: all) determine it. A field that is not in the schema is an error,
+        unless `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
+
+        Raises `InvalidArgumentError` for a type as which records cannot be read.
+        """
+
+    def __arrow_c_stream__(self, requested_schema: Optional[object] = None) -> object:
+        """Exports the remaining records as an Arrow stream, for `polars.DataFrame(reader)`,
+        `pyarrow.table(reader)` or DuckDB. It opens the reader if necessary. It blocks the calling thread,
+        also with asyncio.
+
+        Raises `InvalidArgumentError` unless the reader has an end, `CodecError` if no schema can be
+        inferred, `FailedPreconditionError` for a second read, and the errors of `open` and `next_batch`.
+        """
+
     def close(self) -> None:
         """Stops reading. Idempotent."""
 
-    def __enter__(self) -> "SyncReader": ...
+    def __enter__(self) -> "SyncReader[_T]": ...
     def __exit__(self, *_exception: object) -> None: ...
-    def __iter__(self) -> "SyncReader": ...
-    def __next__(self) -> ReceivedBatch: ...
+    def __iter__(self) -> "SyncReader[_T]": ...
+    def __next__(self) -> ReceivedBatch[_T]: ...
 
 @final
 class PolledReader:
@@ -1469,6 +1748,27 @@ class Rows:
         after the cluster has been unreachable for `max_outage_ms`.
         """
 
+    def as_table(
+        self,
+        schema: Optional[_ArrowSchema] = None,
+        *,
+        infer_records: Optional[int] = 10000,
+        ignore_extra: bool = False,
+    ) -> "Rows":
+        """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
+        reader.
+
+        Raises `InvalidArgumentError` for a type as which rows cannot be read.
+        """
+
+    def __arrow_c_stream__(self, requested_schema: Optional[object] = None) -> object:
+        """Exports the remaining rows as an Arrow stream, for `polars.DataFrame(rows)`, `pyarrow.table(rows)`
+        or DuckDB. It blocks the calling thread, also with asyncio.
+
+        Raises `CodecError` if no schema can be inferred, `FailedPreconditionError` for a second read or in
+        the middle of a loop over the rows, and the errors of `all`.
+        """
+
     def close(self) -> Awaitable[None]:
         """Ends the query and deletes its resources on the server. Can be called again, also after an error.
 
@@ -1536,6 +1836,27 @@ class SyncRows:
         Raises the errors of `open`. An error that ends the query is raised by every read until `close`:
         `FailedPreconditionError` or `NotFoundError` if it has ended on the server, or `UnavailableError`
         after the cluster has been unreachable for `max_outage_ms`.
+        """
+
+    def as_table(
+        self,
+        schema: Optional[_ArrowSchema] = None,
+        *,
+        infer_records: Optional[int] = 10000,
+        ignore_extra: bool = False,
+    ) -> "SyncRows":
+        """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
+        reader.
+
+        Raises `InvalidArgumentError` for a type as which rows cannot be read.
+        """
+
+    def __arrow_c_stream__(self, requested_schema: Optional[object] = None) -> object:
+        """Exports the remaining rows as an Arrow stream, for `polars.DataFrame(rows)`, `pyarrow.table(rows)`
+        or DuckDB. It blocks the calling thread, also with asyncio.
+
+        Raises `CodecError` if no schema can be inferred, `FailedPreconditionError` for a second read or in
+        the middle of a loop over the rows, and the errors of `all`.
         """
 
     def close(self) -> None:

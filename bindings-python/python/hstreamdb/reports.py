@@ -1,6 +1,6 @@
 """Reports, events and statistics of producers, consumers and queries."""
 
-from typing import List, NamedTuple, Optional, Tuple, Union
+from typing import Any, List, NamedTuple, Optional, Tuple, Union
 
 from ._native import ReceivedBatch, ReceivedRecord
 from .errors import HStreamError
@@ -115,7 +115,8 @@ class HandlerFailure(NamedTuple):
     """An exception raised by a handler, passed to `on_failure`."""
 
     #: The batch or record that the handler received.
-    work: Union[ReceivedBatch, ReceivedRecord]
+    work: Union[ReceivedBatch[Any], ReceivedRecord[Any]]
+    #: A `CodecError` if the codec refused the record.
     error: BaseException
     #: Number of attempts so far.
     tries: int

@@ -3,6 +3,7 @@
 use super::ClientBase;
 use crate::{
     arguments,
+    codec::Codec,
     consumer::ConsumerBase,
     parameters::parameters_of,
     polled_reader::PolledReaderBase,
@@ -19,10 +20,11 @@ impl ClientBase {
         py: Python<'_>,
         stream: &str,
         builder: ReaderBuilder,
+        codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let builder = arguments::apply(py, builder, options, ReaderBuilder::set)?;
-        ReaderBase::make(py, builder, &self.caller, stream)
+        ReaderBase::make(py, builder, &self.caller, stream, Codec::of(codec)?)
     }
 }
 
@@ -34,17 +36,20 @@ impl ClientBase {
     /// `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for every batch. It runs on the
     /// event loop, or on a callback thread with `hstreamdb.sync`.
     ///
+    /// With `codec`, the producer takes values of the codec's type. See `hstreamdb.Codec` for the possible codecs.
+    ///
     /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
-    #[pyo3(signature = (stream, *, on_batch = None, **options))]
+    #[pyo3(signature = (stream, *, codec = None, on_batch = None, **options))]
     fn producer(
         &self,
         py: Python<'_>,
         stream: &str,
+        codec: Option<&Bound<'_, PyAny>>,
         on_batch: Option<Py<PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let builder = arguments::apply(py, self.core.producer(stream), options, ProducerBuilder::set)?;
-        ProducerBase::make(py, builder, &self.caller, stream, on_batch)
+        ProducerBase::make(py, builder, &self.caller, stream, Codec::of(codec)?, on_batch)
     }
 
     /// Creates a consumer for a subscription.
@@ -53,71 +58,78 @@ impl ClientBase {
     /// `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread
     /// with `hstreamdb.sync`.
     ///
+    /// With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible codecs.
+    ///
     /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
-    #[pyo3(signature = (subscription, *, on_event = None, **options))]
+    #[pyo3(signature = (subscription, *, codec = None, on_event = None, **options))]
     fn consumer(
         &self,
         py: Python<'_>,
         subscription: &str,
+        codec: Option<&Bound<'_, PyAny>>,
         on_event: Option<Py<PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let builder = arguments::apply(py, self.core.consumer(subscription), options, ConsumerBuilder::set)?;
-        ConsumerBase::make(py, builder, &self.caller, subscription, on_event)
+        ConsumerBase::make(py, builder, &self.caller, subscription, Codec::of(codec)?, on_event)
     }
 
     /// Creates a reader for one shard.
     ///
     /// Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`. `from_` is
     /// `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the `StreamPosition` of an
-    /// earlier reader.
+    /// earlier reader. `codec` is as for `consumer`.
     ///
     /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
-    #[pyo3(signature = (stream, shard_id, **options))]
+    #[pyo3(signature = (stream, shard_id, *, codec = None, **options))]
     fn shard_reader(
         &self,
         py: Python<'_>,
         stream: &str,
         shard_id: u64,
+        codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.shard_reader(stream, shard_id), options)
+        self.reader(py, stream, self.core.shard_reader(stream, shard_id), codec, options)
     }
 
     /// Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
     /// `shard_reader`.
-    #[pyo3(signature = (stream, **options))]
+    #[pyo3(signature = (stream, *, codec = None, **options))]
     fn stream_reader(
         &self,
         py: Python<'_>,
         stream: &str,
+        codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.stream_reader(stream), options)
+        self.reader(py, stream, self.core.stream_reader(stream), codec, options)
     }
 
     /// Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`.
-    #[pyo3(signature = (stream, **options))]
+    #[pyo3(signature = (stream, *, codec = None, **options))]
     fn single_shard_reader(
         &self,
         py: Python<'_>,
         stream: &str,
+        codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.single_shard_reader(stream), options)
+        self.reader(py, stream, self.core.single_shard_reader(stream), codec, options)
     }
 
     /// Creates a reader for the records of one key. It ends at the record that was newest when it opened. Options and
     /// errors as for `shard_reader`.
-    #[pyo3(signature = (stream, key, **options))]
+    #[pyo3(signature = (stream, key, *, codec = None, **options))]
     fn key_reader(
         &self,
         py: Python<'_>,
         stream: &str,
         key: &str,
+        codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.key_reader(stream, key), options)
+        self.reader(py, stream, self.core.key_reader(stream, key), codec, options)
     }
 
     /// Creates a reader for one shard that polls a server-side reader.

@@ -8,7 +8,7 @@ mod shard_readers;
 
 use crate::{
     arguments, caller::Caller, errors, events::EventsBase, fork_guard::ForkGuard, gate, handle,
-    listener::Callback, logs, providers, resources, run,
+    listener::Callback, logs, providers, resources, run, tracer::Tracer,
 };
 use hstreamdb::{ClientBuilder, bindings::Value};
 use pyo3::{
@@ -60,8 +60,9 @@ fn builder(
         .map_err(|error| errors::raise(py, &error))?;
     let mut providers = Vec::new();
     let Some(options) = options else { return Ok((builder, providers)) };
-    // Callbacks are not in the option table.
+    // Callbacks and the tracer provider are not in the option table.
     let plain = options.copy()?;
+    plain.set_item("tracing", py.None())?;
     for (name, set) in [
         ("token_provider", providers::token_provider as fn(_, _, &Bound<'_, PyAny>) -> _),
         ("name_resolver", providers::name_resolver),
@@ -87,7 +88,9 @@ fn connect_as<'py>(
     blocking: bool,
 ) -> PyResult<Bound<'py, PyAny>> {
     let (builder, providers) = builder(py, url, options)?;
-    let caller = Caller::new(py, blocking)?;
+    let tracing = options.map(|options| options.get_item("tracing")).transpose()?.flatten();
+    let tracer = tracing.map(|option| Tracer::of(&option, blocking)).transpose()?.flatten();
+    let caller = Caller::new(py, blocking, tracer)?;
     logs::start(py);
     let of_client = caller.clone();
     caller.call(py, async move { builder.connect().await }, move |py, core| {
@@ -130,7 +133,9 @@ impl ClientBase {
             let closed = run::within(handler, closing).await;
             Ok((closed, core.is_closed()))
         };
+        let caller = self.caller.clone();
         self.caller.call(py, close, move |py, (closed, is_closed)| {
+            caller.flush_spans(py)?;
             // They may be methods of the client's owner, which the core would keep alive.
             if is_closed {
                 providers.iter().for_each(Callback::clear);

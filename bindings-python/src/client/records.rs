@@ -4,15 +4,47 @@ use super::ClientBase;
 use crate::{
     arguments,
     receipt::{all_ids, only_id},
+    tracer::Append,
 };
 use hstreamdb::{
-    AppendOutcome,
+    RecordBatch,
     bindings::{AppendOptions, append_batch},
 };
 use pyo3::{
     prelude::*,
     types::{PyDict, PyString},
 };
+
+impl ClientBase {
+    fn append_records<'py>(
+        &self,
+        py: Python<'py>,
+        stream: String,
+        batch: RecordBatch,
+        options: Option<&Bound<'py, PyDict>>,
+        append: Append,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let options = arguments::apply(py, AppendOptions::new(), options, AppendOptions::set)?;
+        self.caller.check(py)?;
+        let (batch, span) = match self.caller.tracer() {
+            Some(tracer) => {
+                tracer.start_send(py, &stream, &batch, append).map(|(batch, span)| (batch, Some(span)))?
+            }
+            None => (batch, None),
+        };
+        let core = self.core.clone();
+        let call = async move {
+            let outcome = append_batch(&core, &stream, batch, options).await;
+            if let Some(span) = span {
+                span.end(outcome.as_ref());
+            }
+            outcome
+        };
+        let result = self.caller.call(py, call, if append == Append::Single { only_id } else { all_ids });
+        self.caller.flush_spans(py)?;
+        result
+    }
+}
 
 #[pymethods]
 impl ClientBase {
@@ -33,11 +65,8 @@ impl ClientBase {
         attributes: Option<&Bound<'py, PyAny>>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::single(payload, key, attributes)?;
-        let options = arguments::apply(py, AppendOptions::new(), options, AppendOptions::set)?;
-        let core = self.core.clone();
-        let append = async move { append_batch(&core, &stream, batch, options).await };
-        self.caller.call(py, append, |py, outcome: AppendOutcome| only_id(py, outcome))
+        let batch = arguments::single(None, payload, key, attributes)?;
+        self.append_records(py, stream, batch, options, Append::Single)
     }
 
     /// Appends records in order and returns their ids once all are stored.
@@ -56,10 +85,7 @@ impl ClientBase {
         attributes: Option<&Bound<'py, PyAny>>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(payloads, keys, attributes)?;
-        let options = arguments::apply(py, AppendOptions::new(), options, AppendOptions::set)?;
-        let core = self.core.clone();
-        let append = async move { append_batch(&core, &stream, batch, options).await };
-        self.caller.call(py, append, |py, outcome: AppendOutcome| all_ids(py, outcome))
+        let batch = arguments::batch(None, payloads, keys, attributes)?;
+        self.append_records(py, stream, batch, options, Append::Bulk)
     }
 }

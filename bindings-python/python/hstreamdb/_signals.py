@@ -1,0 +1,56 @@
+"""Implements `Consumer.stop_on_signal`."""
+
+import os
+import signal
+from types import FrameType
+from typing import Any, Dict, List, Optional, Tuple
+
+from ._native import ClosedError
+
+#: The consumers that the next signal stops, with their timeouts.
+_consumers: List[Tuple[Any, Optional[float]]] = []
+#: The handlers that were replaced, by signal number.
+_previous: Dict[int, Any] = {}
+
+
+def watch(consumer: Any, timeout: Optional[float]) -> None:
+    for number in (signal.SIGTERM, signal.SIGINT):
+        current = signal.getsignal(number)
+        # A shell starts its background jobs with SIGINT ignored.
+        if current is not _on_signal and not (number == signal.SIGINT and current is signal.SIG_IGN):
+            signal.signal(number, _on_signal)
+            _previous[number] = signal.SIG_DFL if current is None else current
+    _consumers[:] = [each for each in _consumers if _is_running(each[0]) and each[0] is not consumer]
+    _consumers.append((consumer, timeout))
+
+
+def _is_running(consumer: Any) -> bool:
+    try:
+        return bool(consumer.state != "closed")
+    except ClosedError:
+        # This process is a forked child, or is exiting.
+        return False
+
+
+def _on_signal(number: int, frame: Optional[FrameType]) -> None:
+    previous = _previous.get(number)
+    # A second signal has its usual effect.
+    for each, handler in _previous.items():
+        if signal.getsignal(each) is _on_signal:
+            signal.signal(each, handler)
+    _previous.clear()
+    running = [each for each in _consumers if _is_running(each[0])]
+    _consumers.clear()
+    for consumer, timeout in running:
+        consumer._drain(timeout)
+    if callable(previous):
+        if not running or not _interrupts(previous):
+            previous(number, frame)
+    elif not running and previous is signal.SIG_DFL and signal.getsignal(number) is signal.SIG_DFL:
+        os.kill(os.getpid(), number)
+
+
+def _interrupts(handler: Any) -> bool:
+    """Whether this is the SIGINT handler of Python or of `asyncio.run`, which would interrupt running handlers."""
+    function = getattr(handler, "func", handler)
+    return handler is signal.default_int_handler or getattr(function, "__module__", None) == "asyncio.runners"

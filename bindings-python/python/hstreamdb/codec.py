@@ -1,0 +1,33 @@
+"""The interface of the `codec` option of producers, consumers and readers."""
+
+import sys
+from typing import Any, TypeVar
+
+if sys.version_info >= (3, 8):
+    from typing import Protocol
+else:
+    from typing import Generic as Protocol
+
+T = TypeVar("T")
+
+
+class Codec(Protocol[T]):
+    """Converts values to and from payloads. Any object with these two methods is a codec.
+
+    The `codec` option also takes a dataclass, a pydantic model or `TypeAdapter`, a msgspec `Struct`, a protobuf message
+    class, or `dict` for native values without validation.
+    """
+
+    def encode(self, __value: T) -> Any:
+        """Returns bytes for a raw record, or a dict for a structured record.
+
+        The dict may contain `datetime`, `date`, `time`, `timedelta`, `Decimal`, `UUID`, `bytes` and enum values.
+        """
+        raise NotImplementedError
+
+    def decode(self, __payload: Any) -> T:
+        """Returns the value for the bytes of a raw record, or for the native values of a structured record.
+
+        Raises an exception if the payload is invalid.
+        """
+        raise NotImplementedError

@@ -1,0 +1,242 @@
+//! [`TableAppend`]: appends the rows of an Arrow stream, with a bounded number in flight.
+
+use super::{capsule, import::ImportedStream, row_encoder::RowEncoder};
+use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock, tracer::SendSpan};
+use hstreamdb::{AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch, bindings::CancelToken};
+use pyo3::{ffi, prelude::*, types::PyList};
+use std::{collections::VecDeque, fmt::Display, ops::Range, sync::Mutex};
+use tokio::sync::oneshot;
+
+/// The limits of the rows in flight.
+const MAX_WINDOW_BYTES: usize = 8 << 20;
+const MAX_WINDOW_RECORDS: usize = 100_000;
+/// The end of the range of the rows that were not sent. The length of a stream is unknown.
+const UNKNOWN_END: usize = isize::MAX.unsigned_abs();
+
+/// One call of `append_table`. It runs on the caller's thread, or on a thread of the event loop's executor.
+#[pyclass(frozen, module = "hstreamdb._native", name = "_TableAppend")]
+pub struct TableAppend {
+    producer: ForkGuard<Producer>,
+    caller: Caller,
+    stream: String,
+    key: Option<String>,
+    cancel: CancelToken,
+    /// With the option `tracing`: the span of the call, and its context for each record.
+    span: ForkGuard<Mutex<Option<SendSpan>>>,
+    attributes: Vec<(String, String)>,
+}
+
+/// Rows that were posted together.
+struct Part {
+    rows: Range<usize>,
+    bytes: usize,
+    posted: Posted,
+    outcome: Option<oneshot::Receiver<AppendOutcome>>,
+}
+
+/// The parts in flight, and the failures of the earlier ones.
+#[derive(Default)]
+struct Window {
+    parts: VecDeque<Part>,
+    bytes: usize,
+    /// The number of rows that were posted.
+    rows: usize,
+    failures: Vec<(Range<usize>, Error)>,
+}
+
+impl Window {
+    fn is_full(&self) -> bool {
+        let oldest = self.parts.front().map_or(self.rows, |part| part.rows.start);
+        self.bytes >= MAX_WINDOW_BYTES || self.rows - oldest >= MAX_WINDOW_RECORDS
+    }
+
+    fn post(&mut self, producer: &Producer, records: RecordBatch) {
+        let (rows, bytes) = (self.rows..self.rows + records.len(), records.flow_bytes());
+        let (sender, outcome) = oneshot::channel();
+        let posted = producer.post(records, Box::new(|resolved| drop(sender.send(resolved))));
+        (self.rows, self.bytes) = (rows.end, self.bytes + bytes);
+        self.parts.push_back(Part { rows, bytes, posted, outcome: Some(outcome) });
+    }
+
+    /// Removes the oldest part.
+    fn resolve(&mut self, outcome: AppendOutcome) {
+        let Some(Part { rows, bytes, .. }) = self.parts.pop_front() else { return };
+        self.bytes -= bytes;
+        for (failed, error) in outcome.errors {
+            self.failures.push((rows.start + failed.start..rows.start + failed.end, error));
+        }
+    }
+
+    /// Removes the parts that are resolved, to notice a failure early.
+    fn remove_resolved(&mut self) {
+        while let Some(outcome) =
+            self.parts.front_mut().and_then(|part| part.outcome.as_mut()?.try_recv().ok())
+        {
+            self.resolve(outcome);
+        }
+    }
+}
+
+impl TableAppend {
+    pub fn new(
+        py: Python<'_>,
+        producer: Producer,
+        caller: &Caller,
+        stream: &str,
+        key: Option<String>,
+    ) -> PyResult<Self> {
+        let (attributes, span) =
+            caller.tracer().map(|tracer| tracer.start_table(py, stream)).transpose()?.unzip();
+        Ok(TableAppend {
+            producer: ForkGuard::new(producer),
+            caller: caller.clone(),
+            stream: stream.to_owned(),
+            key,
+            cancel: CancelToken::new(),
+            span: ForkGuard::new(Mutex::new(span)),
+            attributes: attributes.unwrap_or_default(),
+        })
+    }
+
+    fn end_span(&self, error: Option<&Error>) {
+        let span = lock(&self.span).take();
+        if let Some(span) = span {
+            span.end(error.map_or(Ok(&AppendOutcome::default()), Err));
+        }
+    }
+
+    fn error(&self, kind: ErrorKind, message: impl Display) -> Error {
+        let error = Error::new(kind, "append table").with_resource(format!("to stream {:?}", self.stream));
+        error.with_message(message.to_string())
+    }
+
+    /// Posts rows until the last one or a failure. Returns the reason if it did not post all rows.
+    fn post_rows(
+        &self,
+        py: Python<'_>,
+        batches: &mut ImportedStream,
+        window: &mut Window,
+    ) -> PyResult<Option<Error>> {
+        let invalid = |reason: &dyn Display| Some(self.error(ErrorKind::InvalidArgument, reason));
+        while let Some(batch) = gate::detach(py, || batches.next_batch().transpose()) {
+            let batch = match batch {
+                Ok(batch) => batch,
+                // SAFETY: this thread has the GIL. A reader that was interrupted has left its exception as a pending call.
+                Err(_) if unsafe { ffi::Py_MakePendingCalls() } < 0 => return Err(PyErr::fetch(py)),
+                Err(error) => {
+                    return Ok(invalid(&format_args!("row {} cannot be read: {error}", window.rows)));
+                }
+            };
+            let mut rows = match RowEncoder::new(&batch, self.key.as_deref(), &self.attributes) {
+                Ok(rows) => rows,
+                Err(mismatch) => return Ok(invalid(&mismatch)),
+            };
+            while rows.has_rows() {
+                window.remove_resolved();
+                while window.is_full() {
+                    self.wait_for_oldest(py, window)?;
+                }
+                if let Some((_, error)) = window.failures.first() {
+                    return Ok(Some(error.clone()));
+                }
+                self.check_interrupts(py)?;
+                let filled = gate::detach(py, || {
+                    let mut records = RecordBatch::default();
+                    let filled = rows.fill(&mut records);
+                    if !records.is_empty() {
+                        window.post(&self.producer, records);
+                    }
+                    filled
+                });
+                if let Err(mismatch) = filled {
+                    let advice = if window.rows > 0 { "; the rows before it were sent" } else { "" };
+                    return Ok(invalid(&format_args!("row {}: {mismatch}{advice}", window.rows)));
+                }
+            }
+            self.check_interrupts(py)?;
+        }
+        Ok(None)
+    }
+
+    fn check_interrupts(&self, py: Python<'_>) -> PyResult<()> {
+        // The table's own Python code may have forked.
+        self.caller.check(py)?;
+        if self.cancel.is_cancelled() {
+            return Err(errors::raise(py, &self.error(ErrorKind::Cancelled, "the task was cancelled")));
+        }
+        py.check_signals()
+    }
+
+    fn wait_for_oldest(&self, py: Python<'_>, window: &mut Window) -> PyResult<()> {
+        let outcome = window.parts.front_mut().and_then(|part| part.outcome.take());
+        let cancel = self.cancel.clone();
+        let outcome = blocking::run(py, self.caller.runtime(), async move {
+            let Some(outcome) = outcome else { return Ok(None) };
+            tokio::select! {
+                outcome = outcome => Ok(outcome.ok()),
+                () = cancel.cancelled() => Ok(None),
+            }
+        })?;
+        self.check_interrupts(py)?;
+        let lost =
+            || self.error(ErrorKind::Closed, "the producer has stopped").with_may_have_been_applied(true);
+        let outcome = outcome.and_then(|outcome| outcome.ok_or_else(lost));
+        window.resolve(outcome.map_err(|error| errors::raise(py, &error))?);
+        Ok(())
+    }
+
+    fn append(&self, py: Python<'_>, table: &Bound<'_, PyAny>, window: &mut Window) -> PyResult<()> {
+        let invalid =
+            |reason: &dyn Display| errors::raise(py, &self.error(ErrorKind::InvalidArgument, reason));
+        let stream = capsule::stream(table)?;
+        let mut batches = gate::detach(py, || ImportedStream::new(stream))
+            .map_err(|error| invalid(&format_args!("the table cannot be read: {error}")))?;
+        let empty = arrow_array::RecordBatch::new_empty(batches.schema.clone());
+        let stopped = match RowEncoder::new(&empty, self.key.as_deref(), &[]) {
+            Ok(_) => self.post_rows(py, &mut batches, window),
+            Err(mismatch) => Ok(Some(self.error(ErrorKind::InvalidArgument, mismatch))),
+        };
+        gate::detach(py, || drop(batches));
+        let stopped = stopped?;
+        while !window.parts.is_empty() {
+            self.wait_for_oldest(py, window)?;
+        }
+        window.failures.extend(stopped.map(|error| (window.rows..UNKNOWN_END, error)));
+        Ok(())
+    }
+}
+
+#[pymethods]
+impl TableAppend {
+    /// Appends the rows and returns their number.
+    pub fn run(&self, py: Python<'_>, table: &Bound<'_, PyAny>) -> PyResult<usize> {
+        let _staying = gate::stay(py);
+        let mut window = Window::default();
+        if let Err(interrupt) = self.append(py, table, &mut window) {
+            if self.producer.is_same_process() {
+                // The newest first, so that no later row overtakes a withdrawn one.
+                gate::detach(py, || window.parts.iter().rev().for_each(|part| part.posted.cancel()));
+                self.end_span(Some(&self.error(ErrorKind::Cancelled, &interrupt)));
+            }
+            return Err(interrupt);
+        }
+        self.end_span(window.failures.first().map(|(_, error)| error));
+        let ranges = PyList::empty(py);
+        let mut first = None;
+        for (rows, error) in &window.failures {
+            let exception = errors::raise(py, error).into_value(py);
+            ranges.append((rows.start, rows.end, &exception))?;
+            first.get_or_insert(exception);
+        }
+        let Some(first) = first else { return Ok(window.rows) };
+        first.bind(py).setattr("errors", ranges)?;
+        Err(PyErr::from_value(first.into_bound(py).into_any()))
+    }
+
+    /// Stops `run`, and withdraws the rows that wait for buffer space.
+    fn cancel(&self) {
+        if self.producer.is_same_process() {
+            self.cancel.cancel();
+        }
+    }
+}

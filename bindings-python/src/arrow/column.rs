@@ -1,0 +1,385 @@
+//! Builds Arrow arrays from the values of records.
+
+use super::{
+    field_index::FieldIndex,
+    fixed_width::{self, MALFORMED, Refusal},
+    labels,
+    mismatch::Mismatch,
+    value::{Cursor, Value},
+};
+use arrow_array::builder::make_view;
+use arrow_buffer::{ArrowNativeType, BooleanBufferBuilder, Buffer, NullBufferBuilder};
+use arrow_data::ArrayData;
+use arrow_schema::{ArrowError, DataType, FieldRef, Fields};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use std::collections::HashMap;
+
+/// The columns of a record or of a struct.
+pub struct Columns {
+    index: FieldIndex,
+    columns: Vec<Column>,
+    rows: usize,
+    ignores_extra: bool,
+}
+
+impl Columns {
+    /// Fails for repeated names and unsupported types. `ignores_extra` skips the fields that have no column.
+    pub fn new(fields: &Fields, ignores_extra: bool) -> Result<Self, Mismatch> {
+        let (mut index, mut columns) = (FieldIndex::default(), Vec::new());
+        for field in fields {
+            let column = match index.find(field.name(), None) {
+                Some(_) => Err(Mismatch::new("several columns have this name")),
+                None => Column::new(field, ignores_extra),
+            };
+            columns.push(column.map_err(|mismatch| mismatch.in_field(field.name()))?);
+            index.add(field.name());
+        }
+        Ok(Columns { index, columns, rows: 0, ignores_extra })
+    }
+
+    pub fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// Returns the number of cells that a row takes even if it has no fields.
+    pub fn cells_per_row(&self) -> usize {
+        self.columns.iter().map(Column::cells_per_row).fold(0, usize::saturating_add)
+    }
+
+    /// Adds a row from the next `count` fields. After an error, the columns are unusable.
+    pub fn push(&mut self, count: usize, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
+        let (mut previous, mut filled) = (None, 0);
+        for _ in 0..count {
+            let name = cursor.name();
+            let Some(position) = self.index.find(name, previous) else {
+                if !self.ignores_extra {
+                    let reason = "the schema has no such field, and ignore_extra is not set";
+                    return Err(Mismatch::new(reason).in_field(name));
+                }
+                cursor.skip();
+                continue;
+            };
+            let column = &mut self.columns[position];
+            if column.nulls.len() > self.rows {
+                return Err(repeated(name));
+            }
+            column.push(cursor.value(), cursor).map_err(|mismatch| mismatch.in_field(name))?;
+            (previous, filled) = (Some(position), filled + 1);
+        }
+        if filled < self.columns.len() {
+            for column in self.columns.iter_mut().filter(|column| column.nulls.len() == self.rows) {
+                column
+                    .push(Value::Null, cursor)
+                    .map_err(|mismatch| mismatch.in_field(column.field.name()))?;
+            }
+        }
+        self.rows += 1;
+        Ok(())
+    }
+
+    pub fn finish(self) -> Result<Vec<ArrayData>, ArrowError> {
+        self.columns.into_iter().map(Column::finish).collect()
+    }
+}
+
+struct Column {
+    field: FieldRef,
+    nulls: NullBufferBuilder,
+    content: Content,
+}
+
+enum Content {
+    Null,
+    Boolean(BooleanBufferBuilder),
+    /// Numbers and times.
+    Fixed(FixedValues),
+    FixedBinary {
+        values: FixedValues,
+        is_uuid: bool,
+    },
+    Bytes {
+        ends: Vec<usize>,
+        bytes: Vec<u8>,
+        format: Format,
+    },
+    Dictionary {
+        keys: FixedValues,
+        key_type: DataType,
+        known: HashMap<String, i64>,
+        texts: Box<Column>,
+    },
+    List {
+        ends: Vec<usize>,
+        items: Box<Column>,
+    },
+    FixedList {
+        size: usize,
+        items: Box<Column>,
+    },
+    Map {
+        ends: Vec<usize>,
+        entry: DataType,
+        keys: Box<Column>,
+        items: Box<Column>,
+    },
+    Struct(Columns),
+}
+
+#[derive(Clone, Copy)]
+enum Format {
+    Text,
+    Json,
+    Binary,
+}
+
+struct FixedValues {
+    bytes: Vec<u8>,
+    width: usize,
+}
+
+impl FixedValues {
+    fn new(width: usize) -> Self {
+        FixedValues { bytes: Vec::new(), width }
+    }
+
+    /// Adds the low bytes of a number. The packages are built only for little-endian machines.
+    #[inline]
+    fn push(&mut self, bits: i128) {
+        let end = self.bytes.len() + self.width;
+        // A copy of constant size is faster.
+        self.bytes.extend_from_slice(&bits.to_le_bytes());
+        self.bytes.truncate(end);
+    }
+
+    fn push_zeros(&mut self) {
+        self.bytes.resize(self.bytes.len() + self.width, 0);
+    }
+}
+
+impl Column {
+    fn new(field: &FieldRef, ignores_extra: bool) -> Result<Self, Mismatch> {
+        let unsupported = || Mismatch::new(format!("records cannot be read as {}", field.data_type()));
+        let child = |field: &FieldRef| Column::new(field, ignores_extra).map(Box::new);
+        let bytes = |format| Content::Bytes { ends: Vec::new(), bytes: Vec::new(), format };
+        let size = |size: i32| usize::try_from(size).map_err(|_| unsupported());
+        let extension = field.extension_type_name();
+        let content = match field.data_type() {
+            DataType::Null => Content::Null,
+            DataType::Boolean => Content::Boolean(BooleanBufferBuilder::new(0)),
+            text if text.is_string() && extension == Some(labels::JSON_EXTENSION) => bytes(Format::Json),
+            text if text.is_string() => bytes(Format::Text),
+            DataType::Binary | DataType::LargeBinary | DataType::BinaryView => bytes(Format::Binary),
+            DataType::FixedSizeBinary(width) => Content::FixedBinary {
+                values: FixedValues::new(size(*width)?),
+                is_uuid: extension == Some(labels::UUID_EXTENSION),
+            },
+            DataType::Dictionary(key, text) if key.is_integer() && text.is_string() => Content::Dictionary {
+                keys: FixedValues::new(fixed_width::width(key).ok_or_else(unsupported)?),
+                key_type: DataType::clone(key),
+                known: HashMap::new(),
+                texts: child(&arrow_schema::Field::new("", DataType::clone(text), false).into())?,
+            },
+            DataType::List(item) | DataType::LargeList(item) => {
+                Content::List { ends: Vec::new(), items: child(item)? }
+            }
+            DataType::FixedSizeList(item, count) => {
+                Content::FixedList { size: size(*count)?, items: child(item)? }
+            }
+            DataType::Map(entry, false) => match entry.data_type() {
+                DataType::Struct(pair) if pair.len() == 2 && pair[0].data_type().is_string() => {
+                    Content::Map {
+                        ends: Vec::new(),
+                        entry: entry.data_type().clone(),
+                        keys: child(&pair[0])?,
+                        items: child(&pair[1])?,
+                    }
+                }
+                _ => return Err(unsupported()),
+            },
+            DataType::Struct(fields) => Content::Struct(Columns::new(fields, ignores_extra)?),
+            other => Content::Fixed(FixedValues::new(fixed_width::width(other).ok_or_else(unsupported)?)),
+        };
+        Ok(Column { field: field.clone(), nulls: NullBufferBuilder::new(0), content })
+    }
+
+    fn cells_per_row(&self) -> usize {
+        match &self.content {
+            Content::Struct(columns) => columns.cells_per_row(),
+            Content::FixedList { size, items } => items.cells_per_row().saturating_mul(*size),
+            _ => 1,
+        }
+    }
+
+    /// Adds a value that was just read from the cursor.
+    fn push(&mut self, value: Value<'_>, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
+        let field = &self.field;
+        let refuse = |refusal| refused(field, value, refusal);
+        match (&mut self.content, value) {
+            (_, Value::Null) if field.is_nullable() => {
+                self.push_null();
+                return Ok(());
+            }
+            (_, Value::Null) => {
+                return Err(Mismatch::new("the value is null or missing, but the column is not nullable"));
+            }
+            (Content::Fixed(values), _) => {
+                values.push(fixed_width::bits(value, field.data_type()).map_err(refuse)?);
+            }
+            (Content::Boolean(values), Value::Bool(truth)) => values.append(truth),
+            (Content::Bytes { ends, bytes, format }, _) => {
+                match (*format, value) {
+                    (Format::Text, Value::Text(text)) => bytes.extend_from_slice(text.as_bytes()),
+                    (Format::Json, _) => cursor.write_json(value, bytes).map_err(|_| refuse(MALFORMED))?,
+                    (Format::Binary, Value::Binary(text)) => push_base64(text, bytes).map_err(refuse)?,
+                    _ => return Err(refuse(Refusal::Type)),
+                }
+                ends.push(bytes.len());
+            }
+            (Content::FixedBinary { values, is_uuid: true }, Value::Text(text)) => {
+                values.push(uuid(text).ok_or_else(|| refuse(MALFORMED))?.swap_bytes().cast_signed());
+            }
+            (Content::FixedBinary { values, .. }, Value::Binary(text)) => {
+                let end = values.bytes.len() + values.width;
+                push_base64(text, &mut values.bytes).map_err(refuse)?;
+                if values.bytes.len() != end {
+                    return Err(refuse(OTHER_LENGTH));
+                }
+            }
+            (Content::Dictionary { keys, key_type, known, texts }, Value::Text(text)) => {
+                let key = if let Some(key) = known.get(text) {
+                    *key
+                } else {
+                    let key = i64::try_from(known.len()).unwrap_or(i64::MAX);
+                    texts.push(value, cursor)?;
+                    known.insert(text.to_owned(), key);
+                    key
+                };
+                let full = |_| refuse(Refusal::Value("does not fit into the dictionary, which is full"));
+                keys.push(fixed_width::bits(Value::Integer(key), key_type).map_err(full)?);
+            }
+            (Content::List { ends, items }, Value::List(count)) => {
+                items.push_items(count, cursor)?;
+                ends.push(items.nulls.len());
+            }
+            (Content::FixedList { size, .. }, Value::List(count)) if count != *size => {
+                return Err(refuse(OTHER_LENGTH));
+            }
+            (Content::FixedList { items, .. }, Value::List(count)) => items.push_items(count, cursor)?,
+            (Content::Map { ends, keys, items, .. }, Value::Object(count)) => {
+                for _ in 0..count {
+                    let name = cursor.name();
+                    keys.push(Value::Text(name), cursor)?;
+                    items.push(cursor.value(), cursor).map_err(|mismatch| mismatch.in_field(name))?;
+                }
+                ends.push(items.nulls.len());
+            }
+            (Content::Struct(columns), Value::Object(count)) => columns.push(count, cursor)?,
+            _ => return Err(refuse(Refusal::Type)),
+        }
+        self.nulls.append_non_null();
+        Ok(())
+    }
+
+    fn push_items(&mut self, count: usize, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
+        (0..count)
+            .try_for_each(|index| self.push(cursor.value(), cursor).map_err(|error| error.in_item(index)))
+    }
+
+    fn push_null(&mut self) {
+        self.nulls.append_null();
+        match &mut self.content {
+            Content::Null => {}
+            Content::Boolean(values) => values.append(false),
+            Content::Fixed(values)
+            | Content::FixedBinary { values, .. }
+            | Content::Dictionary { keys: values, .. } => values.push_zeros(),
+            Content::Bytes { ends, .. } | Content::List { ends, .. } | Content::Map { ends, .. } => {
+                ends.push(ends.last().copied().unwrap_or_default());
+            }
+            Content::FixedList { size, items } => (0..*size).for_each(|_| items.push_null()),
+            Content::Struct(columns) => {
+                columns.columns.iter_mut().for_each(Column::push_null);
+                columns.rows += 1;
+            }
+        }
+    }
+
+    fn finish(self) -> Result<ArrayData, ArrowError> {
+        let data_type = self.field.data_type();
+        let array = ArrayData::builder(data_type.clone()).len(self.nulls.len()).align_buffers(true);
+        let offsets = |ends: &[usize]| match data_type {
+            DataType::LargeUtf8 | DataType::LargeBinary | DataType::LargeList(_) => offsets::<i64>(ends),
+            _ => offsets::<i32>(ends),
+        };
+        let array = match self.content {
+            // This type has no validity bitmap.
+            Content::Null => return array.build(),
+            Content::Boolean(mut values) => array.add_buffer(values.finish().into_inner()),
+            Content::Fixed(values) | Content::FixedBinary { values, .. } => {
+                array.add_buffer(values.bytes.into())
+            }
+            Content::Bytes { ends, bytes, .. } => match data_type {
+                DataType::Utf8View | DataType::BinaryView => array.add_buffer(views(&ends, &bytes)?),
+                _ => array.add_buffer(offsets(&ends)?),
+            }
+            .add_buffer(bytes.into()),
+            Content::Dictionary { keys, texts, .. } => {
+                array.add_buffer(keys.bytes.into()).add_child_data(texts.finish()?)
+            }
+            Content::List { ends, items } => {
+                array.add_buffer(offsets(&ends)?).add_child_data(items.finish()?)
+            }
+            Content::FixedList { items, .. } => array.add_child_data(items.finish()?),
+            Content::Map { ends, entry, keys, items } => {
+                let entries = ArrayData::builder(entry).len(keys.nulls.len());
+                let entries = entries.child_data(vec![keys.finish()?, items.finish()?]).build()?;
+                array.add_buffer(offsets(&ends)?).add_child_data(entries)
+            }
+            Content::Struct(columns) => array.child_data(columns.finish()?),
+        };
+        array.nulls(self.nulls.build()).build()
+    }
+}
+
+const OTHER_LENGTH: Refusal = Refusal::Value("has another length");
+
+#[cold]
+fn refused(field: &FieldRef, value: Value<'_>, refusal: Refusal) -> Mismatch {
+    let column = field.extension_type_name().map_or_else(|| field.data_type().to_string(), str::to_owned);
+    Mismatch::new(match refusal {
+        Refusal::Type => format!("the column is {column}, but the value is {}", value.noun()),
+        Refusal::Value(reason) => {
+            format!("the column is {column}, but the value is {} that {reason}", value.noun())
+        }
+    })
+}
+
+fn repeated(name: &str) -> Mismatch {
+    Mismatch::new("the record has several fields with this name").in_field(name)
+}
+
+fn push_base64(text: &str, bytes: &mut Vec<u8>) -> Result<(), Refusal> {
+    BASE64_STANDARD.decode_vec(text, bytes).map_err(|_| MALFORMED)
+}
+
+/// Parses the hyphenated form.
+fn uuid(text: &str) -> Option<u128> {
+    if !text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+        return None;
+    }
+    let mut digits = text.chars().filter(|letter| *letter != '-');
+    digits.try_fold(0, |number, digit| Some((number << 4) | u128::from(digit.to_digit(16)?)))
+}
+
+fn offsets<T: ArrowNativeType>(ends: &[usize]) -> Result<Buffer, ArrowError> {
+    let offset = |end: &usize| T::from_usize(*end).ok_or(ArrowError::OffsetOverflowError(*end));
+    [0].iter().chain(ends).map(offset).collect::<Result<Vec<T>, _>>().map(Buffer::from_vec)
+}
+
+fn views(ends: &[usize], bytes: &[u8]) -> Result<Buffer, ArrowError> {
+    let view = |(start, end): (&usize, &usize)| {
+        let offset = i32::try_from(*start).map_err(|_| ArrowError::OffsetOverflowError(*start))?;
+        Ok(make_view(&bytes[*start..*end], 0, offset.cast_unsigned()))
+    };
+    [0].iter().chain(ends).zip(ends).map(view).collect::<Result<Vec<u128>, _>>().map(Buffer::from_vec)
+}

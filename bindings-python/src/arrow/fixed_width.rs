@@ -1,0 +1,212 @@
+//! Converts a value to the bits of a number or a time in an Arrow column. Only `Float32` rounds.
+
+use super::value::{Value, significant_fraction_digits};
+use arrow_schema::{DataType, IntervalUnit, TimeUnit};
+use hstreamdb::{
+    Interval,
+    bindings::chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Timelike as _, Utc},
+};
+
+const SECOND_NANOS: i128 = 1_000_000_000;
+const DAY_NANOS: i128 = 86_400 * SECOND_NANOS;
+
+/// The reason why a column does not take a value.
+#[derive(Debug, Clone, Copy)]
+pub enum Refusal {
+    /// The value has another type.
+    Type,
+    /// The type fits, but the value does not. The text continues "the value …".
+    Value(&'static str),
+}
+
+const INEXACT: Refusal = Refusal::Value("does not fit exactly");
+pub const MALFORMED: Refusal = Refusal::Value("has the wrong format");
+
+/// Returns the bytes per value, or `None` if [`bits`] does not support the type.
+pub fn width(data_type: &DataType) -> Option<usize> {
+    match data_type {
+        DataType::Float16
+        | DataType::Decimal256(..)
+        | DataType::Interval(IntervalUnit::YearMonth | IntervalUnit::DayTime) => None,
+        _ => data_type.primitive_width(),
+    }
+}
+
+/// Returns a number whose low bytes are the value in Arrow's layout.
+#[inline]
+pub fn bits(value: Value<'_>, data_type: &DataType) -> Result<i128, Refusal> {
+    match *data_type {
+        DataType::Int8 => integer::<i8>(value),
+        DataType::Int16 => integer::<i16>(value),
+        DataType::Int32 => integer::<i32>(value),
+        DataType::Int64 => integer::<i64>(value),
+        DataType::UInt8 => integer::<u8>(value),
+        DataType::UInt16 => integer::<u16>(value),
+        DataType::UInt32 => integer::<u32>(value),
+        DataType::UInt64 => integer::<u64>(value),
+        DataType::Float64 => Ok(float(value)?.to_bits().into()),
+        DataType::Float32 => {
+            let double = float(value)?;
+            let single = double as f32;
+            (single.is_finite() == double.is_finite()).then_some(single.to_bits().into()).ok_or(INEXACT)
+        }
+        DataType::Decimal32(precision, scale)
+        | DataType::Decimal64(precision, scale)
+        | DataType::Decimal128(precision, scale) => {
+            let units = decimal(value, scale)?;
+            let limit = 10_u128.checked_pow(precision.into()).unwrap_or(u128::MAX);
+            (units.unsigned_abs() < limit).then_some(units).ok_or(INEXACT)
+        }
+        DataType::Date32 => date(value),
+        DataType::Date64 => in_unit(date(value)? * DAY_NANOS, TimeUnit::Millisecond),
+        DataType::Time32(unit) | DataType::Time64(unit) => in_unit(time(value)?, unit),
+        DataType::Timestamp(unit, ref zone) => in_unit(timestamp(value, zone.is_some())?, unit),
+        DataType::Duration(unit) => match interval(value)? {
+            Interval { months: 0, days, micros } => {
+                in_unit(i128::from(days) * DAY_NANOS + i128::from(micros) * 1000, unit)
+            }
+            _ => Err(Refusal::Value("has months, which have no fixed length")),
+        },
+        DataType::Interval(IntervalUnit::MonthDayNano) => {
+            let Interval { months, days, micros } = interval(value)?;
+            let nanos = in_unit(i128::from(micros) * 1000, TimeUnit::Nanosecond)?;
+            Ok(i128::from(months.cast_unsigned()) | (i128::from(days.cast_unsigned()) << 32) | (nanos << 64))
+        }
+        _ => Err(Refusal::Type),
+    }
+}
+
+#[inline]
+fn integer<T: TryFrom<i128>>(value: Value<'_>) -> Result<i128, Refusal> {
+    let number = match value {
+        Value::Integer(number) => number.into(),
+        Value::Text(_) => return Err(Refusal::Type),
+        _ => decimal(value, 0)?,
+    };
+    T::try_from(number).map(|_| number).map_err(|_| INEXACT)
+}
+
+#[inline]
+fn float(value: Value<'_>) -> Result<f64, Refusal> {
+    match value {
+        Value::Float(number, _) => Ok(number),
+        Value::Integer(number) => {
+            let double = number as f64;
+            (double as i128 == i128::from(number)).then_some(double).ok_or(INEXACT)
+        }
+        Value::Decimal(text) => {
+            let double: f64 = text.parse().map_err(|_| MALFORMED)?;
+            let scale = i8::try_from(significant_fraction_digits(text)).map_err(|_| INEXACT)?;
+            (decimal(Value::Float(double, None), scale)? == scaled(text, scale)?)
+                .then_some(double)
+                .ok_or(INEXACT)
+        }
+        _ => Err(Refusal::Type),
+    }
+}
+
+/// Returns a number in units of `10^-scale`.
+fn decimal(value: Value<'_>, scale: i8) -> Result<i128, Refusal> {
+    match value {
+        Value::Integer(number) => shifted(number.into(), scale.into()),
+        Value::Decimal(text) | Value::Text(text) | Value::Float(_, Some(text)) => scaled(text, scale),
+        Value::Float(number, None) if number.fract() == 0.0 && number.abs() < 1e38 => {
+            shifted(number as i128, scale.into())
+        }
+        // The shortest digits that identify the double, as in JSON.
+        Value::Float(number, None) => scaled(&format!("{number:e}"), scale),
+        _ => Err(Refusal::Type),
+    }
+}
+
+/// Parses digits with an optional sign, point and exponent.
+fn scaled(text: &str, scale: i8) -> Result<i128, Refusal> {
+    let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let (sign, unsigned) = number.strip_prefix('-').map_or((1, number), |unsigned| (-1, unsigned));
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    if whole.is_empty() {
+        return Err(MALFORMED);
+    }
+    let (mut units, mut shift) = (0_i128, i64::from(exponent.parse::<i32>().map_err(|_| MALFORMED)?));
+    for (is_fraction, digits) in [(false, whole), (true, fraction.trim_end_matches('0'))] {
+        for digit in digits.chars() {
+            let digit = digit.to_digit(10).ok_or(MALFORMED)?;
+            units = units.checked_mul(10).and_then(|units| units.checked_add(digit.into())).ok_or(INEXACT)?;
+            shift -= i64::from(is_fraction);
+        }
+    }
+    shifted(sign * units, shift + i64::from(scale))
+}
+
+/// Multiplies by `10^shift`.
+fn shifted(number: i128, shift: i64) -> Result<i128, Refusal> {
+    if number == 0 {
+        return Ok(0);
+    }
+    let factor = u32::try_from(shift.unsigned_abs()).ok().and_then(|power| 10_i128.checked_pow(power));
+    match factor.ok_or(INEXACT)? {
+        factor if shift >= 0 => number.checked_mul(factor).ok_or(INEXACT),
+        divisor => (number % divisor == 0).then_some(number / divisor).ok_or(INEXACT),
+    }
+}
+
+pub fn nanos_per(unit: TimeUnit) -> i128 {
+    match unit {
+        TimeUnit::Second => SECOND_NANOS,
+        TimeUnit::Millisecond => 1_000_000,
+        TimeUnit::Microsecond => 1000,
+        TimeUnit::Nanosecond => 1,
+    }
+}
+
+fn in_unit(nanos: i128, unit: TimeUnit) -> Result<i128, Refusal> {
+    let count = nanos / nanos_per(unit);
+    (count * nanos_per(unit) == nanos && i64::try_from(count).is_ok()).then_some(count).ok_or(INEXACT)
+}
+
+/// Returns the days since 1970.
+fn date(value: Value<'_>) -> Result<i128, Refusal> {
+    let (Value::Date(text) | Value::Text(text)) = value else { return Err(Refusal::Type) };
+    let date: NaiveDate = text.parse().map_err(|_| MALFORMED)?;
+    Ok((date - DateTime::UNIX_EPOCH.date_naive()).num_days().into())
+}
+
+/// Returns the nanoseconds since midnight.
+fn time(value: Value<'_>) -> Result<i128, Refusal> {
+    let (Value::Time(text) | Value::Text(text)) = value else { return Err(Refusal::Type) };
+    check_digits(text, 9)?;
+    let time: NaiveTime = text.parse().map_err(|_| MALFORMED)?;
+    let nanos = i128::from(time.num_seconds_from_midnight()) * SECOND_NANOS + i128::from(time.nanosecond());
+    // A leap second at the end of the day.
+    (nanos < DAY_NANOS).then_some(nanos).ok_or(INEXACT)
+}
+
+/// Returns the nanoseconds since 1970.
+fn timestamp(value: Value<'_>, has_zone: bool) -> Result<i128, Refusal> {
+    let (Value::Timestamp(text) | Value::Text(text)) = value else { return Err(Refusal::Type) };
+    check_digits(text, 9)?;
+    // The first parser is faster. The second also accepts years beyond 9999.
+    let zoned = || DateTime::parse_from_rfc3339(text).map(|time| time.to_utc()).or_else(|_| text.parse());
+    let naive = || {
+        let time = text.parse().or_else(|_| NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M:%S%.f"));
+        time.map(|time: NaiveDateTime| time.and_utc())
+    };
+    let time: DateTime<Utc> = match if has_zone { zoned() } else { naive() } {
+        Ok(time) => time,
+        Err(_) if naive().is_ok() => return Err(Refusal::Value("has no time zone")),
+        Err(_) if zoned().is_ok() => return Err(Refusal::Value("has a time zone")),
+        Err(_) => return Err(MALFORMED),
+    };
+    Ok(i128::from(time.timestamp()) * SECOND_NANOS + i128::from(time.timestamp_subsec_nanos()))
+}
+
+fn interval(value: Value<'_>) -> Result<Interval, Refusal> {
+    let (Value::Interval(text) | Value::Text(text)) = value else { return Err(Refusal::Type) };
+    check_digits(text, 6)?;
+    text.parse().map_err(|_| MALFORMED)
+}
+
+/// The parsers ignore the digits beyond their precision.
+fn check_digits(text: &str, precision: usize) -> Result<(), Refusal> {
+    (significant_fraction_digits(text) <= precision).then_some(()).ok_or(INEXACT)
+}

@@ -1,0 +1,176 @@
+//! Infers an Arrow schema from records.
+
+use super::{
+    field_index::FieldIndex,
+    mismatch::Mismatch,
+    value::{Cursor, Value, fraction_digits, significant_fraction_digits},
+};
+use arrow_schema::{DECIMAL128_MAX_PRECISION, DataType, Field, Fields, IntervalUnit, TimeUnit};
+use hstreamdb::{Interval, bindings::Token};
+
+/// Maximum number of inferred fields at all levels. Objects whose names are data would each add columns.
+const MAX_FIELDS: usize = 2000;
+
+/// The fields of the records so far.
+#[derive(Debug, Default)]
+pub struct Inference {
+    record: ObjectShape,
+    field_count: usize,
+}
+
+#[derive(Debug, Default)]
+struct ObjectShape {
+    index: FieldIndex,
+    shapes: Vec<Shape>,
+}
+
+/// The narrowest type that holds the values so far.
+#[derive(Debug)]
+enum Shape {
+    Null,
+    /// The type, and its noun for messages.
+    Scalar(DataType, &'static str),
+    List(Box<Shape>),
+    Object(ObjectShape),
+}
+
+impl Inference {
+    pub fn add(&mut self, tokens: &[Token<'_>]) -> Result<(), Mismatch> {
+        let (mut cursor, count) = Cursor::of_record(tokens);
+        self.record.add(count, &mut cursor, &mut self.field_count)
+    }
+
+    /// Returns the fields. Those named in `columns` come first, even if no record had them.
+    pub fn finish(self, columns: &[String]) -> Fields {
+        let mut others = self.record.fields();
+        let mut fields: Vec<Field> = Vec::new();
+        for name in columns {
+            match others.iter().position(|field| field.name() == name) {
+                Some(position) => fields.push(others.remove(position)),
+                None => fields.push(Field::new(name, DataType::Null, true)),
+            }
+        }
+        fields.into_iter().chain(others).collect()
+    }
+}
+
+impl ObjectShape {
+    fn add(
+        &mut self,
+        count: usize,
+        cursor: &mut Cursor<'_>,
+        field_count: &mut usize,
+    ) -> Result<(), Mismatch> {
+        let mut previous = None;
+        for _ in 0..count {
+            let name = cursor.name();
+            let position = match self.index.find(name, previous) {
+                Some(position) => position,
+                None if *field_count == MAX_FIELDS => {
+                    let reason = format!("the records have more than {MAX_FIELDS} different fields");
+                    return Err(Mismatch::new(reason).in_field(name));
+                }
+                None => {
+                    *field_count += 1;
+                    self.shapes.push(Shape::Null);
+                    self.index.add(name)
+                }
+            };
+            self.shapes[position].add(cursor, field_count).map_err(|mismatch| mismatch.in_field(name))?;
+            previous = Some(position);
+        }
+        Ok(())
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        let field = |(name, shape): (&String, &Shape)| Field::new(name, shape.data_type(), true);
+        self.index.names().iter().zip(&self.shapes).map(field).collect()
+    }
+}
+
+impl Shape {
+    fn add(&mut self, cursor: &mut Cursor<'_>, field_count: &mut usize) -> Result<(), Mismatch> {
+        let value = cursor.value();
+        if matches!(self, Shape::Null) {
+            *self = match value {
+                Value::Null => Shape::Null,
+                Value::List(_) => Shape::List(Box::new(Shape::Null)),
+                Value::Object(_) => Shape::Object(ObjectShape::default()),
+                _ => Shape::Scalar(scalar_type(value), value.noun()),
+            };
+        }
+        let earlier = match (self, value) {
+            (Shape::Null, _) | (_, Value::Null) => return Ok(()),
+            (Shape::Object(object), Value::Object(count)) => return object.add(count, cursor, field_count),
+            (Shape::List(item), Value::List(count)) => {
+                return (0..count).try_for_each(|index| {
+                    item.add(cursor, field_count).map_err(|mismatch| mismatch.in_item(index))
+                });
+            }
+            (Shape::Scalar(data_type, noun), _) => {
+                let other = scalar_type(value);
+                if *data_type == other || holds(data_type, &other) {
+                    return Ok(());
+                }
+                if holds(&other, data_type) {
+                    (*data_type, *noun) = (other, value.noun());
+                    return Ok(());
+                }
+                *noun
+            }
+            (Shape::List(_), _) => Value::List(0).noun(),
+            (Shape::Object(_), _) => Value::Object(0).noun(),
+        };
+        Err(Mismatch::new(format!("the value is {}, but an earlier one was {earlier}", value.noun())))
+    }
+
+    fn data_type(&self) -> DataType {
+        match self {
+            Shape::Null => DataType::Null,
+            Shape::Scalar(DataType::Timestamp(unit, _), _) => DataType::Timestamp(*unit, Some("UTC".into())),
+            Shape::Scalar(data_type, _) => data_type.clone(),
+            Shape::List(item) => DataType::new_list(item.data_type(), true),
+            Shape::Object(object) => DataType::Struct(object.fields().into()),
+        }
+    }
+}
+
+/// Returns the type of a scalar. A timestamp gets its zone at the end, to save an allocation per value.
+fn scalar_type(value: Value<'_>) -> DataType {
+    let unit = |text| match significant_fraction_digits(text) {
+        0..=6 => TimeUnit::Microsecond,
+        _ => TimeUnit::Nanosecond,
+    };
+    match value {
+        Value::Bool(_) => DataType::Boolean,
+        Value::Integer(_) => DataType::Int64,
+        Value::Float(..) => DataType::Float64,
+        Value::Decimal(text) => {
+            let scale = fraction_digits(text).min(DECIMAL128_MAX_PRECISION.into());
+            DataType::Decimal128(DECIMAL128_MAX_PRECISION, i8::try_from(scale).unwrap_or_default())
+        }
+        Value::Text(_) => DataType::Utf8,
+        Value::Binary(_) => DataType::Binary,
+        Value::Date(_) => DataType::Date32,
+        Value::Time(text) => DataType::Time64(unit(text)),
+        Value::Timestamp(text) => DataType::Timestamp(unit(text), None),
+        Value::Interval(text) if text.parse().is_ok_and(|interval: Interval| interval.months != 0) => {
+            DataType::Interval(IntervalUnit::MonthDayNano)
+        }
+        Value::Interval(_) => DataType::Duration(TimeUnit::Microsecond),
+        Value::Null | Value::List(_) | Value::Object(_) => DataType::Null,
+    }
+}
+
+/// Returns whether a column of the type `wide` takes values of the type `narrow`. The column still checks each value.
+fn holds(wide: &DataType, narrow: &DataType) -> bool {
+    use DataType::{Decimal128, Duration, Float64, Int64, Interval, Time64, Timestamp};
+    match (wide, narrow) {
+        (Decimal128(_, wide), Decimal128(_, narrow)) => wide >= narrow,
+        (Float64 | Decimal128(..), Int64)
+        | (Time64(TimeUnit::Nanosecond), Time64(_))
+        | (Timestamp(TimeUnit::Nanosecond, _), Timestamp(..))
+        | (Interval(_), Duration(_)) => true,
+        _ => false,
+    }
+}

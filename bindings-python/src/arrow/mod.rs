@@ -1,0 +1,29 @@
+//! Converts between records and Arrow columns, and exchanges them through the Arrow C stream interface.
+//!
+//! Reading: `source` pulls batches, `tokens` and `value` decode them, and `inference` and `column` build the schema and
+//! the arrays that `export` and `stream` hand out. Appending: `import` pulls batches, `row_encoder` encodes their rows,
+//! and `append` posts them.
+
+mod append;
+mod capsule;
+mod cells;
+mod chunk;
+mod column;
+mod export;
+mod field_index;
+mod fixed_width;
+mod import;
+mod inference;
+mod labels;
+mod mismatch;
+mod row_encoder;
+mod scalar;
+mod source;
+mod stream;
+mod tokens;
+mod value;
+mod waiting;
+
+pub use append::TableAppend;
+pub use export::{INFER_RECORDS, TableExport, TableOptions};
+pub use source::Origin;

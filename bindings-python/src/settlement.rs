@@ -1,0 +1,61 @@
+//! Sends the acknowledgements, nacks and rejections of records and batches to their consumer.
+
+use crate::{errors, gate};
+use hstreamdb::{Acker, Error, ErrorKind, RecordId};
+use pyo3::{
+    exceptions::{PyTypeError, PyValueError},
+    prelude::*,
+    types::PyDelta,
+};
+use std::time::Duration;
+
+/// The application's decision about delivered records.
+#[derive(Debug, Clone)]
+pub enum Settlement {
+    Ack,
+    Nack(Option<Duration>),
+    Reject(String),
+}
+
+impl Settlement {
+    /// Creates a nack from the argument `delay`.
+    pub fn nack(delay: Option<&Bound<'_, PyAny>>) -> PyResult<Self> {
+        delay.map(delay_of).transpose().map(Settlement::Nack)
+    }
+
+    /// The name of the method.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Settlement::Ack => "ack",
+            Settlement::Nack(_) => "nack",
+            Settlement::Reject(_) => "reject",
+        }
+    }
+
+    /// Applies the decision. Raises `InvalidArgumentError` without an `acker`.
+    pub fn send(&self, py: Python<'_>, acker: Option<&Acker>, ids: &[RecordId]) -> PyResult<()> {
+        let sent = match acker {
+            Some(acker) => gate::detach(py, || match self {
+                Settlement::Ack => acker.ack(ids),
+                Settlement::Nack(delay) => acker.nack(ids, *delay),
+                Settlement::Reject(reason) => acker.reject(ids, reason),
+            }),
+            None => Err(Error::new(ErrorKind::InvalidArgument, self.name()).with_message(
+                "it came from a reader or is a copy; only what a consumer delivered can be acknowledged",
+            )),
+        };
+        sent.map_err(|error| errors::raise(py, &error))
+    }
+}
+
+/// Converts seconds or a `timedelta`.
+pub fn delay_of(value: &Bound<'_, PyAny>) -> PyResult<Duration> {
+    let _staying = gate::stay(value.py());
+    let seconds: f64 = if value.is_instance_of::<PyDelta>() {
+        value.call_method0("total_seconds")?.extract()?
+    } else {
+        value.extract().map_err(|_| PyTypeError::new_err("delay: expected seconds or a timedelta"))?
+    };
+    Duration::try_from_secs_f64(seconds)
+        .map_err(|_| PyValueError::new_err(format!("delay: {seconds} is not a time span in seconds")))
+}

@@ -1,0 +1,110 @@
+//! The methods with which readers, queries and producers exchange Arrow tables.
+
+use crate::{
+    arrow::{INFER_RECORDS, TableAppend, TableOptions},
+    producer::ProducerBase,
+    reader::ReaderBase,
+    rows::RowsBase,
+};
+use pyo3::{IntoPyObjectExt as _, prelude::*, types::PyCapsule};
+
+#[pymethods]
+impl ReaderBase {
+    /// Sets how records become the columns of a table, and returns this reader.
+    ///
+    /// `schema` is a `pyarrow.Schema`, a `polars.Schema` or another Arrow schema. Without one, the first
+    /// `infer_records` records (`None`: all) determine it. A field that is not in the schema is an error, unless
+    /// `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
+    ///
+    /// Raises `InvalidArgumentError` for a type as which records cannot be read.
+    #[pyo3(
+        signature = (schema = None, *, infer_records = Some(INFER_RECORDS), ignore_extra = false, metadata = false),
+        text_signature = "($self, schema=None, *, infer_records=10000, ignore_extra=False, metadata=False)"
+    )]
+    fn as_table<'py>(
+        slf: Bound<'py, Self>,
+        schema: Option<&Bound<'py, PyAny>>,
+        infer_records: Option<usize>,
+        ignore_extra: bool,
+        metadata: bool,
+    ) -> PyResult<Bound<'py, Self>> {
+        let (this, options) = (slf.get(), TableOptions { infer_records, ignore_extra, metadata });
+        this.table.configure(slf.py(), &this.caller, schema, options)?;
+        Ok(slf)
+    }
+
+    /// Exports the remaining records as an Arrow stream, for `polars.DataFrame(reader)`, `pyarrow.table(reader)` or
+    /// DuckDB. It opens the reader if necessary. It blocks the calling thread, also with asyncio.
+    ///
+    /// Raises `InvalidArgumentError` unless the reader has an end, `CodecError` if no schema can be inferred,
+    /// `FailedPreconditionError` for a second read, and the errors of `open` and `next_batch`.
+    #[pyo3(signature = (requested_schema = None))]
+    fn __arrow_c_stream__<'py>(
+        &self,
+        py: Python<'py>,
+        requested_schema: Option<&Bound<'py, PyAny>>,
+    ) -> PyResult<Bound<'py, PyCapsule>> {
+        self.table.stream(py, &self.caller, self.origin(), requested_schema)
+    }
+}
+
+#[pymethods]
+impl RowsBase {
+    /// Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a reader.
+    ///
+    /// Raises `InvalidArgumentError` for a type as which rows cannot be read.
+    #[pyo3(
+        signature = (schema = None, *, infer_records = Some(INFER_RECORDS), ignore_extra = false),
+        text_signature = "($self, schema=None, *, infer_records=10000, ignore_extra=False)"
+    )]
+    fn as_table<'py>(
+        slf: Bound<'py, Self>,
+        schema: Option<&Bound<'py, PyAny>>,
+        infer_records: Option<usize>,
+        ignore_extra: bool,
+    ) -> PyResult<Bound<'py, Self>> {
+        let (this, options) = (slf.get(), TableOptions { infer_records, ignore_extra, metadata: false });
+        this.table.configure(slf.py(), &this.caller, schema, options)?;
+        Ok(slf)
+    }
+
+    /// Exports the remaining rows as an Arrow stream, for `polars.DataFrame(rows)`, `pyarrow.table(rows)` or DuckDB.
+    /// It blocks the calling thread, also with asyncio.
+    ///
+    /// Raises `CodecError` if no schema can be inferred, `FailedPreconditionError` for a second read or in the middle
+    /// of a loop over the rows, and the errors of `all`.
+    #[pyo3(signature = (requested_schema = None))]
+    fn __arrow_c_stream__<'py>(
+        &self,
+        py: Python<'py>,
+        requested_schema: Option<&Bound<'py, PyAny>>,
+    ) -> PyResult<Bound<'py, PyCapsule>> {
+        self.table.stream(py, &self.caller, self.origin(py)?, requested_schema)
+    }
+}
+
+#[pymethods]
+impl ProducerBase {
+    /// Appends each row of a table as a structured record, and returns the number of rows once all are stored.
+    ///
+    /// `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or DuckDB, or a
+    /// reader. `key` names the partition key column, which stays in the record. Times, decimals, bytes and large
+    /// integers keep their types.
+    ///
+    /// Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of `append`. The
+    /// error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All other rows are stored.
+    #[pyo3(signature = (table, *, key = None))]
+    fn append_table<'py>(
+        &self,
+        py: Python<'py>,
+        table: &Bound<'py, PyAny>,
+        key: Option<String>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.caller.check_loop(py)?;
+        let append = TableAppend::new(py, self.core(py)?, &self.caller, &self.stream, key)?;
+        if self.caller.is_blocking() {
+            return append.run(py, table)?.into_bound_py_any(py);
+        }
+        py.import("hstreamdb._tables")?.call_method1("append_table", (append, table))
+    }
+}

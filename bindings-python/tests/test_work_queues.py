@@ -1,0 +1,81 @@
+"""Tests nack, reject, delivery counts, deadline extension and strict order."""
+
+import time
+from datetime import timedelta
+
+import hstreamdb
+from server_process import run
+from subscription_case import SubscriptionCase
+
+
+class WorkQueues(SubscriptionCase):
+    def test_a_nacked_batch_returns_after_its_delay_with_the_next_count(self):
+        name = self.subscribe([b"1"])
+        with self.client.consumer(name) as consumer:
+            batch, began = consumer.next_batch(30), time.monotonic()
+            counts = [batch.delivery_count]
+            for nack in (lambda each: each.nack(timedelta(milliseconds=200)), lambda each: consumer.nack(each.ids)):
+                nack(batch)
+                batch = consumer.next_batch(30)
+                counts.append(batch.records[0].delivery_count)
+            self.assertGreaterEqual(time.monotonic() - began, 0.19)
+            self.assertRaises(ValueError, batch.nack, -1)
+            self.assertRaises(TypeError, batch.nack, "soon")
+            self.assertRaises(hstreamdb.FailedPreconditionError, batch.reject, "no dead-letter stream")
+        self.assertEqual(counts, [1, 2, 3])
+        [stored] = self.read(name, 1)
+        self.assertIsNone(stored.delivery_count)
+        self.assertRaises(hstreamdb.InvalidArgumentError, stored.nack)
+
+    def test_a_handler_nacks_and_rejects_and_the_policy_rejects_a_failure(self):
+        name, calls = self.subscribe([b"later", b"never", b"fails"], max_deliveries=5), []
+
+        async def main():
+            async def handle(record):
+                calls.append((record.payload, record.delivery_count))
+                if record.payload == b"never":
+                    record.reject("not wanted")
+                elif record.payload == b"fails":
+                    raise KeyError("x")
+                elif record.delivery_count == 1:
+                    record.nack(0.05)
+                else:
+                    await consumer.stop()
+
+            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+                await consumer.run_records(handle, on_error="reject")
+
+        with self.assertLogs("hstreamdb.handler"):
+            run(main())
+        self.assertEqual(calls, [(b"later", 1), (b"never", 1), (b"fails", 1), (b"later", 2)])
+        reasons = {record.payload: record.attributes["dead-letter-reason"] for record in self.read(name + "_dead", 2)}
+        self.assertEqual(reasons, {b"never": "not wanted", b"fails": "KeyError: 'x'"})
+
+    def test_a_slow_handler_keeps_its_record(self):
+        name, calls = self.subscribe([b"slow"], ack_timeout_secs=1), []
+
+        def handle(record):
+            calls.append((record.payload, record.delivery_count))
+            if record.payload == b"end":
+                return consumer.stop()
+            time.sleep(2.2)
+            self.client.append(name, b"end")
+
+        with self.client.consumer(name) as consumer:
+            consumer.run_records(handle)
+            self.assertEqual(consumer.stats.redelivered_records, 0)
+        self.assertEqual(calls, [(b"slow", 1), (b"end", 1)])
+
+    def test_with_strict_order_only_other_keys_overtake_a_failed_record(self):
+        name, calls = self.subscribe([b"a1", b"a2", b"b1"], ["a", "a", "b"], strict_order=True, backoff_base_ms=300), []
+
+        def handle(record):
+            calls.append(record.payload)
+            if len(calls) == 1:
+                raise OSError("the database is down")
+            if record.payload == b"a2":
+                consumer.stop()
+
+        with self.client.consumer(name) as consumer, self.assertLogs("hstreamdb.handler"):
+            consumer.run_records(handle, on_failure=lambda failure: "nack")
+        self.assertEqual(calls, [b"a1", b"b1", b"a1", b"a2"])
