@@ -1,0 +1,59 @@
+"""An order service with typed events, retries, dead letters, tracing and a clean shutdown. Needs opentelemetry-sdk."""
+
+import asyncio
+import os
+from dataclasses import dataclass
+from datetime import datetime
+from decimal import Decimal
+from uuid import UUID
+
+import hstreamdb
+from opentelemetry.sdk.trace import TracerProvider, export
+
+ORDERS, INVOICES, DEAD_ORDERS = "shop_orders", "shop_invoices", "shop_dead_orders"
+
+
+@dataclass
+class Order:
+    id: UUID
+    customer: str
+    quantity: int
+    price: Decimal
+    placed_at: datetime
+
+
+@dataclass
+class Invoice:
+    order_id: UUID
+    quantity: int
+    price: Decimal
+    placed_at: datetime
+
+
+async def bill(record: hstreamdb.ReceivedRecord[Order], invoices: hstreamdb.Producer[Invoice]) -> None:
+    order = record.value()
+    if order.quantity <= 0:
+        return record.reject("the quantity must be positive")
+    await invoices.append(Invoice(order.id, order.quantity, order.price, order.placed_at), key=order.customer)
+
+
+async def main() -> None:
+    tracing = TracerProvider()
+    tracing.add_span_processor(export.BatchSpanProcessor(export.ConsoleSpanExporter()))
+    async with hstreamdb.connect(os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570"), tracing=tracing) as client:
+        for stream in (ORDERS, INVOICES, DEAD_ORDERS):
+            if not await client.stream_exists(stream):
+                await client.create_stream(stream)
+        if not await client.subscription_exists("shop_billing"):
+            await client.create_subscription(
+                "shop_billing", ORDERS, offset="earliest", max_deliveries=5, dead_letter_stream=DEAD_ORDERS
+            )
+        async with client.producer(INVOICES, codec=Invoice) as invoices:
+            async with client.consumer("shop_billing", codec=Order) as orders:
+                orders.stop_on_signal()
+                # An invalid order, or one that still fails after three retries, becomes a dead letter.
+                await orders.run_records(lambda record: bill(record, invoices), retries=3, on_error="reject")
+
+
+if __name__ == "__main__":
+    asyncio.run(main())
