@@ -5,12 +5,30 @@ import base64
 import json
 import re
 import sys
+from dataclasses import dataclass
+from datetime import datetime
+from decimal import Decimal
+from typing import List, Optional
+from uuid import UUID
 
 import hstreamdb
 
 CLOSE_SECONDS = 20
 #: Maximum wait of one poll of a server-side reader.
 WAIT_MS = 100
+
+
+@dataclass
+class Sample:
+    count: int
+    big: int
+    huge: int
+    ratio: float
+    price: Decimal
+    at: datetime
+    id: UUID
+    tags: List[str]
+    note: Optional[str]
 
 
 def failure(error):
@@ -174,12 +192,64 @@ class Adapter:
         if ack:
             batch.ack()
         try:
-            return {"records": shown(batch)}
+            return {"records": [{**record, "delivery_count": batch.delivery_count} for record in shown(batch)]}
         except hstreamdb.errors.CodecError as error:
             return {"records": [], "unreadable": failure(error)}
 
     async def ack(self, consumer, ids):
         self.consumers[consumer].ack(ids_of(ids))
+
+    async def nack(self, consumer, ids, delay_ms=None):
+        self.consumers[consumer].nack(ids_of(ids), None if delay_ms is None else delay_ms / 1000)
+
+    async def reject(self, consumer, ids, reason):
+        self.consumers[consumer].reject(ids_of(ids), reason)
+
+    async def handle(self, subscription, options, script):
+        calls, actions = [], iter(script)
+
+        def resume():
+            calls.append("resumed")
+            consumer.resume()
+
+        async def handle(record):
+            calls.append("%s:%s" % (record.payload.decode(), json.dumps(record.delivery_count)))
+            action = next(actions)
+            if action == "nack":
+                record.nack(0.1)
+            elif action == "reject":
+                record.reject("not wanted")
+            elif action == "slow":
+                await asyncio.sleep(2.5)
+            elif action == "stop":
+                consumer.stop()
+            elif action in ("pause", "pause_fail"):
+                consumer.pause()
+                asyncio.get_running_loop().call_later(0.3, resume)
+            if action in ("fail", "pause_fail"):
+                raise ValueError("bad record")
+
+        async with self.client.consumer(subscription) as consumer:
+            await consumer.run_records(handle, **options)
+        return {"calls": calls}
+
+    async def typed(self, to, **source):
+        async with self.client.stream_reader(source["from"], codec=Sample) as reader:
+            value = (await reader.next_batch()).records[0].value()
+        async with self.client.producer(to, codec=Sample) as producer:
+            await producer.append(value)
+
+    async def handle_typed(self, subscription, count):
+        counts = []
+
+        async def handle(record):
+            counts.append(record.value().count)
+            if len(counts) == count:
+                await consumer.stop()
+
+        async with self.client.consumer(subscription, codec=Sample) as consumer:
+            await consumer.run_records(handle, retries=2, on_error="acknowledge")
+        return {"counts": counts}
 
     async def detach(self, consumer):
         report = await self.consumers.pop(consumer).stop(CLOSE_SECONDS)
