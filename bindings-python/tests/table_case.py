@@ -1,0 +1,38 @@
+"""The base class of the tests of Arrow tables."""
+
+import importlib
+import unittest
+
+import hstreamdb.sync
+from server_process import ServerTestCase
+
+
+def library(name):
+    """Imports an optional package, or skips the test."""
+    try:
+        return importlib.import_module(name)
+    except ImportError as error:
+        raise unittest.SkipTest(str(error)) from None
+
+
+class TableCase(ServerTestCase):
+    def setUp(self):
+        self.client = hstreamdb.sync.connect(self.url)
+        self.addCleanup(self.client.close)
+        self.new_stream()
+
+    def new_stream(self, records=(), **options):
+        self.stream = self.unique().replace("-", "_")
+        self.client.create_stream(self.stream, **options)
+        return self.client.append_many(self.stream, records) if records else []
+
+    def reader(self, **options):
+        return self.client.stream_reader(self.stream, until="latest", **options)
+
+    def records(self):
+        with self.reader() as reader:
+            return [record for batch in reader for record in batch.records]
+
+    def append(self, table, **options):
+        with self.client.producer(self.stream) as producer:
+            return producer.append_table(table, **options)
