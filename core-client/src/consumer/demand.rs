@@ -1,6 +1,7 @@
-//! Delivers batches to a sink, one per granted credit.
+//! Delivers records to a sink, as far as its demand in batches or records allows.
 
 use super::event::{ConsumerSink, StopReport};
+use super::handover::Handover;
 use super::shared::{ConsumerShared, Control};
 use crate::error::Error;
 use std::sync::Arc;
@@ -8,63 +9,133 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
 use tokio::sync::watch;
 
-/// The number of batches that the sink may still receive. `u64::MAX` means no limit.
+/// The numbers of batches and records that the sink may still receive. `u64::MAX` means no limit.
 #[derive(Debug, Default)]
 pub(super) struct Credits {
-    left: AtomicU64,
+    batches: AtomicU64,
+    records: AtomicU64,
     changed: Notify,
 }
 
 impl Credits {
     pub fn add(&self, batches: u64) {
+        self.raise(&self.batches, batches);
+    }
+
+    pub fn add_records(&self, records: u64) {
+        self.raise(&self.records, records);
+    }
+
+    fn raise(&self, credit: &AtomicU64, by: u64) {
         // Saturate: wrapping would lose granted credits.
-        let _ = self
-            .left
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| Some(left.saturating_add(batches)));
+        let _ =
+            credit.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| Some(left.saturating_add(by)));
         self.changed.notify_one();
     }
 
     /// Replaces the remaining credits. `None` means no limit.
     pub fn set(&self, batches: Option<u64>) {
-        self.left.store(batches.unwrap_or(u64::MAX), Ordering::Release);
+        self.records.store(0, Ordering::Release);
+        self.batches.store(batches.unwrap_or(u64::MAX), Ordering::Release);
         self.changed.notify_one();
     }
 
-    /// Waits until a credit is available (`true`) or none is left (`false`). Supports one waiting task.
-    async fn until(&self, is_there: bool) {
-        while (self.left.load(Ordering::Acquire) > 0) != is_there {
+    /// Returns the largest number of records that the next delivery may have.
+    fn allowance(&self) -> usize {
+        if self.batches.load(Ordering::Acquire) > 0 {
+            return usize::MAX;
+        }
+        usize::try_from(self.records.load(Ordering::Acquire)).unwrap_or(usize::MAX)
+    }
+
+    /// Waits until the allowance satisfies `is_met`. Supports one waiting task.
+    async fn until(&self, is_met: impl Fn(usize) -> bool) {
+        while !is_met(self.allowance()) {
             self.changed.notified().await;
         }
     }
 
-    fn use_one(&self) {
-        let _ = self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| {
-            if left == u64::MAX { None } else { left.checked_sub(1) }
-        });
+    /// Accounts for one delivery of `records` records.
+    fn spend(&self, records: usize) {
+        let lower = |credit: &AtomicU64, by: u64| {
+            credit.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| match left {
+                0 => None,
+                u64::MAX => Some(left),
+                _ => Some(left.saturating_sub(by)),
+            })
+        };
+        let _ = lower(&self.batches, 1).or_else(|_| lower(&self.records, records as u64));
     }
 }
 
-/// Moves batches to the sink, one per credit, and calls `closed` once at the end.
+/// A batch that exceeded the demand.
+struct Remainder {
+    handover: Handover,
+    /// The index of the first record that the sink has not received.
+    start: usize,
+}
+
+impl Remainder {
+    /// Delivers as many records as the demand allows. Returns `None` if none is left for this consumer.
+    async fn deliver(mut self, credits: &Credits, sink: &dyn ConsumerSink) -> Option<Self> {
+        let batch = self.handover.batch().clone();
+        let count = credits.allowance().min(batch.len() - self.start);
+        // This waits while the consumer is paused.
+        let has_begun = tokio::select! {
+            biased;
+            () = credits.until(|allowed| allowed < count.max(1)) => return Some(self),
+            has_begun = self.handover.begin(count) => has_begun,
+        };
+        if !has_begun {
+            return None;
+        }
+        credits.spend(count);
+        let records = self.start..self.start + count;
+        self.start = records.end;
+        let is_finished = self.start == batch.len();
+        sink.part(batch, records);
+        (!is_finished).then_some(self)
+    }
+}
+
+/// Moves records to the sink on demand, and calls `closed` once at the end.
 pub(super) async fn pump(shared: Arc<ConsumerShared>, credits: Arc<Credits>, sink: Arc<dyn ConsumerSink>) {
     let mut closing = Closing { sink, reason: None };
     let mut report = shared.report.subscribe();
+    let mut remainder: Option<Remainder> = None;
     loop {
         tokio::select! {
-            () = credits.until(true) => {}
+            biased;
+            () = shared.prefetch.closed(), if remainder.is_some() => {
+                remainder = None;
+                continue;
+            }
+            () = credits.until(|allowed| allowed > 0) => {}
             // Reporting the end needs no credit, unless batches are still buffered.
-            _ = ended(&shared, &mut report) => {
+            () = ended(&shared, &mut report) => {
                 closing.reason = shared.prefetch.take_error();
                 return;
             }
         }
+        if let Some(held) = remainder.take() {
+            remainder = tokio::select! {
+                biased;
+                () = shared.prefetch.closed() => None,
+                left = held.deliver(&credits, &*closing.sink) => left,
+            };
+            continue;
+        }
         let next = tokio::select! {
             next = shared.pull() => next,
             // The credits were withdrawn.
-            () = credits.until(false) => continue,
+            () = credits.until(|allowed| allowed == 0) => continue,
         };
         match next {
+            Ok(Some(batch)) if (1..batch.len()).contains(&credits.allowance()) => {
+                remainder = Some(Remainder { handover: Handover::announced(&shared, batch), start: 0 });
+            }
             Ok(Some(batch)) => {
-                credits.use_one();
+                credits.spend(batch.len());
                 shared.note_pulled(&batch);
                 closing.sink.batch(batch);
             }

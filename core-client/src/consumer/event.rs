@@ -131,6 +131,15 @@ impl fmt::Debug for EventListener {
 pub trait ConsumerSink: Send + Sync {
     /// Receives a batch, which uses one credit.
     fn batch(&self, batch: ReceivedBatch);
+    /// Receives the records at these indexes of a batch that exceeds the
+    /// [demand in records](super::Consumer::grant_records). The parts of a batch arrive in order.
+    ///
+    /// By default, the first part passes the whole batch to [`batch`](Self::batch).
+    fn part(&self, batch: ReceivedBatch, records: std::ops::Range<usize>) {
+        if records.start == 0 {
+            self.batch(batch);
+        }
+    }
     /// Receives an event. Events can arrive at any time, even before the first batch.
     fn event(&self, event: ConsumerEvent);
     /// Called last; no batch follows. `reason` is `None` after a stop, or the error that ended the consumer.
