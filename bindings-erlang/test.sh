@@ -55,6 +55,7 @@ if [ -n "${HSTREAM_TEST_TIMES:-}" ]; then
         sed -E 's/\t-[^(]* \((.*)\)$/\t\1/' >>"$HSTREAM_TEST_TIMES"
 fi
 tests rebar3 ct
+check "the order service" env ERL_LIBS="$PWD/_build/default/lib" escript "$root/examples/erlang/orders_test.escript"
 check "reference" rebar3 edoc
 # Reuses the library that was built for the tests.
 check "as a dependency" env HSTREAMDB_NIF_PATH="${HSTREAMDB_NIF_PATH:-$PWD/hstreamdb_erl/priv}" ./dependency.sh

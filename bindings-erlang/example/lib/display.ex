@@ -6,14 +6,8 @@ defmodule Example.Display do
   def init(_argument), do: {:ok, %{}}
 
   @impl true
-  def handle_records(%{records: records}, latest) do
-    latest =
-      for %{payload: payload} <- records, into: latest do
-        {:ok, %{"sensor" => sensor, "celsius" => celsius}} = :hstreamdb.hrecord_decode(payload)
-        IO.puts("#{sensor}: #{celsius}")
-        {sensor, celsius}
-      end
-
-    {:ok, latest}
+  def handle_record(%{value: %Example.Reading{} = reading}, latest) do
+    IO.puts("#{reading.sensor}: #{reading.celsius}")
+    {:ok, Map.put(latest, reading.sensor, reading)}
   end
 end

@@ -9,11 +9,12 @@ defmodule Example do
   @impl true
   def start(_type, _arguments) do
     url = System.get_env("HSTREAM_URL", "hstream://127.0.0.1:6570")
+    typed = %{codec: Example.Reading.schema()}
 
     children = [
       {:hstreamdb_connection, %{name: :db, url: url}},
-      {:hstreamdb_producer, %{name: :readings, client: :db, stream: "readings"}},
-      {:hstreamdb_consumer, %{client: :db, subscription: "display", module: Example.Display}},
+      {:hstreamdb_producer, %{name: :readings, client: :db, stream: "readings", options: typed}},
+      {:hstreamdb_consumer, %{client: :db, subscription: "display", module: Example.Display, options: typed}},
       # The other children wait for the resources that this task creates.
       {Task, &prepare/0}
     ]
@@ -21,9 +22,10 @@ defmodule Example do
     Supervisor.start_link(children, strategy: :one_for_one, name: Example.Supervisor)
   end
 
-  @doc "Appends a reading; fields of a map can be read in every language."
+  @doc "Appends a reading; its fields can be read in every language."
   def record(sensor, celsius) do
-    :hstreamdb.append(:readings, sensor, %{sensor: sensor, celsius: celsius})
+    reading = %Example.Reading{sensor: sensor, celsius: celsius, taken_at: DateTime.utc_now()}
+    :hstreamdb.append(:readings, sensor, reading)
   end
 
   defp prepare do

@@ -16,6 +16,15 @@ defmodule ExampleTest do
     assert shown =~ "roof: 21.5"
   end
 
+  test "the handler runs without a server" do
+    reading = %Example.Reading{sensor: "cellar", celsius: 12.0, taken_at: ~U[2026-01-31 13:00:00.250Z]}
+    record = :hstreamdb_testing.record(reading)
+    assert :hstreamdb.value(record, Example.Reading.schema()) == {:ok, reading}
+
+    assert with_io(fn -> Example.Display.handle_record(record, %{}) end) ==
+             {{:ok, %{"cellar" => reading}}, "cellar: 12.0\n"}
+  end
+
   # The name resolves only once the producer is open.
   defp wait_for(call, left \\ 500) do
     result =

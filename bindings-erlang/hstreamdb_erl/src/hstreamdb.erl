@@ -42,6 +42,17 @@
     set_active/2,
     ack/2,
     ack_batch/1,
+    nack/2,
+    nack/3,
+    nack_batch/1,
+    nack_batch/2,
+    reject/3,
+    reject_batch/2,
+    pause/1,
+    resume/1,
+    is_paused/1,
+    stop_on_signal/1,
+    stop_on_signal/2,
     flush_acks/1,
     stop_delivery/1,
     consumer_info/1,
@@ -65,7 +76,7 @@
 -export([query/2, query/3, query/4, query_all/2, query_all/3, query_all/4, read_rows/2, query_info/1, close_query/1]).
 -export([select/2, select/3, select/4, select_all/2, select_all/3, select_all/4]).
 %% Records.
--export([record_id_to_binary/1, record_to_row/1, record_to_row/2, hrecord_encode/1, hrecord_decode/1]).
+-export([value/1, value/2, record_id_to_binary/1, record_to_row/1, record_to_row/2, hrecord_encode/1, hrecord_decode/1]).
 %% The upstream API.
 -export([
     start_client/1,
@@ -100,6 +111,8 @@
     client/0,
     producer/0,
     consumer/0,
+    consumer_or_process/0,
+    demand/0,
     reader/0,
     polled_reader/0,
     rows/0,
@@ -125,8 +138,11 @@
 
 %% A handle, or the name of the process that owns one.
 -type client() :: reference() | hstreamdb_client:t() | hstreamdb_names:name().
--type producer() :: reference() | hstreamdb_names:name().
+-type producer() :: hstreamdb_appending:producer() | hstreamdb_names:name().
 -type consumer() :: {reference(), reference()}.
+%% A consumer, or the pid or name of an {@link hstreamdb_consumer} process.
+-type consumer_or_process() :: consumer() | pid() | hstreamdb_names:name().
+-type demand() :: pos_integer() | {records, non_neg_integer()} | once | boolean().
 -opaque reader() :: reference().
 -opaque polled_reader() :: {polled, reference()}.
 -opaque rows() :: hstreamdb_query:t().
@@ -136,30 +152,39 @@
 %% `undefined', `nil' and `null' mean no key, which equals the empty key.
 -type key() :: text() | nothing().
 -type nothing() :: undefined | nil | null.
-%% Bytes; or a map, which is stored as a structured record that every language can read.
--type payload() :: iodata() | map().
+%% Bytes; or a map, which is stored as a structured record that every language can read. For a producer with a
+%% codec, it is a value of that codec.
+-type payload() :: iodata() | map() | term().
 %% A received record is appended with its kind, key and attributes.
 -type record() ::
     {Key :: key(), Payload :: payload()}
     | {Key :: key(), Payload :: payload(), Attributes :: #{text() => text()} | [{text(), text()}]}
     | received().
-%% Decode the payload of a structured record (`hrecord') with {@link hrecord_decode/1}.
+%% Decode the payload with {@link value/1}, or that of a structured record (`hrecord') with {@link hrecord_decode/1}.
+%% A consumer's records have the server's `delivery_count', which starts at 1 and is `undefined' if the server does not
+%% report it. The argument of `handle_record/2' also has its `consumer' and, with a codec, its `value'.
 -type received() :: #{
     id := #record_id{},
     key := binary(),
     payload := binary(),
     kind := raw | hrecord,
     attributes := #{binary() => binary()},
-    publish_time_ms := integer()
+    publish_time_ms := integer(),
+    delivery_count => pos_integer() | undefined,
+    consumer => consumer(),
+    codec => hstreamdb_codec:t(),
+    value => term()
 }.
 %% If the batch cannot be decoded, `records' is an error of kind `codec'. Acknowledge it with {@link ack_batch/1} to
-%% prevent its redelivery.
+%% prevent its redelivery. `count' is the number of records in either case.
 -type batch() :: #{
     consumer := consumer(),
     handle := reference(),
     records := [received()] | {error, error()},
+    count := non_neg_integer(),
     shard_id := non_neg_integer(),
-    redelivered := boolean()
+    redelivered := boolean(),
+    delivery_count := pos_integer() | undefined
 }.
 %% A record id, or the first record at or after a time. A time is milliseconds since 1970, ISO 8601 text, a result of
 %% `erlang:timestamp/0' or `calendar:universal_time/0', or an Elixir `DateTime'.
@@ -225,6 +250,9 @@ connect(Url) -> connect(Url, #{}).
 %% Besides the core's options, it takes three funs. `on_event' receives node and connection events.
 %% `token_provider' returns a token or `{Token, ValidSeconds}' whenever one is needed. `name_resolver' returns the
 %% addresses of a host.
+%%
+%% With `tracing => true', appends store the current W3C trace context in the attributes of their records, and
+%% `handle_record/2' runs in the context of its record.
 -spec connect(text(), options()) -> {ok, client()} | {error, error()}.
 connect(Url, Options) -> hstreamdb_core:connect(Url, Options).
 
@@ -257,12 +285,13 @@ version() -> hstreamdb_nif:version().
 producer(Client, Stream) -> producer(Client, Stream, #{}).
 
 %% @doc Opens a batching producer for one stream. The optional fun `on_batch' receives the outcome of every batch.
+%% With the option `codec', it appends values instead of payloads: see {@link hstreamdb_codec}.
 -spec producer(client(), text(), options()) -> {ok, producer()} | {error, error()}.
 producer(Client, Stream, Options) -> hstreamdb_appending:producer(handle(Client), Stream, Options).
 
 %% @doc Appends one record and waits until it is stored.
 -spec append(producer(), key(), payload()) -> {ok, #record_id{}} | {error, error()}.
-append(Producer, Key, Payload) -> hstreamdb_appending:append(handle(Producer), {Key, Payload}).
+append(Producer, Key, Payload) -> hstreamdb_appending:append(resolve(Producer), {Key, Payload}).
 
 %% @doc Submits records and returns a receipt for {@link await/1}. If the producer's buffer is full, the call waits or
 %% fails with `overloaded', according to the options `when_full' and `when_full_timeout_ms'.
@@ -275,23 +304,25 @@ append_async(Producer, Records) ->
             _ = append(Producer, Records),
             ok;
         false ->
-            hstreamdb_appending:append_async(handle(Producer), Records)
+            hstreamdb_appending:append_async(resolve(Producer), Records)
     end.
 
 %% @doc Appends records in order and waits until all are stored. On failure it returns the first error, whose
 %% `may_have_been_applied' shows whether a retry could duplicate a record. An invalid record or key raises an error
 %% before anything is sent.
 -spec append_many(producer(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Producer, Records) -> hstreamdb_appending:append_many(handle(Producer), Records).
+append_many(Producer, Records) -> hstreamdb_appending:append_many(resolve(Producer), Records).
 
 %% @doc Appends records to a stream without a producer. Use it for occasional records; the client keeps an internal
 %% producer for them.
 -spec append_many(client(), text(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
 append_many(Client, Stream, Records) -> append_many(Client, Stream, Records, #{}).
 
-%% @doc Like {@link append_many/3}, with the options `compression', `compression_level' and `retry_max_attempts'.
+%% @doc Like {@link append_many/3}, with the options `codec', `compression', `compression_level' and
+%% `retry_max_attempts'.
 -spec append_many(client(), text(), [record()], options()) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Client, Stream, Records, Options) -> hstreamdb_core:append_many(handle(Client), Stream, Records, Options).
+append_many(Client, Stream, Records, Options) ->
+    hstreamdb_appending:append_many(handle(Client), Stream, Records, Options).
 
 -spec await(receipt()) -> {ok, [#record_id{}]} | {error, error()}.
 await(Receipt) -> await(Receipt, infinity).
@@ -339,20 +370,24 @@ subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
 %% The owner receives `{hstreamdb_records, Consumer, Batch}' for every batch that it requests with {@link set_active/2},
 %% and finally `{hstreamdb_closed, Consumer, normal | Error}'.
 %%
-%% Besides the core's options, it takes `active' (see {@link set_active/2}) and the fun `on_event'.
+%% Besides the core's options, it takes `active' (see {@link set_active/2}), `codec' (see {@link value/1}) and the
+%% fun `on_event'.
 -spec subscribe(client(), text(), options()) -> {ok, consumer()} | {error, error()}.
 subscribe(Client, Subscription, Options) -> hstreamdb_consuming:subscribe(handle(Client), Subscription, Options).
 
 %% @private For {@link hstreamdb_consumer}: batches come as `{hstreamdb_handle, Consumer, Task, Batch, Tries}'.
 -spec run(client(), text(), options(), options()) -> {ok, consumer()} | {error, error()}.
-run(Client, Subscription, Options, Handling) -> hstreamdb_consuming:run(handle(Client), Subscription, Options, Handling).
+run(Client, Subscription, Options, Handling) ->
+    hstreamdb_consuming:run(handle(Client), Subscription, Options, Handling, batch).
 
 %% @doc Requests batches, like the `active' option of a socket. A number requests that many more,
 %% `once' exactly one, `true' all, and `false' none. Only requested batches are delivered.
 %%
+%% `{records, Count}' requests that many more records, as GenStage counts its demand. A larger batch arrives in parts.
+%%
 %% With `true', only the subscription's `max_unacked_records' limits the size of the mailbox. A batch's ack timeout
 %% starts when it is sent to the process, so a slow process should request few.
--spec set_active(consumer(), pos_integer() | once | boolean()) -> ok | {error, error()}.
+-spec set_active(consumer(), demand()) -> ok | {error, error()}.
 set_active(Consumer, Demand) -> hstreamdb_consuming:set_active(Consumer, Demand).
 
 %% @doc Acknowledges records. Never blocks: the consumer keeps acks until they are confirmed.
@@ -362,6 +397,57 @@ ack(Consumer, Ids) -> hstreamdb_consuming:ack(Consumer, Ids).
 %% @doc Acknowledges all records of a received batch.
 -spec ack_batch(batch()) -> ok | {error, error()}.
 ack_batch(Batch) -> hstreamdb_consuming:ack_batch(Batch).
+
+-spec nack(consumer(), [#record_id{}]) -> ok | {error, error()}.
+nack(Consumer, Ids) -> nack(Consumer, Ids, undefined).
+
+%% @doc Asks the server to redeliver records after `DelayMs', or by default after the subscription's back-off. The
+%% attempt counts. A server without work queues redelivers them after the ack timeout.
+-spec nack(consumer(), [#record_id{}], non_neg_integer() | nothing()) -> ok | {error, error()}.
+nack(Consumer, Ids, DelayMs) -> hstreamdb_consuming:nack(Consumer, Ids, DelayMs).
+
+-spec nack_batch(batch()) -> ok | {error, error()}.
+nack_batch(Batch) -> nack_batch(Batch, undefined).
+
+%% @doc Like {@link nack/3}, for all records of a received batch.
+-spec nack_batch(batch(), non_neg_integer() | nothing()) -> ok | {error, error()}.
+nack_batch(#{consumer := Consumer, handle := Handle}, DelayMs) -> hstreamdb_consuming:nack(Consumer, Handle, DelayMs).
+
+%% @doc Moves records to the dead-letter stream, with the reason in their attribute `dead-letter-reason'. A reason that
+%% is not a string is formatted. Fails with `failed_precondition' if the subscription has no dead-letter stream or the
+%% server has no work queues.
+-spec reject(consumer(), [#record_id{}], term()) -> ok | {error, error()}.
+reject(Consumer, Ids, Reason) -> hstreamdb_consuming:reject(Consumer, Ids, Reason).
+
+%% @doc Like {@link reject/3}, for all records of a received batch.
+-spec reject_batch(batch(), term()) -> ok | {error, error()}.
+reject_batch(#{consumer := Consumer, handle := Handle}, Reason) -> hstreamdb_consuming:reject(Consumer, Handle, Reason).
+
+%% @doc Pauses delivery until {@link resume/1}. No handler starts after this returns, not even for a retry. Batches that
+%% are in a mailbox stay there, and the demand is kept.
+%%
+%% For a process, the call waits for its running handler, unless that handler is the caller. The process stays paused
+%% when it subscribes again.
+-spec pause(consumer_or_process()) -> ok | {error, error()}.
+pause(Consumer) -> hstreamdb_consuming:set_paused(Consumer, true).
+
+-spec resume(consumer_or_process()) -> ok | {error, error()}.
+resume(Consumer) -> hstreamdb_consuming:set_paused(Consumer, false).
+
+-spec is_paused(consumer_or_process()) -> boolean().
+is_paused(Consumer) -> hstreamdb_consuming:is_paused(Consumer).
+
+-spec stop_on_signal(consumer() | pid()) -> ok.
+stop_on_signal(Consumer) -> stop_on_signal(Consumer, ?CLOSE_MS).
+
+%% @doc Stops a consumer gracefully when the VM shuts down, as on SIGTERM. The VM waits for up to `TimeoutMs'. Consumers
+%% in the supervision tree of an application do not need this call. It starts the application `hstreamdb_erl'.
+%%
+%% An {@link hstreamdb_consumer} process finishes its handler, sends its acks and exits with `normal'. The owner of a
+%% consumer from {@link subscribe/3} receives `{hstreamdb_closed, Consumer, normal}' after its last batch. It can still
+%% acknowledge records, and should then unsubscribe.
+-spec stop_on_signal(consumer() | pid(), non_neg_integer()) -> ok.
+stop_on_signal(Consumer, TimeoutMs) -> hstreamdb_shutdown:watch(Consumer, TimeoutMs).
 
 %% @doc Waits until all earlier acks have been written to the connection.
 -spec flush_acks(consumer()) -> ok | {error, error()}.
@@ -520,6 +606,16 @@ query_info(Rows) -> hstreamdb_query:info(Rows).
 -spec close_query(rows()) -> ok | {error, error()}.
 close_query(Rows) -> hstreamdb_query:close(Rows).
 
+%% @doc Returns the value of a record, as decoded by its consumer's codec. The default codec is `structured'. Fails with
+%% `codec' if the record is invalid.
+-spec value(received()) -> {ok, term()} | {error, error()}.
+value(#{value := Value}) -> {ok, Value};
+value(Record) -> value(Record, maps:get(codec, Record, structured)).
+
+%% @doc Decodes a record with a codec. Use it for the records of readers.
+-spec value(received(), hstreamdb_codec:t()) -> {ok, term()} | {error, error()}.
+value(Record, Codec) -> hstreamdb_codec:decode(Codec, Record).
+
 -spec record_to_row(received()) -> {ok, row()} | {error, error()}.
 record_to_row(Record) -> record_to_row(Record, #{}).
 
@@ -540,7 +636,7 @@ hrecord_encode(Fields) when is_map(Fields) -> hstreamdb_hrecord:encode(Fields).
 
 %% @doc Decodes the payload of a structured record to a map.
 -spec hrecord_decode(binary()) -> {ok, #{binary() => term()}} | {error, error()}.
-hrecord_decode(Payload) -> hstreamdb_hrecord:decode(Payload).
+hrecord_decode(Payload) -> hstreamdb_hrecord:decode(Payload, false).
 
 %% == The upstream API ==
 
@@ -587,7 +683,7 @@ to_record(Key, json, Payload) -> {Key, #{header => #{flag => 0, key => Key}, pay
 append(Producer, Records) ->
     case is_list(Records) orelse hstreamdb_published:is_producer(Producer) of
         true -> hstreamdb_published:append(Producer, Records);
-        false -> hstreamdb_appending:append(handle(Producer), Records)
+        false -> hstreamdb_appending:append(resolve(Producer), Records)
     end.
 
 -spec append(hstreamdb_names:name(), key(), raw | json, iodata()) -> ok | {error, term()}.
@@ -675,8 +771,13 @@ fields(_Name, {error, _} = Error) -> Error.
 prefixed(Options) when is_map(Options) -> Options;
 prefixed(Prefix) -> #{prefix => Prefix}.
 
-handle(Name) ->
-    case hstreamdb_core:handle(Name) of
+handle(Name) -> hstreamdb_core:handle(resolve(Name)).
+
+%% Like `handle/1', but keeps the codec of a producer.
+resolve(Handle) when is_reference(Handle); is_map_key(handle, Handle) ->
+    Handle;
+resolve(Name) ->
+    case hstreamdb_names:handle(Name) of
         {published, _} -> hstreamdb_published:producer(Name);
         Handle -> Handle
     end.

@@ -7,6 +7,7 @@
 
 -spec start(application:start_type(), term()) -> {ok, pid()} | {error, term()}.
 start(_Type, _Arguments) ->
+    ok = hstreamdb_logs:show_domain(),
     case hstreamdb_sup:start_link() of
         {ok, Supervisor} -> {ok, Supervisor};
         {error, Reason} -> {error, Reason}

@@ -3,10 +3,28 @@
 
 -include("hstreamdb.hrl").
 
--export([producer/3, append/2, append_many/2, append_async/2, submit/2]).
+-export([producer/3, append/2, append_many/2, append_many/4, append_async/2, submit/2]).
+-export_type([producer/0]).
 
--spec producer(reference(), hstreamdb:text(), hstreamdb:options()) -> {ok, reference()} | {error, hstreamdb:error()}.
+%% A producer without a codec and without tracing is just its handle.
+-type producer() :: reference() | #{handle := reference(), codec := hstreamdb_codec:t() | undefined, tracing := boolean()}.
+
+-spec producer(reference(), hstreamdb:text(), hstreamdb:options()) -> {ok, producer()} | {error, hstreamdb:error()}.
 producer(Client, Stream, Options) ->
+    {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
+    case {hstreamdb_codec:check(Codec, encode), hstreamdb_nif:is_tracing(Client)} of
+        {ok, false} when Codec =:= undefined ->
+            open(Client, Stream, Rest);
+        {ok, Tracing} ->
+            case open(Client, Stream, Rest) of
+                {ok, Handle} -> {ok, #{handle => Handle, codec => Codec, tracing => Tracing}};
+                {error, _} = Error -> Error
+            end;
+        {Error, _} ->
+            Error
+    end.
+
+open(Client, Stream, Options) ->
     {[Report], Rest} = hstreamdb_core:split_options([on_batch], Options),
     hstreamdb_reply:call(
         hstreamdb_nif:producer(
@@ -18,23 +36,72 @@ producer(Client, Stream, Options) ->
         )
     ).
 
--spec append(reference(), hstreamdb:record()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
+-spec append(producer(), hstreamdb:record()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
 append(Producer, Record) ->
     case append_many(Producer, [Record]) of
         {ok, [Id]} -> {ok, Id};
         {error, _} = Error -> Error
     end.
 
--spec append_many(reference(), [hstreamdb:record()]) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
-append_many(Producer, Records) ->
-    case submit(Producer, Records) of
-        {ok, Reference} -> hstreamdb_reply:await(Reference, infinity);
+-spec append_many(producer(), [hstreamdb:record()]) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
+append_many(Producer, Records) -> send(Producer, Records, stored).
+
+%% @doc Appends records without a producer.
+-spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options()) ->
+    {ok, [#record_id{}]} | {error, hstreamdb:error()}.
+append_many(Client, Stream, Records, Options) ->
+    {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
+    Append = fun(Prepared) -> hstreamdb_core:append_many(Client, Stream, Prepared, Rest) end,
+    case hstreamdb_codec:check(Codec, encode) of
+        ok -> prepare(Records, Codec, hstreamdb_nif:is_tracing(Client), fun() -> hstreamdb_term:text(Stream) end, Append);
         {error, _} = Error -> Error
     end.
 
 %% @doc Submits records, and waits until the producer has accepted them.
--spec append_async(reference(), [hstreamdb:record()]) -> {ok, reference()} | {error, hstreamdb:error()}.
-append_async(Producer, Records) ->
+-spec append_async(producer(), [hstreamdb:record()] | hstreamdb:record()) -> {ok, reference()} | {error, hstreamdb:error()}.
+append_async(Producer, Records) when is_list(Records) -> send(Producer, Records, accepted);
+append_async(Producer, Record) -> send(Producer, [Record], accepted).
+
+send(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Until) ->
+    Stream = fun() -> hstreamdb_nif:producer_stream(Handle) end,
+    prepare(Records, Codec, Tracing, Stream, fun(Prepared) -> submit_and_wait(Handle, Prepared, Until) end);
+send(Handle, Records, Until) ->
+    case erlang:module_loaded(telemetry) of
+        false -> submit_and_wait(Handle, Records, Until);
+        true -> send(#{handle => Handle, codec => undefined, tracing => false}, Records, Until)
+    end.
+
+%% Encodes the values, adds the trace context, and calls `Append' with the result.
+prepare(Records, undefined, false, Stream, Append) ->
+    case erlang:module_loaded(telemetry) of
+        true -> hstreamdb_telemetry:span(send, #{stream => Stream()}, Records, fun() -> Append(Records) end);
+        false -> Append(Records)
+    end;
+prepare(Records, undefined, true, Stream, Append) ->
+    prepare(hstreamdb_trace_context:inject(Records), undefined, false, Stream, Append);
+prepare(Records, Codec, Tracing, Stream, Append) ->
+    case encode(Codec, Records, []) of
+        {ok, Encoded} -> prepare(Encoded, undefined, Tracing, Stream, Append);
+        {error, _} = Error -> Error
+    end.
+
+encode(Codec, [Record | Records], Encoded) when tuple_size(Record) =:= 2; tuple_size(Record) =:= 3 ->
+    case hstreamdb_codec:encode(Codec, element(2, Record)) of
+        {ok, Payload} -> encode(Codec, Records, [setelement(2, Record, Payload) | Encoded]);
+        {error, _} = Error -> Error
+    end;
+%% A received record is forwarded as it is.
+encode(Codec, [Received | Records], Encoded) ->
+    encode(Codec, Records, [Received | Encoded]);
+encode(_Codec, [], Encoded) ->
+    {ok, lists:reverse(Encoded)}.
+
+submit_and_wait(Producer, Records, stored) ->
+    case submit(Producer, Records) of
+        {ok, Reference} -> hstreamdb_reply:await(Reference, infinity);
+        {error, _} = Error -> Error
+    end;
+submit_and_wait(Producer, Records, accepted) ->
     case submit(Producer, Records, true) of
         {wait, Admitted, Reference} ->
             %% The producer's options limit this wait.

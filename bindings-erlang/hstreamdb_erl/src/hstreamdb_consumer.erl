@@ -1,14 +1,14 @@
-%% @doc A behaviour for processes that handle the batches of a subscription. Implement it and add it to a supervisor:
+%% @doc A behaviour for processes that handle the records of a subscription. Implement it and add it to a supervisor:
 %%
 %% ```
 %% -module(billing).
 %% -behaviour(hstreamdb_consumer).
-%% -export([init/1, handle_records/2]).
+%% -export([init/1, handle_record/2]).
 %%
 %% init(Rates) -> {ok, Rates}.
 %%
-%% handle_records(#{records := Records}, Rates) ->
-%%     lists:foreach(fun(#{payload := Payload}) -> bill(Payload, Rates) end, Records),
+%% handle_record(#{payload := Payload}, Rates) ->
+%%     bill(Payload, Rates),
 %%     {ok, Rates}.
 %% '''
 %%
@@ -16,11 +16,14 @@
 %% hstreamdb_consumer:child_spec(#{client => db, subscription => "billing", module => billing, argument => Rates})
 %% '''
 %%
-%% A batch is acknowledged when `handle_records/2' returns `{ok, State}', so delivery is at least once. After `{error,
-%% Reason, State}', the batch is retried up to `retries' times, and then `on_error' applies. After a crash or `{stop,
-%% Reason, State}', the batch stays unacknowledged and the server redelivers it immediately; upstream servers wait for
-%% the ack timeout. Only that batch counts as a delivery attempt. A process handles one batch at a time. Start several
-%% processes to share a subscription.
+%% A module exports `handle_record/2' for single records, or `handle_records/2' for whole batches, which is faster. Both
+%% return a {@type result()}. Delivery is at least once. A process makes one call at a time. Start several processes to
+%% share a subscription.
+%%
+%% An exception in `handle_record/2' is logged with its stack trace, and then treated like `{error, Reason, State}'. An
+%% exception in `handle_records/2' crashes the process. After a crash or `{stop, Reason, State}', the records of that
+%% call stay unacknowledged and the server redelivers them immediately; upstream servers wait for the ack timeout. Only
+%% those records count as a delivery attempt.
 %%
 %% While the client is not connected or the subscription does not exist, the process logs the reason and waits. It keeps
 %% its state in the meantime, and also across restarts of the client's process.
@@ -36,11 +39,12 @@
 -export([child_spec/1, start_link/1]).
 -export([is_handling/1]).
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2, format_status/1]).
--export_type([options/0]).
+-export_type([options/0, result/1]).
 
-%% `options' are the consumer's options. `handler' has the handler options, with these defaults:
-%% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`skip'; or `acknowledge' or
-%% `stop'), `on_unreadable' (`acknowledge') and `stop_timeout_ms' (30000). `name' registers the process with {@link
+%% `options' are the consumer's options, including `codec'. `handler' has the handler options, with these defaults:
+%% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`skip'; or `acknowledge', `nack', `reject'
+%% or `stop'), `on_unreadable' (`acknowledge'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
+%% `name' registers the process with {@link
 %% hstreamdb_names}. With `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a
 %% non-retryable error, such as a deleted subscription.
 -type options() :: #{
@@ -55,25 +59,36 @@
     close_ms => non_neg_integer()
 }.
 
+%% `ok' acknowledges the records. `nack' and `reject' act like {@link hstreamdb:nack/3} and {@link hstreamdb:reject/3}.
+%% After `error', the handler is called again up to `retries' times, and then `on_error' applies.
+-type result(State) ::
+    {ok, State}
+    | {nack, State}
+    | {nack, DelayMs :: non_neg_integer(), State}
+    | {reject, Reason :: term(), State}
+    | {error, Reason :: term(), State}
+    | {stop, Reason :: term(), State}.
+
 -callback init(Argument :: term()) -> {ok, State :: term()} | {stop, Reason :: term()}.
--callback handle_records(hstreamdb:batch(), State) ->
-    {ok, State} | {error, Reason :: term(), State} | {stop, Reason :: term(), State}
-when
-    State :: term().
+%% With a codec, the record has its `value'. An invalid record does not reach the handler; `on_error' applies to it.
+-callback handle_record(hstreamdb:received(), State) -> result(State) when State :: term().
+%% If a module exports both handlers, only this one is called.
+-callback handle_records(hstreamdb:batch(), State) -> result(State) when State :: term().
 %% Receives consumer events, such as `reconnecting' and `redelivered'.
 -callback handle_event(hstreamdb:event(), State) -> {ok, State} when State :: term().
 -callback terminate(Reason :: term(), State :: term()) -> term().
--optional_callbacks([handle_event/2, terminate/2]).
+-optional_callbacks([handle_record/2, handle_records/2, handle_event/2, terminate/2]).
 
 -define(CLOSE_MS, 30000).
-%% Maximum length of the text of a handler's error.
--define(MAX_REASON, 1000).
 
 -record(state, {
     options :: options(),
     module :: module(),
     user :: term(),
     consumer :: hstreamdb:consumer() | undefined,
+    handler :: hstreamdb_handler:t() | undefined,
+    %% Whether the next consumer starts paused.
+    paused = false :: boolean(),
     %% The client's handle, and the monitor of its process if it has a name.
     client = {none, none} :: {reference() | none, reference() | none},
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t()
@@ -101,7 +116,11 @@ init(#{module := Module, subscription := Subscription} = Options) ->
     logger:set_process_metadata(#{domain => [hstreamdb], subscription => Subscription, handler => Module}),
     case hstreamdb_secret:run(fun() -> Module:init(maps:get(argument, Options, undefined)) end) of
         {ok, User} ->
-            {ok, #state{options = maps:remove(argument, Options), module = Module, user = User}, {continue, subscribe}};
+            State = #state{options = maps:remove(argument, Options), module = Module, user = User},
+            case hstreamdb_handler:unit(Module) of
+                none -> {stop, {undef, [{Module, handle_record, 2, []}]}};
+                _ -> {ok, State, {continue, subscribe}}
+            end;
         {stop, Reason} ->
             {stop, Reason}
     end.
@@ -110,23 +129,23 @@ init(#{module := Module, subscription := Subscription} = Options) ->
 -spec handle_continue(subscribe, #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
 handle_continue(subscribe, State) -> subscribe(State).
 
-subscribe(#state{options = #{client := Client} = Options} = State) ->
+subscribe(#state{options = #{client := Client, subscription := Subscription} = Options, module = Module} = State) ->
     case hstreamdb_names:holder(Client) of
         undefined ->
             {error, Error} = hstreamdb_retry:no_client(Client),
             failed(Error, State);
         {Handle, Process} ->
-            Run = fun() ->
-                hstreamdb:run(
-                    Handle,
-                    maps:get(subscription, Options),
-                    maps:get(options, Options, #{}),
-                    maps:get(handler, Options, #{})
-                )
-            end,
+            {Consuming, Handling} = {maps:get(options, Options, #{}), maps:get(handler, Options, #{})},
+            Unit = hstreamdb_handler:unit(Module),
+            Run = fun() -> hstreamdb_consuming:run(Handle, Subscription, Consuming, Handling, Unit) end,
             case hstreamdb_retry:attempt(Run) of
                 {ok, Consumer} ->
-                    {noreply, State#state{consumer = Consumer, client = {Handle, hstreamdb_names:watch(Process)}}};
+                    ok = hstreamdb_consuming:set_paused(Consumer, State#state.paused),
+                    {noreply, State#state{
+                        consumer = Consumer,
+                        handler = hstreamdb_handler:new(Module, Handle, Subscription, Consuming),
+                        client = {Handle, hstreamdb_names:watch(Process)}
+                    }};
                 {error, Error} ->
                     failed(Error, State)
             end
@@ -141,11 +160,21 @@ failed(Error, #state{options = Options, retry = Retry} = State) ->
 %% Resets the state for a new subscribe attempt.
 detached(#state{client = {_, Monitor}} = State) ->
     _ = is_reference(Monitor) andalso erlang:demonitor(Monitor, [flush]),
-    State#state{consumer = undefined, client = {none, none}, retry = hstreamdb_retry:new()}.
+    State#state{consumer = undefined, paused = is_paused(State), client = {none, none}, retry = hstreamdb_retry:new()}.
+
+is_paused(#state{consumer = undefined, paused = IsPaused}) -> IsPaused;
+is_paused(#state{consumer = Consumer}) -> hstreamdb_consuming:is_paused(Consumer).
 
 %% @private
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown_call}, #state{}}.
-handle_call(_Request, _From, State) -> {reply, {error, unknown_call}, State}.
+-spec handle_call(term(), gen_server:from(), #state{}) -> {reply, ok | boolean() | {error, term()}, #state{}}.
+handle_call({set_paused, IsPaused}, _From, #state{consumer = undefined} = State) ->
+    {reply, ok, State#state{paused = IsPaused}};
+handle_call({set_paused, IsPaused}, _From, #state{consumer = Consumer} = State) ->
+    {reply, hstreamdb_consuming:set_paused(Consumer, IsPaused), State};
+handle_call(is_paused, _From, State) ->
+    {reply, is_paused(State), State};
+handle_call(_Request, _From, State) ->
+    {reply, {error, unknown_call}, State}.
 
 %% @private
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
@@ -153,9 +182,10 @@ handle_cast(_Message, State) -> {noreply, State}.
 
 %% @private
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
-handle_info({hstreamdb_handle, Consumer, Task, Batch, _Tries}, #state{consumer = Consumer} = State) ->
-    case hstreamdb_nif:admit(Task) of
-        true -> handle(Task, Batch, State);
+handle_info({hstreamdb_handle, Consumer, Task, Input, Tries}, #state{consumer = Consumer} = State) ->
+    case hstreamdb_nif:admit(Task) andalso hstreamdb_handler:handle(State#state.handler, Task, Input, Tries, State#state.user) of
+        {ok, User} -> {noreply, State#state{user = User}};
+        {stop, Reason, User} -> {stop, Reason, State#state{user = User}};
         false -> {noreply, State}
     end;
 handle_info({hstreamdb_handle, _Earlier, Task, _Batch, _Tries}, State) ->
@@ -200,38 +230,12 @@ ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
         %% A handler has failed and its options say `stop'.
         #{kind := Kind} when Kind =:= closed; Kind =:= codec ->
             {stop, {shutdown, Reason}, detached(State)};
+        %% The subscription may not allow the handler options. Each attempt would then end here, so keep the back-off.
+        #{kind := failed_precondition} ->
+            failed(Reason, (detached(State))#state{retry = State#state.retry});
         Error ->
             failed(Error, detached(State))
     end.
-
-%% The core applies `on_unreadable' to a batch that cannot be decoded, so only report the failure.
-handle(Task, #{records := {error, #{message := Message}}}, State) ->
-    ok = hstreamdb_nif:handled(Task, Message),
-    {noreply, State};
-handle(Task, Batch, #state{module = Module, user = User, consumer = Consumer, client = {Client, _}} = State) ->
-    ok = hstreamdb_core:enter_handler(Client, Consumer),
-    try Module:handle_records(Batch, User) of
-        {ok, Next} ->
-            ok = hstreamdb_nif:handled(Task, <<>>),
-            {noreply, State#state{user = Next}};
-        {error, Reason, Next} ->
-            ok = hstreamdb_nif:handled(Task, reason(Reason)),
-            {noreply, State#state{user = Next}};
-        {stop, Reason, Next} ->
-            ok = hstreamdb:stop_delivery(State#state.consumer),
-            ok = hstreamdb_nif:handled(Task, <<"the handler stops">>),
-            {stop, Reason, State#state{user = Next}}
-    catch
-        Class:Reason:Stack ->
-            %% Otherwise the next batch would count as a delivery attempt, and unsubscribing would wait for this one.
-            ok = hstreamdb:stop_delivery(Consumer),
-            ok = hstreamdb_nif:handled(Task, <<"the handler crashed">>),
-            erlang:raise(Class, Reason, hstreamdb_secret:without_arguments(Stack))
-    after
-        hstreamdb_core:leave_handler()
-    end.
-
-reason(Reason) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 20], [{chars_limit, ?MAX_REASON}])).
 
 %% @private
 -spec terminate(term(), #state{}) -> ok.
@@ -257,7 +261,7 @@ left(Reference) ->
 %% Ends a task without calling the handler. The batch of a stopped consumer goes back to the server as unseen.
 decline(Task) ->
     case hstreamdb_nif:admit(Task) of
-        true -> hstreamdb_nif:handled(Task, <<"the consumer has left">>);
+        true -> hstreamdb_nif:failed(Task, exiting, <<"the consumer has left">>);
         false -> ok
     end.
 
@@ -269,4 +273,6 @@ format_status(Status) -> maps:map(fun shown/2, Status).
 shown(state, #state{} = State) -> State#state{user = '_'};
 shown(message, {hstreamdb_handle, Consumer, _Task, #{records := Records} = Batch, Tries}) when is_list(Records) ->
     {hstreamdb_handle, Consumer, '_', Batch#{records := [Id || #{id := Id} <- Records]}, Tries};
+shown(message, {hstreamdb_handle, Consumer, _Task, #{id := Id}, Tries}) ->
+    {hstreamdb_handle, Consumer, '_', Id, Tries};
 shown(_Key, Value) -> Value.

@@ -3,7 +3,8 @@
 
 -include("hstreamdb.hrl").
 
--export([subscribe/3, run/4, set_active/2, ack/2, ack_batch/1, unsubscribe/2]).
+-export([subscribe/3, run/5, set_active/2, set_paused/2, is_paused/1, ack/2, ack_batch/1, unsubscribe/2]).
+-export([nack/3, reject/3]).
 
 %% A native call with more ids than this runs on a dirty scheduler.
 -define(MAX_SHORT_LIST, 100).
@@ -14,15 +15,16 @@
 
 -spec subscribe(reference(), hstreamdb:text(), hstreamdb:options()) -> started().
 subscribe(Client, Subscription, Options) ->
-    {[Event, Active], Rest} = hstreamdb_core:split_options([on_event, active], Options),
-    Subscribed = hstreamdb_reply:call(
+    {[Event, Active, Codec], Rest} = hstreamdb_core:split_options([on_event, active, codec], Options),
+    Subscribed = start(Codec, fun(Attached) ->
         hstreamdb_nif:subscribe(
             Client,
             hstreamdb_term:text(Subscription),
             hstreamdb_term:options(Rest),
-            hstreamdb_listener:events(consumer, Event)
+            hstreamdb_listener:events(consumer, Event),
+            Attached
         )
-    ),
+    end),
     case Subscribed of
         {ok, Consumer} when Active =/= undefined ->
             ok = set_active(Consumer, Active),
@@ -31,19 +33,63 @@ subscribe(Client, Subscription, Options) ->
             Subscribed
     end.
 
--spec run(reference(), hstreamdb:text(), hstreamdb:options(), hstreamdb:options()) -> started().
-run(Client, Subscription, Options, Handling) ->
-    hstreamdb_reply:call(
+-spec run(reference(), hstreamdb:text(), hstreamdb:options(), hstreamdb:options(), batch | record) -> started().
+run(Client, Subscription, Options, Handling, Unit) ->
+    {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
+    start(Codec, fun(Attached) ->
         hstreamdb_nif:run(
-            Client, hstreamdb_term:text(Subscription), hstreamdb_term:options(Options), hstreamdb_term:options(Handling)
+            Client,
+            hstreamdb_term:text(Subscription),
+            hstreamdb_term:options(Rest),
+            hstreamdb_term:options(Handling),
+            Attached,
+            Unit =:= record
         )
-    ).
+    end).
 
--spec set_active(hstreamdb:consumer(), pos_integer() | once | boolean()) -> ok | {error, hstreamdb:error()}.
+%% The native consumer keeps the codec as a binary, and attaches it to the records of every batch.
+start(undefined, Start) ->
+    hstreamdb_reply:call(Start(<<>>));
+start(Codec, Start) ->
+    case hstreamdb_codec:check(Codec, decode) of
+        ok -> hstreamdb_reply:call(Start(term_to_binary(Codec)));
+        {error, _} = Error -> Error
+    end.
+
+-spec set_active(hstreamdb:consumer(), hstreamdb:demand()) -> ok | {error, hstreamdb:error()}.
 set_active({Consumer, _}, true) -> hstreamdb_nif:set_granted(Consumer, -1);
 set_active({Consumer, _}, false) -> hstreamdb_nif:set_granted(Consumer, 0);
 set_active({Consumer, _}, once) -> hstreamdb_nif:set_granted(Consumer, 1);
+set_active({Consumer, _}, {records, Records}) -> hstreamdb_nif:grant_records(Consumer, Records);
 set_active({Consumer, _}, Batches) -> hstreamdb_nif:grant(Consumer, Batches).
+
+-spec set_paused(hstreamdb:consumer_or_process(), boolean()) -> ok | {error, hstreamdb:error()}.
+set_paused(Target, IsPaused) ->
+    case resolve(Target) of
+        {handle, Consumer} -> hstreamdb_nif:set_paused(Consumer, IsPaused);
+        {process, Process} -> gen_server:call(Process, {set_paused, IsPaused}, infinity)
+    end.
+
+-spec is_paused(hstreamdb:consumer_or_process()) -> boolean().
+is_paused(Target) ->
+    case resolve(Target) of
+        {handle, Consumer} -> hstreamdb_nif:is_paused(Consumer);
+        {process, Process} -> gen_server:call(Process, is_paused, infinity)
+    end.
+
+resolve({Consumer, Tag}) when is_reference(Consumer), is_reference(Tag) ->
+    {handle, Consumer};
+resolve(Process) when is_pid(Process) ->
+    case hstreamdb_core:handled_consumer() of
+        %% A handler cannot call its own process.
+        {Consumer, _} when Process =:= self() -> {handle, Consumer};
+        _ -> {process, Process}
+    end;
+resolve(Name) ->
+    case hstreamdb_names:whereis_name(Name) of
+        undefined -> exit({noproc, {hstreamdb_names, whereis_name, [Name]}});
+        Process -> resolve(Process)
+    end.
 
 -spec ack(hstreamdb:consumer(), [#record_id{}]) -> ok | {error, hstreamdb:error()}.
 ack({Consumer, _}, Ids) when length(Ids) > ?MAX_SHORT_LIST -> hstreamdb_nif:ack_many(Consumer, Ids);
@@ -55,6 +101,18 @@ ack_batch(#{consumer := {Consumer, _}, handle := Handle, records := Records}) ->
         true -> hstreamdb_nif:ack_batch(Consumer, Handle);
         false -> hstreamdb_nif:ack_large_batch(Consumer, Handle)
     end.
+
+%% `Records' is a list of ids, or the handle of a batch.
+-spec nack(hstreamdb:consumer(), [#record_id{}] | reference(), non_neg_integer() | hstreamdb:nothing()) ->
+    ok | {error, hstreamdb:error()}.
+nack({Consumer, _}, Records, DelayMs) ->
+    case hstreamdb_term:is_nothing(DelayMs) of
+        true -> hstreamdb_nif:nack(Consumer, Records, nil);
+        false -> hstreamdb_nif:nack(Consumer, Records, DelayMs)
+    end.
+
+-spec reject(hstreamdb:consumer(), [#record_id{}] | reference(), term()) -> ok | {error, hstreamdb:error()}.
+reject({Consumer, _}, Records, Reason) -> hstreamdb_nif:reject(Consumer, Records, hstreamdb_term:reason(Reason)).
 
 -spec unsubscribe(hstreamdb:consumer(), non_neg_integer()) -> {ok, map()} | {error, hstreamdb:error()}.
 unsubscribe({Handle, _} = Consumer, TimeoutMs) ->

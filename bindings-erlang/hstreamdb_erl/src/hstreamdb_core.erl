@@ -5,21 +5,24 @@
 -include("hstreamdb.hrl").
 
 -export([connect/2, close/2, manage/5, append_many/4, close_producer/2, key_reader/4, read/2, close_reader/1]).
--export([handle/1, split_options/2, enter_handler/2, leave_handler/0, is_handling/1]).
+-export([handle/1, split_options/2, enter_handler/2, leave_handler/0, is_handling/1, handled_consumer/0]).
 
 %% The process dictionary key that holds the client and the consumer while a handler runs.
 -define(HANDLING, '$hstreamdb_handling').
 
 -spec connect(hstreamdb:text(), hstreamdb:options()) -> {ok, hstreamdb:client()} | {error, hstreamdb:error()}.
 connect(Url, Options) ->
-    {[Event, Token, Resolver], Rest} = split_options([on_event, token_provider, name_resolver], Options),
+    {[Event, Token, Resolver, Tracing], Rest} = split_options([on_event, token_provider, name_resolver, tracing], Options),
+    is_boolean(Tracing) orelse Tracing =:= undefined orelse error({wrong_option, tracing}),
+    ok = hstreamdb_logs:show_domain(),
     hstreamdb_reply:call(
         hstreamdb_nif:connect(
             hstreamdb_term:text(Url),
             hstreamdb_term:options(Rest),
             hstreamdb_listener:answers(Token),
             hstreamdb_listener:answers(Resolver),
-            hstreamdb_listener:events(client, Event)
+            hstreamdb_listener:events(client, Event),
+            Tracing =:= true
         )
     ).
 
@@ -108,6 +111,14 @@ is_handling(Handle) ->
     case get(?HANDLING) of
         {Client, Consumer} -> Handle =:= Client orelse Handle =:= Consumer;
         undefined -> false
+    end.
+
+%% Returns the consumer whose handler the calling process is running.
+-spec handled_consumer() -> hstreamdb:consumer() | undefined.
+handled_consumer() ->
+    case get(?HANDLING) of
+        {_Client, Consumer} -> Consumer;
+        undefined -> undefined
     end.
 
 %% Resolves a handle, a client of the upstream API or a registered name.

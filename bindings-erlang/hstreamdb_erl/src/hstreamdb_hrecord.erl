@@ -2,7 +2,7 @@
 %% process, because a move to another thread costs more than the conversion.
 -module(hstreamdb_hrecord).
 
--export([encode/1, decode/1]).
+-export([encode/1, encode_typed/1, decode/2]).
 
 -spec encode(map()) -> {ok, binary()} | {error, hstreamdb:error()}.
 encode(Fields) ->
@@ -11,9 +11,18 @@ encode(Fields) ->
         Encoded -> Encoded
     end.
 
--spec decode(binary()) -> {ok, #{binary() => term()}} | {error, hstreamdb:error()}.
-decode(Payload) ->
-    case hstreamdb_nif:hrecord_decode_small(Payload) of
-        busy -> hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload));
+%% Stores native values with their type labels.
+-spec encode_typed(term()) -> {ok, binary()} | {error, hstreamdb:error()}.
+encode_typed(Fields) ->
+    case hstreamdb_nif:typed_encode_small(Fields) of
+        busy -> hstreamdb_nif:typed_encode(Fields);
+        Encoded -> Encoded
+    end.
+
+%% With `Native', type labels become native values.
+-spec decode(binary(), boolean()) -> {ok, #{binary() => term()}} | {error, hstreamdb:error()}.
+decode(Payload, Native) ->
+    case hstreamdb_nif:hrecord_decode_small(Payload, Native) of
+        busy -> hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload, Native));
         Decoded -> Decoded
     end.

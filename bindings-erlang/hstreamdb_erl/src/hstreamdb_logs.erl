@@ -1,7 +1,21 @@
 %% @private Forwards the core's log lines to `logger', in the domain `[hstreamdb]' with the core's module as `target'.
 -module(hstreamdb_logs).
 
--export([start_link/0, loop/0]).
+-export([show_domain/0, start_link/0, loop/0]).
+
+%% @doc Makes OTP's default handler print the domain `[hstreamdb]'. Its initial filters pass only OTP's own domains and
+%% events without a domain. A filter that stops the domain still applies.
+-spec show_domain() -> ok.
+show_domain() ->
+    case logger:get_handler_config(default) of
+        {ok, #{filter_default := stop, filters := Filters}} ->
+            _ =
+                lists:keymember(no_domain, 1, Filters) andalso not lists:keymember(?MODULE, 1, Filters) andalso
+                    logger:add_handler_filter(default, ?MODULE, {fun logger_filters:domain/2, {log, sub, [hstreamdb]}}),
+            ok;
+        _ ->
+            ok
+    end.
 
 -spec start_link() -> {ok, pid()}.
 start_link() -> {ok, proc_lib:spawn_link(?MODULE, loop, [])}.

@@ -7,9 +7,10 @@
 
 -export([
     call/4,
-    connect/5,
+    connect/6,
     close/2,
     is_closed/1,
+    is_tracing/1,
     nodes/1,
     metrics/1,
     producer/5,
@@ -22,20 +23,28 @@
     flush/1,
     flush_key/2,
     flush_shard/2,
+    producer_stream/1,
     pending/1,
     close_producer/2,
-    subscribe/4,
-    run/4,
-    handled/2,
+    subscribe/5,
+    run/6,
+    handled/1,
+    failed/3,
     admit/1,
     return_unseen/2,
     grant/2,
+    grant_records/2,
     set_granted/2,
+    set_paused/2,
+    is_paused/1,
     ack/2,
     ack_many/2,
     ack_batch/2,
     ack_large_batch/2,
+    nack/3,
+    reject/3,
     flush_acks/1,
+    drain/2,
     stop_delivery/1,
     consumer_info/1,
     unsubscribe/2,
@@ -61,8 +70,11 @@
     close_query/1,
     hrecord_encode/1,
     hrecord_encode_small/1,
-    hrecord_decode/1,
-    hrecord_decode_small/1,
+    hrecord_decode/2,
+    hrecord_decode_small/2,
+    typed_encode/1,
+    typed_encode_small/1,
+    parse_native/2,
     stop_waiting/1,
     wait_again/1,
     notification_handled/1,
@@ -72,9 +84,10 @@
 ]).
 -nifs([
     call/4,
-    connect/5,
+    connect/6,
     close/2,
     is_closed/1,
+    is_tracing/1,
     nodes/1,
     metrics/1,
     producer/5,
@@ -87,20 +100,28 @@
     flush/1,
     flush_key/2,
     flush_shard/2,
+    producer_stream/1,
     pending/1,
     close_producer/2,
-    subscribe/4,
-    run/4,
-    handled/2,
+    subscribe/5,
+    run/6,
+    handled/1,
+    failed/3,
     admit/1,
     return_unseen/2,
     grant/2,
+    grant_records/2,
     set_granted/2,
+    set_paused/2,
+    is_paused/1,
     ack/2,
     ack_many/2,
     ack_batch/2,
     ack_large_batch/2,
+    nack/3,
+    reject/3,
     flush_acks/1,
+    drain/2,
     stop_delivery/1,
     consumer_info/1,
     unsubscribe/2,
@@ -126,8 +147,11 @@
     close_query/1,
     hrecord_encode/1,
     hrecord_encode_small/1,
-    hrecord_decode/1,
-    hrecord_decode_small/1,
+    hrecord_decode/2,
+    hrecord_decode_small/2,
+    typed_encode/1,
+    typed_encode_small/1,
+    parse_native/2,
     stop_waiting/1,
     wait_again/1,
     notification_handled/1,
@@ -160,14 +184,17 @@ load() ->
 -spec call(reference(), atom(), [{atom() | binary(), term()}], non_neg_integer()) -> started().
 call(_Client, _Name, _Arguments, _TotalMs) -> erlang:nif_error(not_loaded).
 
--spec connect(binary(), map(), pid() | undefined, pid() | undefined, pid() | undefined) -> started().
-connect(_Url, _Options, _Tokens, _Names, _Events) -> erlang:nif_error(not_loaded).
+-spec connect(binary(), map(), pid() | undefined, pid() | undefined, pid() | undefined, boolean()) -> started().
+connect(_Url, _Options, _Tokens, _Names, _Events, _Tracing) -> erlang:nif_error(not_loaded).
 
 -spec close(reference(), non_neg_integer()) -> started().
 close(_Client, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
 -spec is_closed(reference()) -> boolean().
 is_closed(_Client) -> erlang:nif_error(not_loaded).
+
+-spec is_tracing(reference()) -> boolean().
+is_tracing(_Client) -> erlang:nif_error(not_loaded).
 
 -spec nodes(reference()) -> [map()].
 nodes(_Client) -> erlang:nif_error(not_loaded).
@@ -208,20 +235,26 @@ flush_key(_Producer, _Key) -> erlang:nif_error(not_loaded).
 -spec flush_shard(reference(), non_neg_integer()) -> started().
 flush_shard(_Producer, _ShardId) -> erlang:nif_error(not_loaded).
 
+-spec producer_stream(reference()) -> binary().
+producer_stream(_Producer) -> erlang:nif_error(not_loaded).
+
 -spec pending(reference()) -> #{records := non_neg_integer(), bytes := non_neg_integer()}.
 pending(_Producer) -> erlang:nif_error(not_loaded).
 
 -spec close_producer(reference(), non_neg_integer()) -> started().
 close_producer(_Producer, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
--spec subscribe(reference(), binary(), map(), pid() | undefined) -> started().
-subscribe(_Client, _Subscription, _Options, _Events) -> erlang:nif_error(not_loaded).
+-spec subscribe(reference(), binary(), map(), pid() | undefined, binary()) -> started().
+subscribe(_Client, _Subscription, _Options, _Events, _Codec) -> erlang:nif_error(not_loaded).
 
--spec run(reference(), binary(), map(), map()) -> started().
-run(_Client, _Subscription, _Options, _Handling) -> erlang:nif_error(not_loaded).
+-spec run(reference(), binary(), map(), map(), binary(), boolean()) -> started().
+run(_Client, _Subscription, _Options, _Handling, _Codec, _PerRecord) -> erlang:nif_error(not_loaded).
 
--spec handled(reference(), binary()) -> ok.
-handled(_Task, _Problem) -> erlang:nif_error(not_loaded).
+-spec handled(reference()) -> ok.
+handled(_Task) -> erlang:nif_error(not_loaded).
+
+-spec failed(reference(), returned | raised | invalid | exiting, binary()) -> ok.
+failed(_Task, _Cause, _Text) -> erlang:nif_error(not_loaded).
 
 -spec admit(reference()) -> boolean().
 admit(_Task) -> erlang:nif_error(not_loaded).
@@ -235,6 +268,15 @@ grant(_Consumer, _Batches) -> erlang:nif_error(not_loaded).
 -spec set_granted(reference(), integer()) -> ok | failed().
 set_granted(_Consumer, _Batches) -> erlang:nif_error(not_loaded).
 
+-spec grant_records(reference(), non_neg_integer()) -> ok | failed().
+grant_records(_Consumer, _Records) -> erlang:nif_error(not_loaded).
+
+-spec set_paused(reference(), boolean()) -> ok | failed().
+set_paused(_Consumer, _IsPaused) -> erlang:nif_error(not_loaded).
+
+-spec is_paused(reference()) -> boolean().
+is_paused(_Consumer) -> erlang:nif_error(not_loaded).
+
 -spec ack(reference(), [#record_id{}]) -> ok | failed().
 ack(_Consumer, _Ids) -> erlang:nif_error(not_loaded).
 
@@ -246,6 +288,15 @@ ack_batch(_Consumer, _Batch) -> erlang:nif_error(not_loaded).
 
 -spec ack_large_batch(reference(), reference()) -> ok | failed().
 ack_large_batch(_Consumer, _Batch) -> erlang:nif_error(not_loaded).
+
+-spec nack(reference(), [#record_id{}] | reference(), non_neg_integer() | nil) -> ok | failed().
+nack(_Consumer, _Records, _DelayMs) -> erlang:nif_error(not_loaded).
+
+-spec reject(reference(), [#record_id{}] | reference(), binary()) -> ok | failed().
+reject(_Consumer, _Records, _Reason) -> erlang:nif_error(not_loaded).
+
+-spec drain(reference(), non_neg_integer()) -> ok | failed().
+drain(_Consumer, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
 -spec flush_acks(reference()) -> started().
 flush_acks(_Consumer) -> erlang:nif_error(not_loaded).
@@ -323,14 +374,23 @@ close_query(_Rows) -> erlang:nif_error(not_loaded).
 -spec hrecord_encode(map()) -> {ok, binary()} | failed().
 hrecord_encode(_Fields) -> erlang:nif_error(not_loaded).
 
--spec hrecord_decode(binary()) -> started().
-hrecord_decode(_Payload) -> erlang:nif_error(not_loaded).
+-spec hrecord_decode(binary(), boolean()) -> started().
+hrecord_decode(_Payload, _Native) -> erlang:nif_error(not_loaded).
 
 -spec hrecord_encode_small(map()) -> {ok, binary()} | busy.
 hrecord_encode_small(_Fields) -> erlang:nif_error(not_loaded).
 
--spec hrecord_decode_small(binary()) -> {ok, map()} | busy.
-hrecord_decode_small(_Payload) -> erlang:nif_error(not_loaded).
+-spec hrecord_decode_small(binary(), boolean()) -> {ok, map()} | busy | failed().
+hrecord_decode_small(_Payload, _Native) -> erlang:nif_error(not_loaded).
+
+-spec typed_encode(term()) -> {ok, binary()} | failed().
+typed_encode(_Fields) -> erlang:nif_error(not_loaded).
+
+-spec typed_encode_small(term()) -> {ok, binary()} | busy | failed().
+typed_encode_small(_Fields) -> erlang:nif_error(not_loaded).
+
+-spec parse_native(date | time | timestamp | interval | decimal, binary()) -> {ok, hstreamdb:native_value()} | error.
+parse_native(_Tag, _Text) -> erlang:nif_error(not_loaded).
 
 -spec stop_waiting(reference()) -> boolean().
 stop_waiting(_Reference) -> erlang:nif_error(not_loaded).

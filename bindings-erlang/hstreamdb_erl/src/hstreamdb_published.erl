@@ -66,7 +66,7 @@ producer_options(Client, Given) ->
     }.
 
 -spec is_producer(hstreamdb:producer()) -> boolean().
-is_producer(Name) when is_reference(Name) -> false;
+is_producer(Handle) when is_reference(Handle); is_map_key(handle, Handle) -> false;
 is_producer(Name) ->
     case hstreamdb_names:find(Name) of
         {ok, {published, _}} -> true;

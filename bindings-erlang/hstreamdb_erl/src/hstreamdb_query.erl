@@ -86,8 +86,8 @@ options(Names, Options) ->
     {Values, Unknown} = hstreamdb_core:split_options(Names, Options),
     case {maps:keys(Unknown), [Name || {Name, Value} <- lists:zip(Names, Values), not is_valid(Name, Value)]} of
         {[], []} -> {ok, Values};
-        {[], [Name | _]} -> refuse("the option ~0tp takes ~s", [Name, expected(Name)]);
-        {[Name | _], _} -> refuse("unknown option ~0tp; the options are ~0tp", [Name, Names])
+        {[], [Name | _]} -> hstreamdb_reply:invalid("the option ~0tp takes ~s", [Name, expected(Name)]);
+        {[Name | _], _} -> hstreamdb_reply:invalid("unknown option ~0tp; the options are ~0tp", [Name, Names])
     end.
 
 is_valid(_Name, undefined) -> true;
@@ -98,6 +98,3 @@ is_valid(owner, Value) -> is_pid(Value) andalso node(Value) =:= node().
 expected(native) -> "a boolean";
 expected(on_warning) -> "a fun of one argument";
 expected(owner) -> "a pid of this node".
-
-refuse(Format, Arguments) ->
-    hstreamdb_reply:failed(invalid_argument, unicode:characters_to_binary(io_lib:format(Format, Arguments)), false).

@@ -2,7 +2,7 @@
 %% left with no stray message.
 -module(hstreamdb_reply).
 
--export([call/1, call/2, read/2, await/2, ignore/1, failed/3, mailbox/0]).
+-export([call/1, call/2, read/2, await/2, ignore/1, failed/3, invalid/2, mailbox/0]).
 
 %% The core limits the duration of every call. This margin only guards against a reply that a bug has lost.
 -define(SPARE_MS, 300000).
@@ -93,6 +93,11 @@ failed(Kind, Message, Applied) ->
         retryable => false,
         may_have_been_applied => Applied
     }}.
+
+%% @doc Builds an error of the kind `invalid_argument'.
+-spec invalid(io:format(), [term()]) -> {error, hstreamdb:error()}.
+invalid(Format, Arguments) ->
+    failed(invalid_argument, unicode:characters_to_binary(io_lib:format(Format, Arguments)), false).
 
 %% @doc Returns the calling process's messages without removing them.
 -spec mailbox() -> [term()].

@@ -28,13 +28,11 @@ attempt(Open) ->
     try
         Open()
     catch
-        error:{wrong_option, Name} -> unusable("the option ~ts has a value of a wrong kind", [Name]);
-        Class:Reason -> unusable("the options cannot be used: ~0tp:~0tp", [Class, hstreamdb_secret:outline(Reason)])
+        error:{wrong_option, Name} ->
+            hstreamdb_reply:invalid("the option ~ts has a value of a wrong kind", [Name]);
+        Class:Reason ->
+            hstreamdb_reply:invalid("the options cannot be used: ~0tp:~0tp", [Class, hstreamdb_secret:outline(Reason)])
     end.
-
-unusable(Format, Arguments) ->
-    Text = unicode:characters_to_binary(io_lib:format(Format, Arguments)),
-    hstreamdb_reply:failed(invalid_argument, Text, false).
 
 %% @doc Returns the error for a client name that has no handle.
 -spec no_client(hstreamdb_names:name()) -> {error, hstreamdb:error()}.

@@ -1,5 +1,5 @@
 %% @private The application's supervisor. It runs the name registry, the log forwarder, and the processes of
-%% `hstreamdb:start_producer/2' and `hstreamdb:start_reader/2'.
+%% `hstreamdb:start_producer/2', `hstreamdb:start_reader/2' and `hstreamdb:stop_on_signal/1'.
 -module(hstreamdb_sup).
 
 -behaviour(supervisor).
@@ -7,6 +7,7 @@
 -export([start_link/0, start_named/1, stop_named/1, init/1]).
 
 -define(NAMED, hstreamdb_named_sup).
+-define(SHUTDOWN, hstreamdb_shutdown_sup).
 
 -spec start_link() -> supervisor:startlink_ret().
 start_link() -> supervisor:start_link({local, ?MODULE}, ?MODULE, tree).
@@ -22,12 +23,19 @@ stop_named(Id) ->
     _ = supervisor:delete_child(?NAMED, Id),
     ok.
 
--spec init(tree | named) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
+-spec init(tree | named | shutdown) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init(tree) ->
-    Named = #{id => ?NAMED, start => {supervisor, start_link, [{local, ?NAMED}, ?MODULE, named]}, type => supervisor},
+    [Named, Shutdown] = [
+        #{id => Name, start => {supervisor, start_link, [{local, Name}, ?MODULE, Kind]}, type => supervisor}
+     || {Name, Kind} <- [{?NAMED, named}, {?SHUTDOWN, shutdown}]
+    ],
     Names = #{id => hstreamdb_names, start => {hstreamdb_names, start_link, []}},
     Logs = #{id => hstreamdb_logs, start => {hstreamdb_logs, start_link, []}},
-    %% The named processes depend on the registry.
-    {ok, {#{strategy => rest_for_one, intensity => 5, period => 10}, [Logs, Names, Named]}};
+    %% The named processes depend on the registry. Consumers stop first, because their handlers may use names.
+    {ok, {#{strategy => rest_for_one, intensity => 5, period => 10}, [Logs, Names, Named, Shutdown]}};
+init(shutdown) ->
+    %% Each child applies its own timeout.
+    Child = #{id => consumer, start => {hstreamdb_shutdown, start_link, []}, restart => temporary, shutdown => infinity},
+    {ok, {#{strategy => simple_one_for_one}, [Child]}};
 init(named) ->
     {ok, {#{strategy => one_for_one, intensity => 5, period => 10}, []}}.

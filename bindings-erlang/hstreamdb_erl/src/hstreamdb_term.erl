@@ -12,6 +12,7 @@
     options/1,
     record/1,
     id_to_binary/1,
+    reason/1,
     is_nothing/1
 ]).
 
@@ -19,6 +20,8 @@
 -define(EPOCH, 62167219200).
 %% Larger binaries are not validated here.
 -define(LARGE_BYTES, 65536).
+%% Maximum length of the text of a reason.
+-define(MAX_REASON, 1000).
 %% The null values of Erlang, Elixir and JSON. They must not be converted to text like other atoms.
 -define(IS_NOTHING(Term), (Term =:= undefined orelse Term =:= nil orelse Term =:= null)).
 
@@ -123,6 +126,8 @@ attribute({Name, Value}) -> {text(Name), text(Value)};
 attribute(Other) -> error({no_attribute, Other}).
 
 payload(Payload) when is_binary(Payload); is_map(Payload) -> Payload;
+%% A record may be converted twice.
+payload({Tag, Content} = Converted) when (Tag =:= hrecord orelse Tag =:= json), is_binary(Content) -> Converted;
 payload(Payload) -> iolist_to_binary(Payload).
 
 %% A record built by `hstreamdb:to_record/3'.
@@ -132,3 +137,18 @@ flagged(_Flag, Payload) -> iolist_to_binary(Payload).
 -spec id_to_binary(#record_id{}) -> binary().
 id_to_binary(#record_id{shard_id = Shard, batch_id = Batch, batch_index = Index}) ->
     iolist_to_binary(io_lib:format("~b-~b-~b", [Shard, Batch, Index])).
+
+%% Formats the reason for a failure as short text. A string stays as it is.
+-spec reason(term()) -> binary().
+reason(#{kind := _, message := Message, may_have_been_applied := _}) ->
+    reason(Message);
+reason(Reason) ->
+    Text =
+        case is_string(Reason) of
+            true -> string:slice(Reason, 0, ?MAX_REASON);
+            false -> io_lib:format("~0tP", [Reason, 20], [{chars_limit, ?MAX_REASON}])
+        end,
+    unicode:characters_to_binary(Text).
+
+is_string(Term) when is_binary(Term) -> is_binary(unicode:characters_to_binary(Term));
+is_string(Term) -> io_lib:printable_unicode_list(Term).

@@ -1,4 +1,4 @@
-%% @doc Runs an HStreamDB server for your tests.
+%% @doc Runs an HStreamDB server for your tests, and builds records for tests without one.
 %%
 %% In a Common Test suite:
 %% ```
@@ -15,8 +15,11 @@
 
 -behaviour(gen_server).
 
+-include("hstreamdb.hrl").
+
 -export([start/0, start/1, stop/1, kill/1, pause/1, resume/1, restart/1]).
 -export([url/1, port/1, http_url/1, os_pid/1, data_dir/1, log/1]).
+-export([record/1, record/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export_type([server/0, options/0]).
 
@@ -94,6 +97,35 @@ log(Server) ->
         {ok, Log} -> Log;
         {error, _} -> <<>>
     end.
+
+-spec record(term()) -> hstreamdb:received().
+record(Value) -> record(Value, #{}).
+
+%% @doc Builds the record that a handler receives for a value. `Fields' replaces defaults such as `key', `attributes'
+%% and `delivery_count'. The codec in `Fields' encodes the payload; by default a binary is raw and a map is structured.
+-spec record(term(), map()) -> hstreamdb:received().
+record(Value, Fields) ->
+    {Kind, Payload} =
+        case payload(Value, Fields) of
+            {ok, {hrecord, Encoded}} -> {hrecord, Encoded};
+            {ok, Raw} -> {raw, Raw};
+            {error, Error} -> error({invalid_value, Error})
+        end,
+    Defaults = #{
+        id => #record_id{shard_id = 0, batch_id = 0, batch_index = 0},
+        key => <<>>,
+        kind => Kind,
+        payload => Payload,
+        value => Value,
+        attributes => #{},
+        publish_time_ms => 0,
+        delivery_count => 1
+    },
+    maps:merge(Defaults, Fields).
+
+payload(Value, #{codec := Codec}) -> hstreamdb_codec:encode(Codec, Value);
+payload(Value, _Fields) when is_binary(Value) -> {ok, Value};
+payload(Value, _Fields) -> hstreamdb_codec:encode(structured, Value).
 
 call(Server, Command) -> gen_server:call(Server, {tell, Command}, ?ANSWER_TIMEOUT_MS).
 

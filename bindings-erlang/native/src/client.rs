@@ -16,8 +16,8 @@ mod atoms {
     rustler::atoms! { ok }
 }
 
-/// A client on the Erlang heap.
-pub struct ClientResource(pub Client);
+/// A client on the Erlang heap, and its option `tracing`.
+pub struct ClientResource(pub Client, bool);
 
 #[rustler::resource_impl]
 impl Resource for ClientResource {}
@@ -31,6 +31,7 @@ fn connect<'a>(
     tokens: Term<'a>,
     names: Term<'a>,
     events: Term<'a>,
+    tracing: bool,
 ) -> Term<'a> {
     let options = options_from(options);
     let (tokens, names) = (ListenerSender::from_term(tokens), ListenerSender::from_term(names));
@@ -50,7 +51,9 @@ fn connect<'a>(
         }
         Ok(client)
     };
-    start(env, connect, |env, client| (atoms::ok(), ResourceArc::new(ClientResource(client))).encode(env))
+    start(env, connect, move |env, client| {
+        (atoms::ok(), ResourceArc::new(ClientResource(client, tracing))).encode(env)
+    })
 }
 
 async fn forward_events(mut events: Events, sender: ListenerSender) {
@@ -71,6 +74,11 @@ fn close<'a>(env: Env<'a>, client: ResourceArc<ClientResource>, timeout_ms: u64)
 #[rustler::nif]
 fn is_closed(client: ResourceArc<ClientResource>) -> bool {
     client.0.is_closed()
+}
+
+#[rustler::nif]
+fn is_tracing(client: ResourceArc<ClientResource>) -> bool {
+    client.1
 }
 
 /// Returns the known nodes without a request.

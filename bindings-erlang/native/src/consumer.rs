@@ -7,7 +7,7 @@ use crate::{
     listener::ListenerSender,
     maps::map,
     options::{options_from, set_all},
-    received::records_term,
+    received::part_terms,
     reply::{Pending, Reply, ok, runtime, send, start},
     report::{consumer_event, consumer_stats, fields_term, stop},
 };
@@ -16,8 +16,9 @@ use hstreamdb::{
     bindings::{self, CancelToken, ConsumerSink, Value},
 };
 use parking_lot::Mutex;
-use rustler::{Encoder, Env, LocalPid, Monitor, NifResult, Resource, ResourceArc, Term};
+use rustler::{Atom, Binary, Encoder, Env, LocalPid, Monitor, NifResult, Resource, ResourceArc, Term};
 use std::{
+    ops::Range,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -25,7 +26,7 @@ use std::{
 mod atoms {
     rustler::atoms! {
         ok, normal, hstreamdb_records, hstreamdb_event, hstreamdb_closed, consumer, handle, records, shard_id,
-        redelivered
+        redelivered, count, delivery_count, codec, undefined
     }
 }
 
@@ -84,12 +85,45 @@ pub struct Owner {
     pub process: LocalPid,
     pub tag: ResourceArc<Pending>,
     pub resource: ResourceArc<ConsumerResource>,
+    /// The option `codec` in the external term format.
+    codec: Option<Arc<[u8]>>,
 }
 
 impl Owner {
     /// Sends the message that `build` creates from the consumer's term. Returns false if the process has exited.
     pub fn notify(&self, build: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>) -> bool {
         send(&self.process, |env| build(env, (&self.resource, &self.tag).encode(env)))
+    }
+
+    /// `#{consumer, handle, records, count, shard_id, redelivered, delivery_count}`, with the records at these indexes.
+    pub fn batch_term<'a>(
+        &self,
+        env: Env<'a>,
+        consumer: Term<'a>,
+        batch: &ReceivedBatch,
+        part: Range<usize>,
+    ) -> Term<'a> {
+        let handle =
+            ResourceArc::new(BatchResource(batch.ids().get(part.clone()).unwrap_or_default().to_vec()));
+        let (count, deliveries) = (part.len(), delivery_count(env, batch.delivery_count()));
+        let records = match self.codec.as_ref().and_then(|codec| env.binary_to_term(codec)) {
+            Some((codec, _)) => part_terms(env, batch, part, &[deliveries, (atoms::codec(), codec)]),
+            None => part_terms(env, batch, part, &[deliveries]),
+        };
+        let pairs = [
+            (atoms::consumer(), consumer),
+            (atoms::handle(), handle.encode(env)),
+            // A batch that cannot be decoded has an error here. It can still be acknowledged.
+            (
+                atoms::records(),
+                records.map_or_else(|error| error_term(env, &error), |terms| terms.encode(env)),
+            ),
+            (atoms::shard_id(), batch.shard_id().encode(env)),
+            (atoms::redelivered(), batch.is_redelivered().encode(env)),
+            (atoms::count(), count.encode(env)),
+            deliveries,
+        ];
+        map(env, pairs.map(|(name, value)| (name.encode(env), value)))
     }
 
     fn event(&self, event: &ConsumerEvent) {
@@ -106,18 +140,9 @@ impl Owner {
     }
 }
 
-/// `#{consumer, handle, records, shard_id, redelivered}`.
-pub fn batch_term<'a>(env: Env<'a>, consumer: Term<'a>, batch: &ReceivedBatch) -> Term<'a> {
-    let handle = ResourceArc::new(BatchResource(batch.ids().to_vec()));
-    let pairs = [
-        (atoms::consumer(), consumer),
-        (atoms::handle(), handle.encode(env)),
-        // A batch that cannot be decoded has an error here. It can still be acknowledged.
-        (atoms::records(), records_term(env, batch)),
-        (atoms::shard_id(), batch.shard_id().encode(env)),
-        (atoms::redelivered(), batch.is_redelivered().encode(env)),
-    ];
-    map(env, pairs.map(|(name, value)| (name.encode(env), value)))
+/// The pair `delivery_count` of a record or a batch.
+pub fn delivery_count(env: Env<'_>, count: Option<u32>) -> (Atom, Term<'_>) {
+    (atoms::delivery_count(), count.map_or_else(|| atoms::undefined().encode(env), |count| count.encode(env)))
 }
 
 /// Sends batches to the owner process until the consumer ends.
@@ -145,9 +170,15 @@ impl OwnerSink {
 
 impl ConsumerSink for OwnerSink {
     fn batch(&self, batch: ReceivedBatch) {
+        let all = 0..batch.len();
+        self.part(batch, all);
+    }
+
+    fn part(&self, batch: ReceivedBatch, part: Range<usize>) {
         self.with_owner(|owner| {
             owner.notify(|env, consumer| {
-                (atoms::hstreamdb_records(), consumer, batch_term(env, consumer, &batch)).encode(env)
+                (atoms::hstreamdb_records(), consumer, owner.batch_term(env, consumer, &batch, part))
+                    .encode(env)
             });
         });
     }
@@ -162,7 +193,7 @@ impl ConsumerSink for OwnerSink {
     }
 }
 
-/// Starts a consumer. `events` is the listener process, or `undefined`.
+/// Starts a consumer. `events` is the listener process, or `undefined`. See [`attach`] for `codec`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn subscribe<'a>(
     env: Env<'a>,
@@ -170,11 +201,12 @@ fn subscribe<'a>(
     subscription: String,
     options: Term<'a>,
     events: Term<'a>,
+    codec: Binary<'a>,
 ) -> Term<'a> {
     let client = client.0.clone();
     let options = options_from(options);
     let events = ListenerSender::from_term(events);
-    attach(env, move |owner| async move {
+    attach(env, &codec, move |owner| async move {
         let mut builder = client.consumer(&subscription);
         if let Some(events) = events {
             builder =
@@ -187,7 +219,9 @@ fn subscribe<'a>(
 }
 
 /// Starts a consumer that the calling process owns. The reply is `{ok, Consumer}`.
-pub fn attach<'a, F>(env: Env<'a>, begin: impl FnOnce(Owner) -> F) -> Term<'a>
+///
+/// `codec` is empty, or the external format of a term that the records of every batch get.
+pub fn attach<'a, F>(env: Env<'a>, codec: &[u8], begin: impl FnOnce(Owner) -> F) -> Term<'a>
 where
     F: Future<Output = Result<Consumer>> + Send + 'static,
 {
@@ -197,7 +231,8 @@ where
     };
     let resource = ConsumerResource::owned_by(env);
     let (reply, tag) = Reply::new(env);
-    let begun = begin(Owner { process: env.pid(), tag: reply.tag(), resource: resource.clone() });
+    let codec = (!codec.is_empty()).then(|| codec.into());
+    let begun = begin(Owner { process: env.pid(), tag: reply.tag(), resource: resource.clone(), codec });
     runtime.spawn(&CancelToken::new(), begun, move |result| match result {
         Ok(consumer) => {
             resource.started(consumer);
@@ -231,6 +266,32 @@ fn grant<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, batches: u32
         consumer.grant(batches);
         Ok(())
     })
+}
+
+/// Adds `records` to the demand.
+#[rustler::nif]
+fn grant_records<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, records: u64) -> Term<'a> {
+    with_consumer(env, &consumer, |consumer| {
+        consumer.grant_records(records);
+        Ok(())
+    })
+}
+
+#[rustler::nif]
+fn set_paused<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, is_paused: bool) -> Term<'a> {
+    with_consumer(env, &consumer, |consumer| {
+        if is_paused {
+            consumer.pause();
+        } else {
+            consumer.resume();
+        }
+        Ok(())
+    })
+}
+
+#[rustler::nif]
+fn is_paused(consumer: ResourceArc<ConsumerResource>) -> bool {
+    consumer.get().is_ok_and(|consumer| consumer.is_paused())
 }
 
 /// Sets the demand to `batches`; -1 means unlimited.
@@ -277,6 +338,34 @@ fn ack_large_batch<'a>(
     with_consumer(env, &consumer, |consumer| consumer.ack(&batch.0))
 }
 
+/// `records` is a list of ids or the handle of a batch. A `delay_ms` of `nil` selects the subscription's back-off.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn nack<'a>(
+    env: Env<'a>,
+    consumer: ResourceArc<ConsumerResource>,
+    records: Term<'a>,
+    delay_ms: Option<u64>,
+) -> NifResult<Term<'a>> {
+    let ids = ids_of(records)?;
+    Ok(with_consumer(env, &consumer, |consumer| consumer.nack(&ids, delay_ms.map(Duration::from_millis))))
+}
+
+/// `records` is a list of ids or the handle of a batch.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn reject<'a>(
+    env: Env<'a>,
+    consumer: ResourceArc<ConsumerResource>,
+    records: Term<'a>,
+    reason: &str,
+) -> NifResult<Term<'a>> {
+    let ids = ids_of(records)?;
+    Ok(with_consumer(env, &consumer, |consumer| consumer.reject(&ids, reason)))
+}
+
+fn ids_of(records: Term<'_>) -> NifResult<Vec<RecordId>> {
+    records.decode::<ResourceArc<BatchResource>>().map(|batch| batch.0.clone()).or_else(|_| ids_from(records))
+}
+
 /// Returns a batch that is still in the owner's mailbox. It does not count as a delivery attempt.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn return_unseen<'a>(
@@ -299,6 +388,15 @@ fn flush_acks<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> Term
 fn stop_delivery<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> Term<'a> {
     with_consumer(env, &consumer, |consumer| {
         consumer.stop_delivery();
+        Ok(())
+    })
+}
+
+/// Ends delivery, and stops the consumer after `timeout_ms` unless its owner does so earlier.
+#[rustler::nif]
+fn drain<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, timeout_ms: u64) -> Term<'a> {
+    with_consumer(env, &consumer, |consumer| {
+        consumer.drain(Duration::from_millis(timeout_ms));
         Ok(())
     })
 }

@@ -34,26 +34,26 @@ fn hrecord_encode<'a>(env: Env<'a>, fields: Term<'a>) -> Term<'a> {
     }
 }
 
-/// Decodes a small payload. Returns `busy` for a large one.
+/// Decodes a small payload. Returns `busy` for a large one. With `native`, type labels become native values.
 #[rustler::nif]
-fn hrecord_decode_small<'a>(env: Env<'a>, payload: Binary<'a>) -> Term<'a> {
+fn hrecord_decode_small<'a>(env: Env<'a>, payload: Binary<'a>, native: bool) -> Term<'a> {
     if payload.len() > MAX_SMALL_BYTES {
         return atoms::busy().encode(env);
     }
     // Without this, a loop of calls would run for tens of milliseconds before the process yields.
     rustler::schedule::consume_timeslice(env, 1 + (payload.len() / 256) as i32);
-    decoded(env, &payload)
+    decoded(env, &payload, native)
 }
 
 /// Decodes a payload on the runtime, because deep nesting could overflow a dirty scheduler's stack.
 #[rustler::nif(schedule = "DirtyCpu")]
-fn hrecord_decode<'a>(env: Env<'a>, payload: Binary<'a>) -> Term<'a> {
+fn hrecord_decode<'a>(env: Env<'a>, payload: Binary<'a>, native: bool) -> Term<'a> {
     let payload = payload.to_vec();
-    start(env, async move { Ok(payload) }, |env, payload| decoded(env, &payload))
+    start(env, async move { Ok(payload) }, move |env, payload| decoded(env, &payload, native))
 }
 
-fn decoded<'a>(env: Env<'a>, payload: &[u8]) -> Term<'a> {
-    match decode_map(env, payload) {
+fn decoded<'a>(env: Env<'a>, payload: &[u8], native: bool) -> Term<'a> {
+    match decode_map(env, payload, native) {
         Ok(fields) => (atoms::ok(), fields).encode(env),
         Err(error) => error_term(env, &error),
     }

@@ -8,6 +8,7 @@ mod budget;
 mod call;
 mod callbacks;
 mod client;
+mod codec;
 mod consumer;
 mod elixir;
 mod errors;
@@ -29,6 +30,7 @@ mod report;
 mod row_values;
 mod rows;
 mod run;
+mod typed_encoder;
 mod value;
 
 /// The VM fixes the thresholds of the C allocator, which then returns every batch buffer to the system. The next batch

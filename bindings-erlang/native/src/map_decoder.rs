@@ -1,12 +1,17 @@
 //! Decodes the wire format of structured records directly to maps.
 
-use crate::{binaries::binary_term, maps::map};
+use crate::{
+    binaries::{Names, binary_term},
+    maps::map,
+    row_values::native_term,
+};
 use hstreamdb::{
-    RecordId,
+    RecordId, SqlValue,
     bindings::{StructDecoder, Token},
 };
 use rustler::{Encoder, Env, Term, types::atom};
-use std::cell::RefCell;
+use serde_json::Value as Json;
+use std::{cell::RefCell, slice::Iter};
 
 /// A thread keeps its decoder's buffers only for payloads of at most this size.
 const MAX_RETAINED_BYTES: usize = 1 << 20;
@@ -17,13 +22,19 @@ thread_local! {
     static DECODER: RefCell<StructDecoder> = RefCell::default();
 }
 
-/// Decodes a payload to a map with binary keys.
+/// Decodes a payload to a map with binary keys. With `native`, type labels become native values.
 ///
 /// # Errors
 /// `Codec` if the payload is not a structured record.
-pub fn decode_map<'a>(env: Env<'a>, payload: &[u8]) -> hstreamdb::Result<Term<'a>> {
+pub fn decode_map<'a>(env: Env<'a>, payload: &[u8], native: bool) -> hstreamdb::Result<Term<'a>> {
     let decode = |decoder: &mut StructDecoder| {
-        decoder.decode(NO_ID, payload, |tokens| next_term(env, &mut tokens.iter().copied()))
+        decoder.decode(NO_ID, payload, |tokens| match tokens {
+            // The record itself is never a label.
+            [Token::Object(fields), rest @ ..] if native => {
+                object_term::<true>(env, *fields, &mut rest.iter())
+            }
+            _ => next_term::<false>(env, &mut tokens.iter()),
+        })
     };
     if payload.len() > MAX_RETAINED_BYTES {
         return decode(&mut StructDecoder::default());
@@ -31,13 +42,27 @@ pub fn decode_map<'a>(env: Env<'a>, payload: &[u8]) -> hstreamdb::Result<Term<'a
     DECODER.with_borrow_mut(decode)
 }
 
-fn next_term<'a, 'b>(env: Env<'a>, tokens: &mut impl Iterator<Item = Token<'b>>) -> Term<'a> {
-    match tokens.next() {
+fn object_term<'a, const NATIVE: bool>(
+    env: Env<'a>,
+    fields: usize,
+    tokens: &mut Iter<'_, Token<'_>>,
+) -> Term<'a> {
+    map(env, (0..fields).map(|_| (next_term::<NATIVE>(env, tokens), next_term::<NATIVE>(env, tokens))))
+}
+
+fn next_term<'a, const NATIVE: bool>(env: Env<'a>, tokens: &mut Iter<'_, Token<'_>>) -> Term<'a> {
+    match tokens.next().copied() {
         Some(Token::Object(fields)) => {
-            map(env, (0..fields).map(|_| (next_term(env, tokens), next_term(env, tokens))))
+            if NATIVE
+                && fields == 1
+                && let Some(value) = take_label(tokens)
+            {
+                return native_term(env, &mut Names::new(env), value);
+            }
+            object_term::<NATIVE>(env, fields, tokens)
         }
         Some(Token::List(items)) => {
-            (0..items).map(|_| next_term(env, tokens)).collect::<Vec<_>>().encode(env)
+            (0..items).map(|_| next_term::<NATIVE>(env, tokens)).collect::<Vec<_>>().encode(env)
         }
         Some(Token::Name(text) | Token::Text(text)) => binary_term(env, text.as_bytes()),
         Some(Token::Bool(value)) => value.encode(env),
@@ -46,4 +71,23 @@ fn next_term<'a, 'b>(env: Env<'a>, tokens: &mut impl Iterator<Item = Token<'b>>)
         Some(Token::Float(number)) => number.encode(env),
         Some(Token::Null) | None => atom::undefined().encode(env),
     }
+}
+
+/// Consumes the only field of an object if it is a type label, and returns its value.
+fn take_label(tokens: &mut Iter<'_, Token<'_>>) -> Option<SqlValue> {
+    use Token::{Name, Object, Text};
+    let (name, content, rest) = match tokens.as_slice() {
+        [Name(name), ..] if !name.starts_with('$') => return None,
+        [Name(name), Text(text), rest @ ..] => (name, Json::from(*text), rest),
+        [Name(name), Object(1), Name(inner), Text(text), rest @ ..] => {
+            (name, Json::from_iter([(*inner, *text)]), rest)
+        }
+        [Name(name), Object(2), Name(first), Text(one), Name(second), Text(two), rest @ ..] => {
+            (name, Json::from_iter([(*first, *one), (*second, *two)]), rest)
+        }
+        _ => return None,
+    };
+    let value = SqlValue::from_label(&[((*name).to_owned(), content)].into_iter().collect())?;
+    *tokens = rest.iter();
+    Some(value)
 }

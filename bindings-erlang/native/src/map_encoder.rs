@@ -15,7 +15,7 @@ mod atoms {
 /// Larger integers are stored as text.
 const MAX_EXACT: u64 = 1 << 53;
 /// A thread keeps the encoder's buffers only after a record of at most this size.
-const MAX_RETAINED_BYTES: usize = 1 << 20;
+pub const MAX_RETAINED_BYTES: usize = 1 << 20;
 /// The number of atoms whose text a thread caches.
 const ATOM_SLOTS: usize = 251;
 
@@ -42,7 +42,7 @@ struct MapEncoder {
 
 impl MapEncoder {
     fn new() -> Self {
-        MapEncoder { wire: StructEncoder::default(), atoms: AtomTexts(vec![None; ATOM_SLOTS]) }
+        MapEncoder { wire: StructEncoder::default(), atoms: AtomTexts::new() }
     }
 
     fn object(&mut self, map: Term<'_>, budget: &mut Budget) -> Result<(), Declined> {
@@ -110,10 +110,14 @@ pub fn text<'a>(term: Term<'a>, budget: &mut Budget) -> Result<&'a str, Declined
 }
 
 /// A direct-mapped cache of the texts of atoms. The VM never frees an atom, so the entries stay valid.
-struct AtomTexts(Vec<Option<(Atom, String)>>);
+pub struct AtomTexts(Vec<Option<(Atom, String)>>);
 
 impl AtomTexts {
-    fn text(&mut self, atom: Atom, term: Term<'_>) -> Result<&str, Declined> {
+    pub fn new() -> Self {
+        AtomTexts(vec![None; ATOM_SLOTS])
+    }
+
+    pub fn text(&mut self, atom: Atom, term: Term<'_>) -> Result<&str, Declined> {
         let slot = &mut self.0[term.hash_internal(0) as usize % ATOM_SLOTS];
         slot.take_if(|(cached, _)| *cached != atom);
         match slot {

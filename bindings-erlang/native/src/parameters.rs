@@ -77,7 +77,8 @@ fn convert(term: Term<'_>, depth: usize) -> Converted {
     }
 }
 
-fn scalar_of(term: Term<'_>) -> Converted {
+/// Converts a term that is neither a list nor a map.
+pub fn scalar_of(term: Term<'_>) -> Converted {
     match term.get_type() {
         TermType::Tuple => tuple_of(term).unwrap_or_else(|| {
             refuse("the tuple is not a valid date, time, timestamp, interval, decimal or bytes value")
@@ -114,7 +115,8 @@ fn object_of(map: Term<'_>, depth: usize) -> Converted {
     Ok(SqlValue::Object(fields))
 }
 
-fn struct_of(scalar: Scalar, text: &str) -> Converted {
+/// Converts the text of an Elixir date, time or decimal.
+pub fn struct_of(scalar: Scalar, text: &str) -> Converted {
     let parsed = match scalar {
         Scalar::Decimal => return decimal_parameter(text),
         Scalar::Date => text.parse().map(SqlValue::Date),

@@ -283,6 +283,11 @@ fn flush_shard<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, shard_
 }
 
 #[rustler::nif]
+fn producer_stream(env: Env<'_>, producer: ResourceArc<ProducerResource>) -> Term<'_> {
+    producer.producer.stream().encode(env)
+}
+
+#[rustler::nif]
 fn pending<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>) -> Term<'a> {
     let pending = producer.producer.pending();
     let map = Term::map_new(env);

@@ -1,11 +1,17 @@
 //! Converts received batches to terms.
 
-use crate::{binaries::binary_term, errors::error_term, ids::Ids, maps::map};
+use crate::{
+    binaries::binary_term,
+    errors::error_term,
+    ids::{Ids, id_term},
+    maps::map,
+};
 use hstreamdb::{
-    PayloadKind, ReceivedBatch, RecordId, Result,
+    PayloadKind, ReceivedBatch, ReceivedRecord, RecordId, Result,
     bindings::{BatchContent, RecordLocation},
 };
 use rustler::{Atom, Binary, Encoder, Env, NewBinary, Term};
+use std::ops::Range;
 
 mod atoms {
     rustler::atoms! { id, key, payload, kind, raw, hrecord, attributes, publish_time_ms }
@@ -29,7 +35,18 @@ pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Term<'a> {
 /// # Errors
 /// `Codec` for a batch that cannot be decoded.
 pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Term<'a>>> {
+    part_terms(env, batch, 0..batch.len(), &[])
+}
+
+/// Like [`received_terms`], for the records at some indexes. Each record also has the pairs of `shared`.
+pub fn part_terms<'a>(
+    env: Env<'a>,
+    batch: &ReceivedBatch,
+    part: Range<usize>,
+    shared: &[(Atom, Term<'a>)],
+) -> Result<Vec<Term<'a>>> {
     let content = batch.content()?;
+    let records = content.records().get(part.clone()).unwrap_or_default();
     let none = Term::map_new(env);
     // The records are updates of this map, so they share its tuple of keys.
     let first = [
@@ -40,7 +57,7 @@ pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Ter
         (atoms::payload(), none),
         (atoms::publish_time_ms(), batch.publish_time_ms().encode(env)),
     ];
-    let mut template = map(env, first.map(|(name, value)| (name.encode(env), value)));
+    let mut template = map(env, first.iter().chain(shared).map(|(name, value)| (name.encode(env), *value)));
     let (mut last_key, mut last_kind) = ("".as_bytes(), PayloadKind::Raw);
     let mut ids = Ids::new(env);
     let term = |((id, record), payload): ((&RecordId, &RecordLocation), Term<'a>)| {
@@ -51,8 +68,7 @@ pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Ter
         }
         if record.kind() != last_kind {
             last_kind = record.kind();
-            let kind = if last_kind == PayloadKind::Raw { atoms::raw() } else { atoms::hrecord() };
-            template = with(template, atoms::kind(), kind.encode(env));
+            template = with(template, atoms::kind(), kind_atom(last_kind).encode(env));
         }
         let term = with(with(template, atoms::id(), ids.term(id)), atoms::payload(), payload);
         if !record.has_attributes() {
@@ -61,7 +77,26 @@ pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Ter
         let pairs = content.attributes_of(record).map(|(name, value)| (name.encode(env), value.encode(env)));
         with(term, atoms::attributes(), map(env, pairs))
     };
-    Ok(batch.ids().iter().zip(content.records()).zip(payload_terms(env, content)).map(term).collect())
+    let ids = batch.ids().get(part).unwrap_or_default();
+    Ok(ids.iter().zip(records).zip(payload_terms(env, content, records)).map(term).collect())
+}
+
+/// The term of one record, with the further pairs of `extra`.
+pub fn record_term<'a>(env: Env<'a>, record: &ReceivedRecord, extra: &[(Atom, Term<'a>)]) -> Term<'a> {
+    let attributes = record.attributes.iter().map(|(name, value)| (name.encode(env), value.encode(env)));
+    let pairs = [
+        (atoms::attributes(), map(env, attributes)),
+        (atoms::id(), id_term(env, &record.id)),
+        (atoms::key(), record.key.encode(env)),
+        (atoms::kind(), kind_atom(record.kind).encode(env)),
+        (atoms::payload(), binary_term(env, &record.payload)),
+        (atoms::publish_time_ms(), record.publish_time_ms.encode(env)),
+    ];
+    map(env, pairs.iter().chain(extra).map(|(name, value)| (name.encode(env), *value)))
+}
+
+fn kind_atom(kind: PayloadKind) -> Atom {
+    if kind == PayloadKind::Raw { atoms::raw() } else { atoms::hrecord() }
 }
 
 /// Replaces the value of a key that the map has.
@@ -71,10 +106,10 @@ fn with<'a>(map: Term<'a>, key: Atom, value: Term<'a>) -> Term<'a> {
 
 /// Builds the payload terms. Adjacent payloads share a binary, because allocating and freeing one each costs more than
 /// the copy. One binary per batch would be faster, but a single retained record would then keep the whole batch.
-fn payload_terms<'a>(env: Env<'a>, content: &BatchContent) -> Vec<Term<'a>> {
+fn payload_terms<'a>(env: Env<'a>, content: &BatchContent, records: &[RecordLocation]) -> Vec<Term<'a>> {
     let bytes = content.bytes();
     let payloads: Vec<&[u8]> =
-        content.records().iter().map(|record| bytes.get(record.payload()).unwrap_or_default()).collect();
+        records.iter().map(|record| bytes.get(record.payload()).unwrap_or_default()).collect();
     let mut terms = Vec::with_capacity(payloads.len());
     let mut left = payloads.as_slice();
     while !left.is_empty() {

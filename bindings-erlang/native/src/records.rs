@@ -13,7 +13,7 @@ mod atoms {
 }
 
 /// Calls `submit` with the records of a list of `{Key, Payload}`. Each key must be a UTF-8 binary, and each payload a
-/// binary or a plain map. Binaries are borrowed, and the maps are encoded into one buffer.
+/// binary, a plain map or `{hrecord, Bytes}`. Binaries are borrowed, and the maps are encoded into one buffer.
 pub fn with_plain_records<T>(
     mut list: Term<'_>,
     budget: &mut Budget,
@@ -27,6 +27,9 @@ pub fn with_plain_records<T>(
         if let Ok(payload) = payload.decode::<Binary<'_>>() {
             budget.spend(payload.len())?;
             records.push(RecordView::raw(key, payload.as_slice()));
+        } else if let Some(payload) = encoded_hrecord(payload) {
+            budget.spend(payload.len())?;
+            records.push(RecordView { kind: PayloadKind::HRecord, ..RecordView::raw(key, payload) });
         } else if is_upstream_record(payload) {
             return Err(Declined::NotPlain);
         } else {
@@ -42,6 +45,12 @@ pub fn with_plain_records<T>(
         start = end;
     }
     Ok(submit(&records))
+}
+
+/// The bytes of `{hrecord, Bytes}`.
+fn encoded_hrecord(payload: Term<'_>) -> Option<&[u8]> {
+    let (tag, encoded): (Atom, Binary<'_>) = payload.is_tuple().then(|| payload.decode().ok())??;
+    (tag == atoms::hrecord()).then(|| encoded.as_slice())
 }
 
 /// Whether the map may be a record of the upstream API, which `hstreamdb_term:record/1` unpacks.
@@ -95,10 +104,8 @@ pub fn payload_from(term: Term<'_>) -> Result<Record> {
     {
         return Record::hrecord_json(&text);
     }
-    if let Ok((tag, encoded)) = term.decode::<(Atom, Binary<'_>)>()
-        && tag == atoms::hrecord()
-    {
-        return Ok(Record { kind: PayloadKind::HRecord, ..Record::raw(encoded.as_slice().to_vec()) });
+    if let Some(encoded) = encoded_hrecord(term) {
+        return Ok(Record { kind: PayloadKind::HRecord, ..Record::raw(encoded.to_vec()) });
     }
     let (mut encoded, mut budget) = (Vec::new(), Budget::UNLIMITED);
     if encode_map(term, &mut budget, &mut encoded).is_ok() {

@@ -24,7 +24,7 @@ pub fn typed_term<'a>(env: Env<'a>, names: &mut Names<'a>, row: TypedRow) -> Ter
     map(env, row.into_iter().map(|(name, value)| (names.term(name), native_term(env, names, value))))
 }
 
-fn native_term<'a>(env: Env<'a>, names: &mut Names<'a>, value: SqlValue) -> Term<'a> {
+pub fn native_term<'a>(env: Env<'a>, names: &mut Names<'a>, value: SqlValue) -> Term<'a> {
     match value {
         SqlValue::Decimal(digits) => (tags::decimal(), digits).encode(env),
         SqlValue::Date(date) => (tags::date(), date_parts(date)).encode(env),

@@ -1,32 +1,66 @@
-//! Runs batch handlers in an Erlang process. The core schedules them and retries failures.
+//! Runs handlers in an Erlang process. The core schedules them and retries failures.
 
 use crate::{
     client::ClientResource,
-    consumer::{Owner, OwnerSink, attach, batch_term},
+    consumer::{Owner, OwnerSink, attach, delivery_count},
     options::{options_from, set_all},
+    received::record_term,
     reply::runtime,
 };
 use hstreamdb::{
-    Error, ErrorKind, HandlerContext, ReceivedBatch, RunOptions,
-    bindings::{ConsumerSink as _, admit_handler},
+    Consumer, Failure, FailureAction, HandlerContext, ReceivedBatch, RunOptions,
+    bindings::{ConsumerSink as _, InvalidRecord, admit_handler},
 };
 use parking_lot::Mutex;
-use rustler::{Encoder, Env, Resource, ResourceArc, Term};
-use std::sync::Arc;
+use rustler::{Binary, Encoder, Env, NifUnitEnum, Resource, ResourceArc, Term};
+use std::{error::Error as StdError, fmt, sync::Arc};
 use tokio::sync::oneshot;
 
 mod atoms {
-    rustler::atoms! { ok, hstreamdb_handle }
+    rustler::atoms! { ok, hstreamdb_handle, consumer }
 }
 
-/// A batch that the process is handling. If the process exits, the task fails when its last reference is dropped.
+/// The way in which a handler call failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, NifUnitEnum)]
+enum Cause {
+    /// The handler returned an error.
+    Returned,
+    /// The handler raised an exception, which the process has logged.
+    Raised,
+    /// The codec refused the record.
+    Invalid,
+    /// The process is ending. The records stay unacknowledged, whatever the handler options say.
+    Exiting,
+}
+
+#[derive(Debug)]
+struct HandlerError {
+    cause: Cause,
+    text: String,
+}
+
+impl fmt::Display for HandlerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl StdError for HandlerError {}
+
+fn cause_of(failure: &Failure) -> Option<Cause> {
+    std::iter::successors(failure.error().source(), |&error| error.source())
+        .find_map(|error| error.downcast_ref::<HandlerError>())
+        .map(|error| error.cause)
+}
+
+/// A handler call that the process has to make. If the process exits, the task fails when its last reference is dropped.
 pub struct Task {
-    waiting: Mutex<Option<oneshot::Sender<Result<(), String>>>>,
+    waiting: Mutex<Option<oneshot::Sender<Result<(), HandlerError>>>>,
     context: HandlerContext,
 }
 
 impl Task {
-    fn end(&self, outcome: Result<(), String>) {
+    fn end(&self, outcome: Result<(), HandlerError>) {
         let waiting = self.waiting.lock().take();
         if let Some(waiting) = waiting {
             // The consumer may have stopped waiting.
@@ -41,9 +75,9 @@ impl std::panic::RefUnwindSafe for Task {}
 #[rustler::resource_impl]
 impl Resource for Task {}
 
-/// Starts a consumer that sends `{hstreamdb_handle, Consumer, Task, Batch,
-/// Tries}`. The process completes each task with `handled/2`. `options` are the consumer options and `handling` the
-/// handler options.
+/// Starts a consumer that sends `{hstreamdb_handle, Consumer, Task, BatchOrRecord, Tries}`. The process completes each
+/// task with `handled/1` or `failed/3`. `options` are the consumer options and `handling` the handler options. See
+/// [`attach`] for `codec`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn run<'a>(
     env: Env<'a>,
@@ -51,11 +85,13 @@ fn run<'a>(
     subscription: String,
     options: Term<'a>,
     handling: Term<'a>,
+    codec: Binary<'a>,
+    per_record: bool,
 ) -> Term<'a> {
     let client = client.0.clone();
     let (options, handling) = (options_from(options), options_from(handling));
-    attach(env, move |owner| async move {
-        let handling = set_all(RunOptions::new(), handling, |to, name, value| to.set(name, value))?;
+    attach(env, &codec, move |owner| async move {
+        let handling = set_all(run_options(), handling, |to, name, value| to.set(name, value))?;
         let builder = client.consumer(&subscription);
         let sink = Arc::new(OwnerSink::new(owner.clone()));
         let events = sink.clone();
@@ -65,42 +101,89 @@ fn run<'a>(
             .await?;
         let running = consumer.clone();
         runtime()?.spawn_detached(async move {
-            let ended = running.run_with(handling, move |batch, context| {
-                let owner = owner.clone();
-                async move { hand_over(&owner, batch, context).await }
-            });
-            sink.closed(ended.await.err());
+            let ended = if per_record {
+                run_records(&running, handling, owner).await
+            } else {
+                run_batches(&running, handling, owner).await
+            };
+            sink.closed(ended.err());
         })?;
         Ok(consumer)
     })
 }
 
-async fn hand_over(owner: &Owner, batch: ReceivedBatch, context: HandlerContext) -> Result<(), Error> {
+fn run_options() -> RunOptions {
+    RunOptions::new()
+        .on_failure(|failure| match cause_of(failure) {
+            Some(Cause::Exiting) => FailureAction::Skip,
+            _ => FailureAction::Default,
+        })
+        .report_failures(|failure, action| {
+            if !matches!(cause_of(failure), Some(Cause::Raised | Cause::Exiting)) {
+                failure.log(action);
+            }
+        })
+}
+
+async fn run_batches(consumer: &Consumer, options: RunOptions, owner: Owner) -> hstreamdb::Result<()> {
+    let handler = move |batch: ReceivedBatch, context| {
+        let all = 0..batch.len();
+        outcome(hand_over(&owner, context, |env, consumer| owner.batch_term(env, consumer, &batch, all)))
+    };
+    consumer.run_with(options, handler).await
+}
+
+async fn run_records(consumer: &Consumer, options: RunOptions, owner: Owner) -> hstreamdb::Result<()> {
+    let handler = move |record, context: HandlerContext| {
+        let count = context.delivery_count();
+        outcome(hand_over(&owner, context, |env, consumer| {
+            record_term(env, &record, &[(atoms::consumer(), consumer), delivery_count(env, count)])
+        }))
+    };
+    consumer.run_records_with(options, handler).await
+}
+
+/// Sends a task with the term that `input` builds from the consumer's term.
+fn hand_over(
+    owner: &Owner,
+    context: HandlerContext,
+    input: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>,
+) -> oneshot::Receiver<Result<(), HandlerError>> {
     let (send, handled) = oneshot::channel();
-    {
-        let tries = context.tries();
-        let task = ResourceArc::new(Task { waiting: Mutex::new(Some(send)), context });
-        owner.notify(|env, consumer| {
-            let batch = batch_term(env, consumer, &batch);
-            (atoms::hstreamdb_handle(), consumer, task, batch, tries).encode(env)
-        });
-    }
-    let failed = |reason| Err(Error::new(ErrorKind::Internal, "handle a batch").with_message(reason));
+    let tries = context.tries();
+    let task = ResourceArc::new(Task { waiting: Mutex::new(Some(send)), context });
+    owner.notify(|env, consumer| {
+        (atoms::hstreamdb_handle(), consumer, task, input(env, consumer), tries).encode(env)
+    });
+    handled
+}
+
+async fn outcome(
+    handled: oneshot::Receiver<Result<(), HandlerError>>,
+) -> Result<(), Box<dyn StdError + Send + Sync>> {
     match handled.await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(reason)) => failed(reason),
-        Err(_) => failed("its process is gone".into()),
+        Ok(Err(error)) if error.cause == Cause::Invalid => Err(InvalidRecord::new(error).into()),
+        Ok(Err(error)) => Err(error.into()),
+        Err(_) => Err(HandlerError { cause: Cause::Exiting, text: "its process is gone".into() }.into()),
     }
 }
 
-/// Completes a task. `problem` is a short error text, or empty for success, which acknowledges the batch.
+/// Completes a task. The core acknowledges its records, unless the handler has nacked or rejected them.
 #[rustler::nif]
-fn handled<'a>(env: Env<'a>, task: ResourceArc<Task>, problem: String) -> Term<'a> {
-    task.end(if problem.is_empty() { Ok(()) } else { Err(problem) });
+fn handled(env: Env<'_>, task: ResourceArc<Task>) -> Term<'_> {
+    task.end(Ok(()));
     atoms::ok().encode(env)
 }
 
-/// Returns whether the handler may be called. If the consumer has stopped since, it completes the task instead.
+/// Completes a task with a short error text.
+#[rustler::nif]
+fn failed(env: Env<'_>, task: ResourceArc<Task>, cause: Cause, text: String) -> Term<'_> {
+    task.end(Err(HandlerError { cause, text }));
+    atoms::ok().encode(env)
+}
+
+/// Returns whether the handler may be called. If the consumer has stopped or paused since, it completes the task instead.
 #[rustler::nif]
 fn admit(task: ResourceArc<Task>) -> bool {
     let is_admitted = admit_handler(&task.context);
