@@ -1,14 +1,28 @@
 #!/usr/bin/env escript
 %% The Erlang adapter: exposes the application's public API as JSON lines.
 -mode(compile).
--export([init/1, handle_records/2]).
+-export([init/1, handle_record/2]).
 
 -define(CLOSE_MS, 20000).
 %% Maximum wait of one poll of a server-side reader.
 -define(WAIT_MS, 100).
+-define(SAMPLE, #{
+    count => integer,
+    big => integer,
+    huge => integer,
+    ratio => float,
+    price => decimal,
+    at => timestamp,
+    id => uuid,
+    tags => [string],
+    note => {optional, string}
+}).
 
 main(_) ->
     true = code:add_path("../../bindings-erlang/_build/default/lib/hstreamdb_erl/ebin"),
+    %% The answers use standard output.
+    ok = logger:remove_handler(default),
+    ok = logger:add_handler(default, logger_std_h, #{config => #{type => standard_error}}),
     ok = io:setopts(standard_io, [binary, {encoding, latin1}]),
     loop(#{}).
 
@@ -86,24 +100,41 @@ run(<<"receive">>, #{<<"consumer">> := Name, <<"timeout_ms">> := TimeoutMs, <<"a
     end;
 run(<<"ack">>, #{<<"consumer">> := Name, <<"ids">> := Ids}, State) ->
     {hstreamdb:ack(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids]), State};
+run(<<"nack">>, #{<<"consumer">> := Name, <<"ids">> := Ids, <<"delay_ms">> := DelayMs}, State) ->
+    {hstreamdb:nack(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids], DelayMs), State};
+run(<<"reject">>, #{<<"consumer">> := Name, <<"ids">> := Ids, <<"reason">> := Reason}, State) ->
+    {hstreamdb:reject(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids], Reason), State};
 run(<<"leave_in_handler">>, #{<<"subscription">> := Id, <<"close">> := Close}, State) ->
     Client = client(State),
-    Leave = fun(#{consumer := Consumer}) ->
+    Leave = fun(#{consumer := Consumer} = Record, _Number, Log) ->
+        Log(Record),
         case Close of
             true -> hstreamdb:close(Client);
-            false -> {ok, _} = hstreamdb:unsubscribe(Consumer)
+            false -> stop(Consumer)
         end
     end,
-    {ok, Process} = hstreamdb_consumer:start_link(#{
-        client => Client, subscription => Id, module => ?MODULE, argument => {self(), Leave}
-    }),
-    Monitor = monitor(process, Process),
-    receive
-        {handled, Records} ->
-            receive
-                {'DOWN', Monitor, process, Process, normal} -> {{ok, received(Records)}, State}
-            end
-    end;
+    {with(handle(Client, #{subscription => Id}, Leave), fun received/1), State};
+run(<<"handle">>, #{<<"subscription">> := Id, <<"options">> := Options, <<"script">> := Script}, State) ->
+    Follow = fun(#{payload := Payload, delivery_count := Count, consumer := Consumer}, Number, Log) ->
+        Log(iolist_to_binary([Payload, $:, encode(Count)])),
+        step(lists:nth(Number, Script), Consumer, Log)
+    end,
+    Calls = handle(client(State), #{subscription => Id, handler => Options}, Follow),
+    {with(Calls, fun(Logged) -> #{<<"calls">> => Logged} end), State};
+run(<<"handle_typed">>, #{<<"subscription">> := Id, <<"count">> := Last}, State) ->
+    Report = fun(#{value := #{count := Count}, consumer := Consumer}, Number, Log) ->
+        Log(Count),
+        if
+            Number =:= Last -> stop(Consumer);
+            true -> ok
+        end
+    end,
+    Options = #{subscription => Id, options => #{codec => ?SAMPLE}, handler => #{retries => 2, on_error => acknowledge}},
+    {with(handle(client(State), Options, Report), fun(Counts) -> #{<<"counts">> => Counts} end), State};
+run(<<"typed">>, #{<<"from">> := From, <<"to">> := To}, State) ->
+    {ok, Sample} = hstreamdb:value(first_record(client(State), From), ?SAMPLE),
+    {ok, Producer} = hstreamdb:producer(client(State), To, #{codec => ?SAMPLE}),
+    {with(hstreamdb:append(Producer, <<>>, Sample), fun(_) -> #{} end), State};
 run(<<"detach">>, #{<<"consumer">> := Name}, State) ->
     Report = hstreamdb:unsubscribe(maps:get({consumer, Name}, State), ?CLOSE_MS),
     {with(Report, fun(#{clean := Clean}) -> #{<<"clean">> => Clean} end), maps:remove({consumer, Name}, State)};
@@ -154,13 +185,7 @@ run(<<"select">>, #{<<"sql">> := Sql} = Command, State) ->
         end,
     {with(hstreamdb:Call(client(State), Sql, maps:get(<<"params">>, Command, [])), Select), State};
 run(<<"first_row">>, #{<<"stream">> := Stream}, State) ->
-    First = fun(Reader) ->
-        {ok, [Record | _]} = hstreamdb:read(Reader, infinity),
-        ok = hstreamdb:close_reader(Reader),
-        {ok, Row} = hstreamdb:record_to_row(Record),
-        #{<<"row">> => plain(Row)}
-    end,
-    {with(hstreamdb:stream_reader(client(State), Stream, #{}), First), State};
+    {with(hstreamdb:record_to_row(first_record(client(State), Stream)), fun(Row) -> #{<<"row">> => plain(Row)} end), State};
 run(<<"close_query">>, _, #{rows := Rows} = State) ->
     {hstreamdb:close_query(Rows), State};
 run(<<"close">>, _, State) ->
@@ -168,13 +193,62 @@ run(<<"close">>, _, State) ->
 run(<<"call">>, Command, State) ->
     {manage(client(State), Command), State}.
 
-%% A handler that reports the record it received and then leaves the subscription.
+first_record(Client, Stream) ->
+    {ok, Reader} = hstreamdb:stream_reader(Client, Stream, #{}),
+    {ok, [Record | _]} = hstreamdb:read(Reader, infinity),
+    ok = hstreamdb:close_reader(Reader),
+    Record.
+
+%% Runs a consumer until it ends, and returns the entries that its handler has logged. `Function' receives each record,
+%% the number of the call and the fun that logs. It returns a handler result without the state.
+handle(Client, Options, Function) ->
+    Adapter = self(),
+    Argument = {Function, counters:new(1, []), fun(Entry) -> Adapter ! {logged, Entry} end},
+    process_flag(trap_exit, true),
+    {ok, Process} = hstreamdb_consumer:start_link(Options#{
+        client => Client, module => ?MODULE, argument => Argument, when_refused => stop
+    }),
+    Logged = logged(Process, []),
+    process_flag(trap_exit, false),
+    Logged.
+
+logged(Process, Entries) ->
+    receive
+        {logged, Entry} -> logged(Process, [Entry | Entries]);
+        {'EXIT', Process, normal} -> {ok, lists:reverse(Entries)};
+        {'EXIT', Process, {shutdown, Error}} -> {error, Error}
+    end.
+
 init(Argument) -> {ok, Argument}.
 
-handle_records(#{records := Records} = Batch, {Adapter, Leave} = State) ->
-    Adapter ! {handled, Records},
-    _ = Leave(Batch),
-    {ok, State}.
+%% The state would lose the count of a call that raises an exception.
+handle_record(Record, {Function, Calls, Log} = State) ->
+    ok = counters:add(Calls, 1, 1),
+    case Function(Record, counters:get(Calls, 1), Log) of
+        ok -> {ok, State};
+        {Tag, Detail} -> {Tag, Detail, State}
+    end.
+
+step(<<"ok">>, _, _) -> ok;
+step(<<"fail">>, _, _) -> error("bad record");
+step(<<"nack">>, _, _) -> {nack, 100};
+step(<<"reject">>, _, _) -> {reject, "not wanted"};
+step(<<"slow">>, _, _) -> timer:sleep(2500);
+step(<<"stop">>, Consumer, _) -> stop(Consumer);
+step(<<"pause_fail">>, Consumer, Log) ->
+    ok = step(<<"pause">>, Consumer, Log),
+    step(<<"fail">>, Consumer, Log);
+step(<<"pause">>, Consumer, Log) ->
+    spawn(fun() ->
+        timer:sleep(300),
+        Log(<<"resumed">>),
+        hstreamdb:resume(Consumer)
+    end),
+    hstreamdb:pause(Consumer).
+
+stop(Consumer) ->
+    {ok, _} = hstreamdb:unsubscribe(Consumer),
+    ok.
 
 %% Makes a call from the core's table. The `placed' arguments are positional, and the others go in a map.
 manage(Client, #{<<"name">> := Name, <<"arguments">> := Given, <<"placed">> := Placed}) ->
@@ -283,8 +357,9 @@ received({error, Error}) ->
     #{<<"error">> := Shown} = answer({error, Error}),
     #{<<"records">> => [], <<"unreadable">> => Shown};
 received(Records) ->
-    Show = fun(#{id := Id, key := Key, payload := Payload}) ->
+    Show = fun(#{id := Id, key := Key, payload := Payload} = Record) ->
         #{
+            <<"delivery_count">> => maps:get(delivery_count, Record, undefined),
             <<"id">> => hstreamdb:record_id_to_binary(Id),
             <<"key">> => Key,
             <<"payload">> => base64:encode(Payload)
