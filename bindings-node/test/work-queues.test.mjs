@@ -1,0 +1,146 @@
+// Tests nack, reject, delivery counts, the extension of the ack deadline, strict order and graceful shutdown.
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+import { client, firstRecords, queue, rejected, server } from './queue.mjs'
+import { startScript } from './script.mjs'
+
+const timeoutMs = 20_000
+const callOf = ({ payload, deliveryCount }) => `${payload}:${deliveryCount}`
+
+test('a nacked record returns after its delay with a higher count, although the handler succeeds', async () => {
+  await queue('nacked', ['a', 'b'])
+  const consumer = await client.consumer('nacked', { signal: AbortSignal.timeout(timeoutMs) })
+  const calls = new Map()
+  await consumer.runRecords((record) => {
+    calls.set(callOf(record), performance.now())
+    if (callOf(record) === 'a:1') record.nack(300)
+    if (callOf(record) === 'a:2') return consumer.stop()
+  })
+  assert.deepEqual([...calls.keys()], ['a:1', 'b:1', 'a:2'])
+  assert.ok(calls.get('a:2') - calls.get('a:1') >= 290)
+})
+
+test('batches and ids can be nacked and rejected', async () => {
+  await queue('pulled', ['a'])
+  const consumer = await client.consumer('pulled')
+  const first = await consumer.nextBatch({ timeoutMs })
+  for (const wrong of [-1, NaN, '5']) assert.throws(() => first.nack(wrong), { name: 'InvalidArgumentError' })
+  assert.throws(() => first.reject(), { name: 'InvalidArgumentError' })
+  first.nack()
+  const second = await consumer.nextBatch({ timeoutMs })
+  consumer.nack(second.ids, 0)
+  const third = await consumer.nextBatch({ timeoutMs })
+  assert.deepEqual([first.deliveryCount, second.deliveryCount, third.records[0].deliveryCount], [1, 2, 3])
+  third.reject('batch')
+  await client.append('pulled', 'b')
+  consumer.reject(await consumer.nextBatch({ timeoutMs }), 'ids')
+  assert.deepEqual((await rejected('pulled', 2)).sort(), [
+    ['a', 'batch'],
+    ['b', 'ids'],
+  ])
+  await consumer.stop()
+  const [read] = await firstRecords('pulled', 1)
+  assert.equal(read.deliveryCount, undefined)
+  assert.throws(() => read.nack(), /records from a reader/)
+})
+
+test('the policies nack and reject, and the exception as the reason', async () => {
+  await queue('policies', ['a'])
+  const consumer = await client.consumer('policies')
+  consumer.on('failure', () => undefined)
+  const handler = (record) => Promise.reject(new RangeError(callOf(record)))
+  const onFailure = ({ batch }) => (batch.deliveryCount === 1 ? 'nack' : undefined)
+  const run = consumer.runRecords(handler, { onFailure, onError: 'reject' })
+  assert.deepEqual(await rejected('policies', 1), [['a', 'RangeError: a:2']])
+  await Promise.all([consumer.stop(), run])
+})
+
+test('reject needs a dead-letter stream', async () => {
+  await queue('endless', ['a'], { maxDeliveries: undefined, deadLetterStream: undefined })
+  const consumer = await client.consumer('endless')
+  const [record] = await consumer.nextBatch({ timeoutMs })
+  assert.throws(() => record.reject('no'), { name: 'FailedPreconditionError', message: /dead-letter stream/ })
+  await consumer.stop()
+})
+
+test('a handler may run longer than the ack timeout', async () => {
+  await queue('slow', ['slow'], { ackTimeoutSecs: 1 })
+  const consumer = await client.consumer('slow', { signal: AbortSignal.timeout(timeoutMs) })
+  const calls = []
+  const handler = async (record) => {
+    calls.push(callOf(record))
+    await sleep(2500)
+    await consumer.stop()
+  }
+  await consumer.runRecords(handler, { concurrency: 2, ordered: false })
+  assert.deepEqual([calls, consumer.stats.redeliveredRecords], [['slow:1'], 0])
+})
+
+test('with strict order, a failed record is not overtaken', async () => {
+  await queue('strict', ['a', 'b'], { strictOrder: true, backoffBaseMs: 50 })
+  const consumer = await client.consumer('strict', { signal: AbortSignal.timeout(timeoutMs) })
+  const calls = []
+  await consumer.runRecords((record) => {
+    if (calls.push(callOf(record)) === 1) record.nack()
+    if (calls.length === 3) return consumer.stop()
+  })
+  assert.deepEqual(calls, ['a:1', 'a:2', 'b:1'])
+})
+
+/** Starts a worker whose `work` lasts until it has received a signal. Resolves when the work has begun. */
+async function startWorker(name, consume) {
+  const worker = startScript(
+    server.url,
+    `const client = await connect(url)
+    const consumer = (await client.consumer('${name}')).stopOnSignal()
+    const work = ({ payload }) => new Promise((resolve) => {
+      // A signal listener does not keep the process alive.
+      const waiting = setInterval(() => {}, 1000)
+      const finish = () => setTimeout(() => resolve(clearInterval(waiting)), 50)
+      for (const signal of ['SIGTERM', 'SIGINT']) process.once(signal, finish)
+      console.log(String(payload))
+    })
+    ${consume}
+    await client.close()`,
+  )
+  await once(worker.child.stdout, 'data')
+  return worker
+}
+
+for (const [signal, consume] of [
+  ['SIGTERM', 'await consumer.runRecords(work)'],
+  ['SIGINT', 'for await (const [record] of consumer) { await work(record); record.ack() }'],
+]) {
+  test(`${signal} lets the current record finish, and leaves the others to the next consumer`, async () => {
+    await queue(signal, ['a'])
+    await client.append(signal, 'b')
+    const worker = await startWorker(signal, consume)
+    worker.child.kill(signal)
+    assert.deepEqual(await worker.ended, { code: 0, signal: null, output: 'a\n' })
+    const next = await client.consumer(signal)
+    assert.deepEqual((await next.nextBatch({ timeoutMs })).records.map(callOf), ['b:1'])
+    await next.stop()
+  })
+}
+
+test('a second signal ends the process, and a stopped consumer leaves no listener', async () => {
+  await queue('stuck', ['a'])
+  const worker = await startWorker(
+    'stuck',
+    `await consumer.run(async ([record]) => { await work(record); console.log('stuck'); await new Promise(() => {}) })`,
+  )
+  worker.child.kill('SIGTERM')
+  await once(worker.child.stdout, 'data')
+  worker.child.kill('SIGTERM')
+  assert.equal((await worker.ended).signal, 'SIGTERM')
+
+  const before = process.listenerCount('SIGTERM')
+  const consumer = (await client.consumer('stuck')).stopOnSignal().stopOnSignal()
+  assert.equal(process.listenerCount('SIGTERM'), before + 1)
+  assert.throws(() => consumer.stopOnSignal({ timeoutMs: -1 }), { name: 'InvalidArgumentError' })
+  await Promise.all([once(consumer, 'closed'), consumer.stop()])
+  assert.equal(process.listenerCount('SIGTERM'), before)
+})
