@@ -1,29 +1,35 @@
 // Compiles the examples and runs them together against a server.
 import assert from 'node:assert/strict'
-import { execFileSync, spawn } from 'node:child_process'
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 
-import { startServer } from './server.mjs'
+import { serverBinary, startServer } from './server.mjs'
 
 const examples = path.join(path.dirname(fileURLToPath(import.meta.url)), '..', 'examples')
 const folder = mkdtempSync(path.join(tmpdir(), 'hstreamdb-node-'))
 const started = []
 let server
 
+/** A copy of the repository's order service, in a folder where its dependencies resolve. */
+const orders = mkdtempSync(path.join(examples, 'orders-'))
+
 before(async () => {
+  for (const name of ['orders.mts', 'orders.test.mts']) {
+    cpSync(path.join(examples, '..', '..', 'examples', 'node', name), path.join(orders, name))
+  }
   const compiler = createRequire(import.meta.url).resolve('typescript/bin/tsc')
   execFileSync(process.execPath, [compiler, '-p', examples], { stdio: 'inherit' })
   server = await startServer()
 })
 after(async () => {
   for (const { child } of started) child.kill('SIGKILL')
-  rmSync(folder, { recursive: true })
+  for (const made of [folder, orders]) rmSync(made, { recursive: true })
   await server?.stop()
 })
 
@@ -86,4 +92,16 @@ test('a service writes events, a worker handles them, and a replay reads what is
 
   assert.equal(await worker.stop(), 0)
   assert.equal(await service.stop(), 0)
+})
+
+test('the order service is short and passes its own test', () => {
+  assert.ok(readFileSync(path.join(orders, 'orders.mts'), 'utf8').split('\n').length <= 60)
+  const { status, stdout, stderr } = spawnSync(process.execPath, ['--test-reporter=tap', 'orders.test.mjs'], {
+    cwd: orders,
+    env: { ...process.env, NODE_TEST_CONTEXT: undefined, HSTREAM_SERVER_BINARY: serverBinary() },
+    encoding: 'utf8',
+    timeout: 100_000,
+  })
+  assert.equal(status, 0, stdout + stderr)
+  assert.match(stdout, /^# pass 1$/m)
 })
