@@ -24,6 +24,9 @@ const TITLES: &[(&str, &str, &str)] = &[
     ("Node", "id", "Server Id"),
 ];
 
+/// The struct whose cell lists only the settings that are in use.
+const POLICY: &str = "SubscriptionPolicy";
+
 /// The output mode: text or JSON.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Show {
@@ -92,7 +95,10 @@ fn text(answer: &Value, shape: Shape) -> String {
 }
 
 fn is_short(value: &Value) -> bool {
-    !matches!(value, Value::List(_) | Value::Map(_) | Value::Struct(..) | Value::Json(_))
+    match value {
+        Value::Struct(spec, _) => spec.name == POLICY,
+        other => !matches!(other, Value::List(_) | Value::Map(_) | Value::Json(_)),
+    }
 }
 
 /// Draws a table of values of one struct type.
@@ -126,6 +132,15 @@ fn of_field(field: &FieldSpec, value: &Value) -> String {
         Value::Integer(seconds) if field.name.ends_with("_secs") => format!("{seconds} seconds"),
         Value::Integer(ms) if field.name.ends_with("_ms") => DateTime::<Utc>::from_timestamp_millis(*ms)
             .map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(SecondsFormat::Secs, true)),
+        Value::Struct(spec, values) if spec.name == POLICY => {
+            let is_set =
+                |value: &Value| !matches!(value, Value::Null | Value::Bool(false) | Value::Integer(0));
+            let settings = spec.fields.iter().zip(values).filter(|(_, value)| is_set(value));
+            settings
+                .map(|(field, value)| format!("{}={}", field.name, cell(value)))
+                .collect::<Vec<_>>()
+                .join(" ")
+        }
         value => cell(value),
     }
 }

@@ -1,12 +1,14 @@
 //! `hstream subscription`: manages subscriptions.
 
-use crate::admin::Admin;
 use crate::read;
 use crate::show::{Show, options};
+use crate::table::table;
 use anyhow::Result;
+use chrono::{DateTime, SecondsFormat};
 use clap::{Args, Subcommand};
-use hstreamdb::{Client, Offset, bindings::Value};
+use hstreamdb::{Client, Offset, RecordId, SubscriptionLag, bindings::Value};
 use hstreamdb_proto::parse::duration;
+use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
@@ -31,6 +33,10 @@ pub(crate) enum Subscription {
     },
     /// List the attached consumers
     Consumers(Id),
+    /// Show how many records are not acknowledged yet, and the oldest of them
+    Lag(Id),
+    /// Return the dead letters of a subscription to it
+    Redrive(Id),
     /// Move a subscription to another position, discarding its acknowledgements
     Seek {
         #[command(flatten)]
@@ -75,6 +81,20 @@ pub(crate) struct Create {
     /// Number of deliveries before a record moves to the dead-letter stream
     #[arg(long, value_name = "NUMBER", requires = "dead_letter_stream")]
     max_deliveries: Option<u32>,
+    /// Delay before a failed record is redelivered, such as 500ms or 10s; it doubles with each failure
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    backoff_base: Option<u32>,
+    /// Maximum delay before a redelivery [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = milliseconds, requires = "backoff_base")]
+    backoff_max: Option<u32>,
+    /// Hold a record back until all earlier records of its key are acknowledged or dead-lettered
+    #[arg(long)]
+    strict_order: bool,
+}
+
+fn milliseconds(text: &str) -> Result<u32, String> {
+    let ms = duration::parse(text)?.as_micros().div_ceil(1000);
+    u32::try_from(ms).map_err(|_| "it must be at most one day".to_owned())
 }
 
 impl Subscription {
@@ -94,6 +114,9 @@ impl Subscription {
                     ("redeliver_on_disconnect", create.redeliver_on_disconnect.then_some(true).into()),
                     ("dead_letter_stream", create.dead_letter_stream.clone().into()),
                     ("max_deliveries", create.max_deliveries.into()),
+                    ("backoff_base_ms", create.backoff_base.into()),
+                    ("backoff_max_ms", create.backoff_max.into()),
+                    ("strict_order", create.strict_order.then_some(true).into()),
                 ]);
                 let stream = ("stream", create.stream.as_str().into());
                 show.call(
@@ -108,16 +131,42 @@ impl Subscription {
                 show.call(client, "delete_subscription", arguments).await
             }
             Subscription::Seek { subscription, to, force } => {
-                let to = match to {
-                    Offset::Earliest => "earliest".to_owned(),
-                    Offset::Latest => "latest".to_owned(),
-                    Offset::Timestamp(ms) => ms.to_string(),
-                    Offset::Record(id) => id.to_string(),
-                };
-                let words = ["sub", "seek", &subscription.id, "--to", &to];
-                Admin::of(words.into_iter().chain(force.then_some("--force"))).run(client, show).await
+                show_positions(&client.seek_subscription(&subscription.id, *to, *force).await?, show)
+            }
+            Subscription::Lag(Id { id }) => {
+                let lag = client.subscription_lag(id).await?;
+                show.either(Value::from(lag.clone()), || lag_table(&lag))
+            }
+            Subscription::Redrive(Id { id }) => {
+                let records = client.redrive_subscription(id).await?;
+                let noun = if records == 1 { "record" } else { "records" };
+                show.either(json!({ "records": records }), || format!("{records} {noun} returned to {id}"))
             }
             Subscription::Consumers(id) => show.call(client, "list_consumers", [one(id)]).await,
         }
     }
+}
+
+/// Prints the result of a seek. The JSON has the format of `hstream admin sub seek`.
+fn show_positions(next: &[RecordId], show: Show) -> Result<ExitCode> {
+    let object = |id: &RecordId| {
+        let (shard, batch) = (id.shard_id.to_string(), id.batch_id.to_string());
+        json!({ "Shard ID": shard, "First Batch": batch, "First Record": id.to_string() })
+    };
+    let rows = next.iter().map(|id| [id.shard_id.to_string(), id.to_string()]);
+    show.either(next.iter().map(object).collect::<Json>(), || table(["Shard ID", "First Record"], rows))
+}
+
+/// Draws one row per shard, and one with the totals.
+fn lag_table(lag: &SubscriptionLag) -> String {
+    let row = |name: String, records: u64, unacked: u64, oldest_ms: Option<i64>| {
+        let oldest = oldest_ms.and_then(DateTime::from_timestamp_millis);
+        let oldest = oldest.map(|time| time.to_rfc3339_opts(SecondsFormat::Secs, true));
+        [name, records.to_string(), unacked.to_string(), oldest.unwrap_or_default()]
+    };
+    let shards = lag.shards.iter();
+    let shards = shards
+        .map(|shard| row(shard.shard_id.to_string(), shard.records, shard.unacked_records, shard.oldest_ms));
+    let total = row("total".to_owned(), lag.records, lag.unacked_records, lag.oldest_ms);
+    table(["Shard ID", "Records", "Unacked Records", "Oldest"], shards.chain([total]))
 }

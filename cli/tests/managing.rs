@@ -52,6 +52,35 @@ fn streams_and_subscriptions_are_managed_as_with_published_tools() {
 }
 
 #[test]
+fn a_work_queue_is_created_measured_moved_and_redriven() {
+    let cluster = Cluster::start(&[("s", 1), ("dead", 1)]);
+    let create = "sub create x --stream s --offset earliest --ack-timeout 1s --max-deliveries 1 \
+                  --dead-letter-stream dead --backoff-base 250ms --backoff-max 1m --strict-order";
+    let created = cluster.printed(&create.split_whitespace().collect::<Vec<_>>());
+    let settings =
+        "max_deliveries=1 dead_letter_stream=dead backoff_base_ms=250 backoff_max_ms=60000 strict_order=true";
+    assert!(created.contains(settings), "{created}");
+    assert_eq!(cluster.printed(&["sub", "list"]), created);
+    assert_eq!(json(&cluster, &["sub", "describe", "x"])["policy"]["backoff_max_ms"], 60_000);
+
+    cluster.with_input(&["append", "s"], b"poison\n");
+    let lag = json(&cluster, &["sub", "lag", "x"]);
+    assert_eq!((&lag["records"], &lag["shards"][0]["unacked_records"]), (&json!(1), &json!(0)), "{lag}");
+    let shown = cluster.printed(&["sub", "lag", "x"]);
+    assert!(shown.lines().any(|line| line.starts_with("| total") && line.contains("| 1 ")), "{shown}");
+    let seek = ["sub", "seek", "x", "--to", "earliest"];
+    assert_eq!(json(&cluster, &seek), json(&cluster, &[&["admin"], &seek[..]].concat()));
+
+    let mut consumer = cluster.spawn(&["subscribe", "x", "--ack", "none"]);
+    assert_eq!(cluster.printed(&["read", "dead", "--from", "earliest", "--follow", "-n", "1"]), "poison\n");
+    cluster::interrupt(&consumer);
+    consumer.wait().unwrap();
+    assert_eq!(cluster.printed(&["sub", "redrive", "x"]), "1 record returned to x\n");
+    assert_eq!(json(&cluster, &["sub", "redrive", "x"]), json!({"records": 0}));
+    assert_eq!(cluster.printed(&["subscribe", "x", "-n", "1"]), "poison\n");
+}
+
+#[test]
 fn numbers_owners_and_every_other_call_are_there_for_programs() {
     let cluster = Cluster::start(&[("s", 1)]);
     cluster.with_input(&["append", "s"], b"a\nb\n");
