@@ -60,7 +60,7 @@ impl ShardLag {
 impl Client {
     /// Returns the number and the age of the records that a subscription has not acknowledged yet.
     ///
-    /// Nodes of earlier releases do not report `oldest_ms`.
+    /// Nodes of the previous release do not report `oldest_ms`.
     ///
     /// # Errors
     /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server.

@@ -64,7 +64,7 @@ impl SubscriptionPolicy {
         let needs_work_queues = self.backoff_base_ms > 0 || self.backoff_max_ms > 0 || self.strict_order;
         if needs_work_queues && !node.work_queues {
             return Some(
-                "the server has no back-off and no strict order; upgrade it, or leave out backoff_base_ms, \
+                "the server has no back-off and no strict order; leave out backoff_base_ms, \
                  backoff_max_ms and strict_order",
             );
         }
@@ -104,7 +104,7 @@ impl Client {
         self.policies(Selection::One(id)).await?.remove(id).ok_or_else(|| {
             Error::new(ErrorKind::Unimplemented, "get subscription policy")
                 .with_resource(id)
-                .with_message("the server does not report policies; this call needs a current hstream-server")
+                .with_message("the server does not report policies")
         })
     }
 

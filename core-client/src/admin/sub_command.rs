@@ -34,7 +34,7 @@ impl CommandRow {
     pub(super) fn get<T: FromStr>(&self, column: &str) -> Result<T> {
         self.optional(column)?.ok_or_else(|| {
             Error::new(ErrorKind::Unimplemented, self.operation)
-                .with_message(format!("the server does not report {column:?}; upgrade it"))
+                .with_message(format!("the server does not report {column:?}"))
         })
     }
 }
@@ -61,9 +61,10 @@ impl Client {
         let request = AdminCommandRequest { command: line.trim_end().to_owned() };
         let response = unary!(self.cluster, send_admin_command(request), operation, name, target).await;
         let response = response.map_err(|error| match is_usage_error(&error) {
-            true => error.with_kind(ErrorKind::Unimplemented).with_may_have_been_applied(false).with_message(
-                format!("the server lacks the admin command `sub {command}`; this call needs a current hstream-server"),
-            ),
+            true => error
+                .with_kind(ErrorKind::Unimplemented)
+                .with_may_have_been_applied(false)
+                .with_message(format!("the server lacks the admin command `sub {command}`")),
             false => error,
         })?;
         let AdminAnswer::Table { headers, rows } = response.result.parse()? else {
