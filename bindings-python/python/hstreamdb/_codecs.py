@@ -81,7 +81,7 @@ def _is_subclass(cls: type, module: str, name: str) -> bool:
 
 
 @functools.lru_cache(maxsize=1024)
-def _of_class(cls: Any) -> Optional[Adapter]:
+def _of_class(cls: type) -> Optional[Adapter]:
     if cls is dict:
         adapter = Adapter(_same, _same, True)
     elif hasattr(cls, "__pydantic_validator__"):
@@ -89,7 +89,7 @@ def _of_class(cls: Any) -> Optional[Adapter]:
     elif _is_subclass(cls, "msgspec", "Struct"):
         adapter = _of_msgspec(sys.modules["msgspec"], cls)
     elif _is_subclass(cls, "google.protobuf.message", "Message"):
-        adapter = Adapter(cls.SerializeToString, functools.partial(_parse_message, cls), False)
+        adapter = Adapter(lambda message: message.SerializeToString(), functools.partial(_parse_message, cls), False)
     elif dataclasses.is_dataclass(cls):
         adapter = _of_dataclass(cls)
     else:

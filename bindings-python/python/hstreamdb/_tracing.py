@@ -10,8 +10,8 @@ from .record_id import RecordId
 try:
     from opentelemetry import context, trace
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
-except ImportError as error:
-    raise ImportError("the option tracing needs the package opentelemetry-api: install hstreamdb[tracing]") from error
+except ImportError:
+    raise ImportError("the option tracing needs the package opentelemetry-api: install hstreamdb[tracing]") from None
 
 _MAX_LINKS = 128
 _PROPAGATOR = TraceContextTextMapPropagator()
