@@ -1,77 +1,17 @@
 //! Tests that only records passed to the application count as delivery attempts.
 
-use super::{GRACE, TestNode, receive, soon};
+use super::queue::{Queue, TIMEOUT, limit};
+use super::{GRACE, receive, soon};
 use hstream_testkit::eventually;
 use hstreamdb::{
-    Client, Consumer, FailureAction, ReceivedBatch, RecordId, RunOptions, StartFrom, StreamOptions,
-    SubscriptionOptions, bindings::CancelSafe,
+    Consumer, FailureAction, ReceivedBatch, RecordId, RunOptions, SubscriptionOptions, bindings::CancelSafe,
 };
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The ack timeout for tests that wait for it to expire.
-const TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A subscription `sub` whose dead letters go to the stream `dead`.
-struct Queue {
-    node: TestNode,
-    client: Client,
-    shards: Vec<u64>,
-}
-
 type Handled = Arc<Mutex<Vec<RecordId>>>;
-
-impl Queue {
-    async fn new(shards: u32, options: SubscriptionOptions) -> Self {
-        let mut node = TestNode::start().await;
-        let (shards, client) = (node.stream("s", shards).await, node.client().await);
-        client.create_stream("dead", StreamOptions::new()).await.unwrap();
-        let options = options.offset(StartFrom::Earliest);
-        client.create_subscription("sub", "s", options).await.unwrap();
-        Queue { node, client, shards }
-    }
-
-    async fn append(&mut self, batches: u32, records: u32) -> Vec<RecordId> {
-        self.node.append_batches("s", self.shards[0], batches, records).await
-    }
-
-    /// Starts a consumer and waits until it has prefetched `batches` batches.
-    async fn consumer(&self, batches: usize) -> Consumer {
-        let consumer = self.client.consumer("sub").start().await.unwrap();
-        let is_filled = || async { (consumer.stats().buffered_batches >= batches).then_some(()) };
-        eventually("prefetching", GRACE, is_filled).await;
-        consumer
-    }
-
-    /// Waits until the checkpoints cover `ids`, and returns the records that went to the dead-letter stream.
-    async fn dead_letters(&self, ids: &[RecordId]) -> Vec<RecordId> {
-        let is_done = || async {
-            let request = hstreamdb_proto::api::GetSubscriptionRequest { id: "sub".into() };
-            let offsets =
-                self.node.wire.clone().get_subscription(request).await.unwrap().into_inner().offsets;
-            let is_covered = |id: &RecordId| {
-                offsets.iter().any(|at| at.shard_id == id.shard_id && at.batch_id >= id.batch_id)
-            };
-            ids.iter().all(is_covered).then_some(())
-        };
-        eventually("the end of all records", 3 * GRACE, is_done).await;
-        let reader = self.client.stream_reader("dead").set("until", "latest").unwrap().open().await.unwrap();
-        let mut dead = Vec::new();
-        while let Some(batch) = soon(reader.next_batch()).await.unwrap() {
-            let records = batch.decoded().unwrap().iter();
-            dead.extend(records.map(|record| {
-                record.attribute("dead-letter-record-id").unwrap().parse::<RecordId>().unwrap()
-            }));
-        }
-        dead
-    }
-}
-
-fn limit(max_deliveries: u32) -> SubscriptionOptions {
-    SubscriptionOptions::new().ack_timeout_secs(1).dead_letter("dead", max_deliveries)
-}
 
 /// Runs a record handler that takes `each` per record and fails on `bad`.
 fn run(consumer: &Consumer, options: RunOptions, each: Duration, bad: Option<RecordId>) -> Handled {

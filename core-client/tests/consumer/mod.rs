@@ -1,9 +1,15 @@
 //! Tests of consumers against a real node.
 
 mod attempts;
+mod extension;
+mod failures;
 mod from_handlers;
 mod many_consumers;
+mod nacks;
+mod pausing;
+mod queue;
 mod sharing;
+mod shutdown;
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::{Fault, RpcProxy, eventually};
