@@ -122,8 +122,9 @@ impl Client {
 
     /// Closes the client gracefully, within `timeout`.
     ///
-    /// Producers flush and consumers send their pending acknowledgements. Then calls in progress fail with `Closed`,
-    /// and the connections are closed. A concurrent second call waits for the first; later calls do nothing.
+    /// Running handlers finish first, and can still append. Producers then flush and consumers send their pending
+    /// acknowledgements. Finally, calls in progress fail with `Closed`, and the connections are closed. A concurrent
+    /// second call waits for the first; later calls do nothing.
     ///
     /// Consumers stop before this function returns, so no handler is called after that. The returned future does the
     /// rest.

@@ -146,6 +146,11 @@ pub(crate) trait Closable: Send + Sync {
     /// Stops giving records to the application, without waiting. `close` follows.
     fn begin_close(&self, _timeout: Duration) {}
 
+    /// Returns a future that waits for running handlers, if there are any. They may still use the other components.
+    fn finish_handlers(&self, _timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Returns `Some` if the caller is a handler that `close` would wait for. The close must then run in the background.
     fn handler_spawner(&self) -> Option<HandlerSpawner> {
         None
@@ -596,8 +601,17 @@ impl Cluster {
             if self.is_closed() {
                 return Ok(());
             }
-            let closables: Vec<_> = self.0.closables.lock().iter().filter_map(Weak::upgrade).collect();
-            let results = join_all(closables.iter().map(|closable| closable.close(timeout))).await;
+            let closables = || self.0.closables.lock().iter().filter_map(Weak::upgrade).collect::<Vec<_>>();
+            let (began, mut left) = (Instant::now(), timeout);
+            // Keep the components alive, so that those which a finished handler drops are still closed.
+            let held = closables();
+            let handlers: Vec<_> = held.iter().filter_map(|held| held.finish_handlers(timeout)).collect();
+            if !handlers.is_empty() {
+                join_all(handlers).await;
+                left = timeout.saturating_sub(began.elapsed());
+            }
+            let closables = closables();
+            let results = join_all(closables.iter().map(|closable| closable.close(left))).await;
             results.into_iter().find(Result::is_err).unwrap_or(Ok(()))
         };
         // Components enforce the timeout themselves. This is a safeguard in case one does not.

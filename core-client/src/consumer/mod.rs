@@ -48,7 +48,7 @@ use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CallLimit;
 use crate::runtime::spawn_on;
 use demand::{Credits, pump};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use hstreamdb_proto::directives::Directive;
 use settings::Settings;
 use shared::{ConsumerShared, Deadlines};
@@ -134,6 +134,13 @@ impl Closable for Handle {
         begin_stop(&self.shared, timeout);
     }
 
+    fn finish_handlers(&self, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+        let shared = Arc::clone(&self.shared);
+        let deadlines = begin_stop(&shared, timeout);
+        (!shared.handlers.settled())
+            .then(|| async move { shared.handlers.settle(deadlines.handlers).await }.boxed())
+    }
+
     fn handler_spawner(&self) -> Option<HandlerSpawner> {
         handler::is_called_by_handler_of(&self.shared).then_some(handler::spawn_for_handler)
     }
@@ -203,6 +210,14 @@ impl Consumer {
     /// Allows the sink to receive `batches` more batches.
     pub fn grant(&self, batches: u32) {
         self.0.credits.add(u64::from(batches));
+    }
+
+    /// Allows the sink to receive `records` more records.
+    ///
+    /// A batch that exceeds this demand arrives in [parts](ConsumerSink::part). The attempt and the ack timeout
+    /// of a record start when its part is delivered. Credit for whole batches is used first.
+    pub fn grant_records(&self, records: u64) {
+        self.0.credits.add_records(records);
     }
 
     /// Replaces the sink's remaining credit. 0 withdraws unused credit, and `None` removes the limit.
