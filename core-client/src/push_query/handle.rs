@@ -51,9 +51,11 @@ struct Running {
     remote: Option<Remote>,
     /// The name of a temporary query whose state the client polls. The `PushQuery` call reports its own end.
     watched: Option<String>,
+    /// The rows that a temporary query may delete from its stream.
+    received: Option<temporary::Received>,
     /// When the query's state was last polled.
     last_polled: Mutex<Instant>,
-    /// Cancelling this detaches the temporary query's consumer.
+    /// Cancelling this detaches the temporary query's consumer and ends its trims.
     keep_attached: CancellationToken,
     _ends: DropGuard,
 }
@@ -121,6 +123,10 @@ impl PushQuery {
         {
             rows += batch.len();
             batches.push(batch);
+        }
+        if let Some(received) = &running.received {
+            let last = batches.iter().filter_map(|batch| batch.ids().last());
+            received.lock().extend(last.map(|id| (id.shard_id, *id)));
         }
         Ok(batches)
     }
@@ -199,6 +205,7 @@ impl Running {
             info,
             remote: None,
             watched: None,
+            received: None,
             last_polled: Mutex::new(Instant::now()),
             _ends: keep_attached.clone().drop_guard(),
             keep_attached,
@@ -257,13 +264,19 @@ impl Running {
             }
             Form::Temporary(names) => {
                 let results = client.stream_reader(&names.stream).open().await?;
-                let running =
-                    Running { watched: Some(names.query), ..Running::new(client, results, Arc::default()) };
-                let until = running.keep_attached.clone();
-                client.cluster.background().spawn(temporary::keep_attached(
+                let received = temporary::Received::default();
+                let running = Running {
+                    watched: Some(names.query),
+                    received: Some(received.clone()),
+                    ..Running::new(client, results, Arc::default())
+                };
+                let (background, until) = (client.cluster.background(), &running.keep_attached);
+                background.spawn(temporary::keep_attached(client.clone(), names.subscription, until.clone()));
+                background.spawn(temporary::trim_received(
                     client.clone(),
-                    names.subscription,
-                    until,
+                    names.stream,
+                    received,
+                    until.clone(),
                 ));
                 running
             }

@@ -11,15 +11,20 @@ use crate::{
     client::Client,
     cluster::{Cluster, Target, unary},
     error::{ErrorKind, Result},
+    lock::Mutex,
+    record::RecordId,
     retry::Operation,
 };
 use hstreamdb_proto::api::{self, ResourceType, SpecialOffset};
 use rand::Rng as _;
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 /// Timeout for stopping the consumer.
 const CONSUMER_STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Interval at which received rows are deleted.
+const TRIM_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Random names for the three resources.
 #[derive(Debug, Clone)]
@@ -93,6 +98,31 @@ pub(super) async fn keep_attached(client: Client, subscription: String, until: C
         }
         Err(error) => tracing::warn!(%error, "a push query has no consumer; the server may remove it"),
     }
+}
+
+/// The last row of each shard that the application has received since the last trim.
+pub(super) type Received = Arc<Mutex<BTreeMap<u64, RecordId>>>;
+
+/// Deletes the received rows from the result stream until `until` is cancelled. Otherwise the stream would keep every
+/// row for seven days. The batch of the last row stays, because the reader resumes there.
+pub(super) async fn trim_received(
+    client: Client,
+    stream: String,
+    received: Received,
+    until: CancellationToken,
+) {
+    let trimming = async {
+        loop {
+            tokio::time::sleep(TRIM_INTERVAL).await;
+            let last: Vec<RecordId> = std::mem::take(&mut *received.lock()).into_values().collect();
+            if !last.is_empty()
+                && let Err(error) = client.trim_shards(&stream, &last).await
+            {
+                tracing::debug!(%error, "cannot delete the received rows of a push query");
+            }
+        }
+    };
+    until.run_until_cancelled(trimming).await;
 }
 
 /// Treats `AlreadyExists` as success: the name is random, so an earlier attempt created the resource.

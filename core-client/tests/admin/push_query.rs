@@ -4,7 +4,7 @@
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::eventually;
-use hstreamdb::{Client, ErrorKind, HRecord, Record, Rows};
+use hstreamdb::{Client, ErrorKind, HRecord, Offset, Record, Rows};
 use hstreamdb_proto::api::TaskStatusPb;
 use serde_json::json;
 use std::time::Duration;
@@ -169,4 +169,28 @@ async fn closing_the_client_waits_for_queries_that_were_dropped_or_cancelled_whi
     soon(client.close(Duration::from_secs(30))).await.unwrap();
     assert_eq!(left(&node.client().await).await, (0, 0));
     assert!(published.state().queries.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn received_rows_are_trimmed_and_the_others_are_kept() {
+    let node = TestNode::start().await;
+    let published = Published::start_before(node.address().port()).await;
+    let (client, direct) = (published.client().await, node.client().await);
+    let mut rows = soon(client.query(SQL)).await.unwrap();
+    let stream = published.state().queries.values().next().unwrap().result_name.clone();
+    for n in 0..3 {
+        result(&published, &client, &json!({"n": n}).to_string()).await;
+    }
+    assert_eq!(numbers(&mut rows, 3).await, [0, 1, 2]);
+    result(&published, &client, r#"{"n": 3}"#).await;
+    let stored = || async {
+        let reader = direct.stream_reader(&stream).until(Offset::Latest).open().await.unwrap();
+        let mut stored = Vec::new();
+        while let Some(batch) = reader.next_batch().await.unwrap() {
+            stored.extend(batch.records().unwrap().iter().map(|row| row.to_plain().unwrap()["n"].clone()));
+        }
+        (stored.len() < 4).then_some(stored)
+    };
+    assert_eq!(eventually("rows are trimmed", Duration::from_secs(20), stored).await, [2, 3]);
+    assert_eq!(numbers(&mut rows, 1).await, [3]);
 }

@@ -123,8 +123,8 @@ fails with `InvalidArgument`. If a stream and a view have the same name, `query`
 - The server retains rows until the client has received them, for up to seven days. It removes the query when you close the rows or the client, or within
   five minutes of a lost connection.
 - With upstream servers, or while a cluster has nodes of an earlier release, the client emulates a push query. It creates a query, a stream and a
-  subscription whose names start with `cli_`, and deletes them when you close the rows. If your program is killed, this server deletes them within five
-  minutes. Upstream servers keep them.
+  subscription whose names start with `cli_`, and deletes them when you close the rows. Every three seconds, it trims the rows that you have
+  received. If your program is killed, this server deletes the three resources within five minutes. Upstream servers keep them.
 "#;
 
 pub fn files() -> Vec<GeneratedFile> {
