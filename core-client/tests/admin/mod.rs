@@ -3,6 +3,7 @@
 
 mod published;
 
+mod backlog;
 mod connectors;
 mod every_rpc;
 mod push_query;

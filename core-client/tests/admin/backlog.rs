@@ -1,0 +1,145 @@
+//! Tests of the lag, the seek and the policy of a subscription, also on servers that lack them.
+
+use crate::node_under_test::{TestNode, soon};
+use crate::wire_peer::{Reply, WirePeer};
+use hstream_testkit::{Fault, RpcProxy};
+use hstreamdb::{Client, ErrorKind, Offset, RecordId, SubscriptionOptions, SubscriptionPolicy};
+use hstreamdb_proto::api;
+use prost::Message as _;
+use serde_json::{Value, json};
+use std::sync::{Arc, OnceLock};
+
+#[tokio::test]
+async fn the_lag_has_every_shard_and_the_age_of_the_oldest_record() {
+    let mut node = TestNode::start().await;
+    let shards = node.stream("s", 2).await;
+    node.subscription("sub", "s").await;
+    let client = node.client().await;
+    let empty = soon(client.subscription_lag("sub")).await.unwrap();
+    assert_eq!((empty.records, empty.oldest_ms, empty.shards.len()), (0, None, 2));
+
+    let before = chrono::Utc::now().timestamp_millis();
+    let ids = node.append_batches("s", shards[0], 3, 4).await;
+    node.append_batches("s", shards[1], 1, 5).await;
+    let lag = client.subscription_lag("sub").await.unwrap();
+    let of_shards: Vec<_> = lag.shards.iter().map(|shard| (shard.shard_id, shard.records)).collect();
+    assert_eq!((lag.records, of_shards), (17, vec![(shards[0], 12), (shards[1], 5)]));
+    assert!((before..=chrono::Utc::now().timestamp_millis()).contains(&lag.oldest_ms.unwrap()), "{lag:?}");
+
+    for (to, records) in [
+        (Offset::Record(ids[10]), 7),
+        (Offset::Latest, 0),
+        (Offset::Timestamp(before), 17),
+        (Offset::Timestamp(-5), 17),
+    ] {
+        assert_eq!(client.seek_subscription("sub", to, false).await.unwrap().len(), 2);
+        assert_eq!(client.subscription_lag("sub").await.unwrap().records, records, "{to:?}");
+    }
+}
+
+#[tokio::test]
+async fn wrong_arguments_change_nothing() {
+    let mut node = TestNode::start().await;
+    let shard = node.stream("s", 1).await[0];
+    node.subscription("sub", "s").await;
+    node.append_batches("s", shard, 1, 3).await;
+    let client = node.client().await;
+    let elsewhere = Offset::Record(RecordId { shard_id: 7, batch_id: 8, batch_index: 9 });
+    for (id, to, kind) in [
+        ("sub --force", Offset::Latest, ErrorKind::InvalidArgument),
+        ("--help", Offset::Latest, ErrorKind::InvalidArgument),
+        ("", Offset::Latest, ErrorKind::InvalidArgument),
+        ("missing", Offset::Latest, ErrorKind::NotFound),
+        ("sub", Offset::Timestamp(1_769_864_400), ErrorKind::InvalidArgument),
+        ("sub", elsewhere, ErrorKind::InvalidArgument),
+    ] {
+        let error = soon(client.seek_subscription(id, to, false)).await.unwrap_err();
+        assert_eq!((error.kind(), error.may_have_been_applied()), (kind, false), "{error}");
+    }
+    assert_eq!(client.subscription_lag("sub").await.unwrap().records, 3);
+    let error = client.redrive_subscription("sub").await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::FailedPrecondition);
+    assert!(error.to_string().contains("has no dead-letter stream"), "{error}");
+}
+
+#[tokio::test]
+async fn a_server_without_the_commands_is_refused_by_name() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    node.subscription("sub", "s").await;
+    let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
+    proxy.answer("SendAdminCommand", 13, "Invalid argument `lag' Usage: server sub COMMAND");
+    let client = Client::connect(&proxy.url()).await.unwrap();
+    let strict = SubscriptionOptions::new().strict_order(true);
+    for (error, says) in [
+        (client.subscription_lag("sub").await.unwrap_err(), "`sub lag`"),
+        (client.seek_subscription("sub", Offset::Latest, false).await.unwrap_err(), "`sub seek`"),
+        (client.redrive_subscription("sub").await.unwrap_err(), "`sub redrive`"),
+        (client.subscription_policy("sub").await.unwrap_err(), "does not report policies"),
+        (client.create_subscription("new", "s", strict).await.unwrap_err(), "strict_order"),
+    ] {
+        assert_eq!(
+            (error.kind(), error.may_have_been_applied()),
+            (ErrorKind::Unimplemented, false),
+            "{error}"
+        );
+        assert!(error.to_string().contains(says), "{error}");
+    }
+    let listed = Value::from(client.call("list_subscriptions", []).await.unwrap());
+    assert_eq!((listed.as_array().unwrap().len(), &listed[0]["policy"]), (1, &Value::Null));
+}
+
+#[tokio::test]
+async fn a_redrive_continues_until_the_server_has_reached_the_end() {
+    let port = Arc::new(OnceLock::new());
+    let rows = std::sync::Mutex::new(vec![["2", "true"], ["0", "false"], ["40", "false"]]);
+    let own_port = Arc::clone(&port);
+    let peer = WirePeer::start(move |method| match method {
+        "SendAdminCommand" => {
+            let content = json!({"headers": ["Records", "Complete"], "rows": [rows.lock().unwrap().pop()]});
+            let result = json!({"type": "table", "content": content}).to_string();
+            Reply::Message(api::AdminCommandResponse { result }.encode_to_vec())
+        }
+        _ => {
+            let (host, port) = ("127.0.0.1".to_owned(), *own_port.get().unwrap());
+            let server_node = Some(api::ServerNode { id: 1, host, port, version: None });
+            Reply::Message(
+                api::LookupSubscriptionResponse { server_node, ..Default::default() }.encode_to_vec(),
+            )
+        }
+    })
+    .await;
+    port.set(u32::from(peer.address().port())).unwrap();
+    let client = Client::connect(&format!("hstream://{}", peer.address())).await.unwrap();
+    assert_eq!(soon(client.redrive_subscription("sub")).await.unwrap(), 42);
+}
+
+#[tokio::test]
+async fn create_get_and_list_report_the_policy() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    node.stream("dead", 1).await;
+    let client = node.client().await;
+    let call = async |name: &str, arguments: Value| {
+        let arguments = arguments.as_object().unwrap().clone().into_iter();
+        Value::from(client.call(name, arguments.map(|(name, value)| (name, value.into()))).await.unwrap())
+    };
+    let policy = json!({"redeliver_on_disconnect": true, "max_deliveries": 3, "dead_letter_stream": "dead",
+        "backoff_base_ms": 100, "backoff_max_ms": 0, "strict_order": true});
+    let created =
+        call("create_subscription", json!({"subscription": "a", "stream": "s", "options": policy})).await;
+    assert_eq!(created["policy"], policy);
+    let plain = call("create_subscription", json!({"subscription": "ab", "stream": "s"})).await;
+    assert_eq!(call("get_subscription", json!({"subscription": "a"})).await["policy"], policy);
+    assert_eq!(call("list_subscriptions", json!({})).await, json!([created, plain]));
+    assert_eq!(call("list_subscriptions", json!({"prefix": "ab"})).await, json!([plain]));
+    assert_eq!(client.subscription_policy("ab").await.unwrap(), SubscriptionPolicy::default());
+    assert_eq!(client.subscription_policy("b").await.unwrap_err().kind(), ErrorKind::NotFound);
+
+    let inverted = SubscriptionOptions::new().backoff_base_ms(200).backoff_max_ms(100);
+    let error = client.create_subscription("c", "s", inverted).await.unwrap_err();
+    assert!(
+        error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("backoff_max_ms"),
+        "{error}"
+    );
+}
