@@ -4,7 +4,8 @@
 //! lose its delay and attempt count, and redeliver every record that was acknowledged after it. An outdated snapshot
 //! only causes redeliveries, because acknowledgements are final within an incarnation.
 
-use super::ack_window::Part;
+use super::ack_window::{AckWindow, Part};
+use super::attempt::Stage;
 use super::definition::{Definition, RETRIES};
 use crate::error::{Result, ServerError};
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use hstream_store::{Lsn, MetaStore, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use tokio::time::Instant;
 use tonic::Code;
 
 /// Consecutive unacknowledged records of one batch with the same history.
@@ -41,6 +43,29 @@ pub(super) struct Retries {
 }
 
 impl Retries {
+    /// Takes a snapshot of at most `max` entries. `end` is the first record that is not in the window yet.
+    pub(super) fn of(window: &AckWindow, end: Part, max: usize, to_ms: impl Fn(Instant) -> u64) -> Self {
+        let mut entries: Vec<OpenRecords> = Vec::new();
+        for (part, attempts) in window.open_parts() {
+            let delayed_until = window.deadline(part).filter(|_| attempts.stage == Stage::Delayed);
+            let (lsn, attempts, due_ms) = (part.lsn, attempts.count, delayed_until.map_or(0, &to_ms));
+            for indexes in window.open(part).unwrap_or_default() {
+                let is_continued = |last: &&mut OpenRecords| {
+                    (last.lsn, last.indexes.end, last.attempts, last.due_ms)
+                        == (lsn, indexes.start, attempts, due_ms)
+                };
+                if let Some(last) = entries.last_mut().filter(is_continued) {
+                    last.indexes.end = indexes.end;
+                } else if entries.len() < max {
+                    entries.push(OpenRecords { lsn, indexes, attempts, due_ms });
+                } else {
+                    return Retries { end: (lsn, indexes.start), open: entries };
+                }
+            }
+        }
+        Retries { end: (end.lsn, end.first), open: entries }
+    }
+
     /// Returns the attempts and due time of a record, or `None` if it is acknowledged.
     pub(super) fn history(&self, Part { lsn, first: index }: Part) -> Option<(u32, u64)> {
         if (lsn, index) >= self.end {

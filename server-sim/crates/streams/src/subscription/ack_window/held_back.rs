@@ -3,7 +3,6 @@
 use super::{AckWindow, Part, Slot, Tick};
 use crate::subscription::ConsumerId;
 use crate::subscription::attempt::{Attempts, Stage};
-use crate::subscription::retries::{OpenRecords, Retries};
 use hstream_store::Lsn;
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
@@ -89,10 +88,7 @@ impl AckWindow {
 
     /// Returns the deadline of a part, or `None` if it has none or is acknowledged.
     pub(in crate::subscription) fn deadline(&self, part: Part) -> Option<Instant> {
-        self.instant(self.slots.get(self.find(part)?)?.deadline)
-    }
-
-    fn instant(&self, tick: Tick) -> Option<Instant> {
+        let tick = self.slots.get(self.find(part)?)?.deadline;
         self.epoch.checked_add(Duration::from_nanos(tick)).filter(|_| tick != NO_DEADLINE)
     }
 
@@ -101,31 +97,8 @@ impl AckWindow {
         self.slots.get(self.find(part)?).map(|slot| slot.first..=slot.end() - 1)
     }
 
-    /// Takes a snapshot of at most `max` entries. `end` is the first record that is not in the window yet.
-    pub(in crate::subscription) fn snapshot(
-        &self,
-        end: Part,
-        max: usize,
-        to_ms: impl Fn(Instant) -> u64,
-    ) -> Retries {
-        let mut entries: Vec<OpenRecords> = Vec::new();
-        for slot in self.slots.iter().filter(|slot| slot.open > 0) {
-            let delayed_until = self.instant(slot.deadline).filter(|_| slot.attempts.stage == Stage::Delayed);
-            let (lsn, attempts, due_ms) = (slot.lsn, slot.attempts.count, delayed_until.map_or(0, &to_ms));
-            for indexes in self.open(slot.part()).unwrap_or_default() {
-                let is_continued = |last: &&mut OpenRecords| {
-                    (last.lsn, last.indexes.end, last.attempts, last.due_ms)
-                        == (lsn, indexes.start, attempts, due_ms)
-                };
-                if let Some(last) = entries.last_mut().filter(is_continued) {
-                    last.indexes.end = indexes.end;
-                } else if entries.len() < max {
-                    entries.push(OpenRecords { lsn, indexes, attempts, due_ms });
-                } else {
-                    return Retries { end: (lsn, indexes.start), open: entries };
-                }
-            }
-        }
-        Retries { end: (end.lsn, end.first), open: entries }
+    /// Returns the parts in flight in record order, with their attempts.
+    pub(in crate::subscription) fn open_parts(&self) -> impl Iterator<Item = (Part, Attempts)> {
+        self.slots.iter().filter(|slot| slot.open > 0).map(|slot| (slot.part(), slot.attempts))
     }
 }

@@ -179,7 +179,7 @@ impl State {
         let max =
             (MAX_SHARED_ENTRIES / shards().count().max(1)).clamp(MIN_SNAPSHOT_ENTRIES, MAX_SNAPSHOT_ENTRIES);
         let changed = shards().filter_map(|(id, shard)| {
-            let snapshot = shard.window.snapshot(shard.first_new(), max, |at| self.clock.ms_at(at));
+            let snapshot = Retries::of(&shard.window, shard.first_new(), max, |at| self.clock.ms_at(at));
             (shard.saved_retries.as_ref() != Some(&snapshot)).then_some((*id, snapshot))
         });
         changed.collect()
