@@ -28,7 +28,9 @@ mod runtime;
 mod spelling;
 mod sql_text;
 mod stall;
+mod telemetry;
 pub mod testing;
+mod typed;
 mod value;
 
 pub use admin::{
@@ -61,6 +63,10 @@ pub use record::{
     HRecord, Offset, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,
 };
 pub use routing::ShardMap;
+pub use typed::{
+    Codec, CodecError, Protobuf, Serde, TypedBatch, TypedConsumer, TypedConsumerBuilder, TypedProducer,
+    TypedProducerBuilder, TypedRecord,
+};
 
 /// Former paths of the items in [`bindings`].
 #[doc(hidden)]

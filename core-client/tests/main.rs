@@ -20,6 +20,8 @@ mod limits;
 mod liveness;
 mod logs;
 mod managing;
+#[cfg(feature = "opentelemetry")]
+mod opentelemetry;
 mod other_cluster;
 mod polled_reader;
 mod producer;
@@ -31,3 +33,4 @@ mod spans;
 mod testing;
 mod tls;
 mod trims;
+mod typed;

@@ -469,6 +469,16 @@ impl ClientBuilder {
         self
     }
 
+    /// Creates OpenTelemetry spans for appends and handlers, with the global tracer provider. Each record gets the
+    /// context of its span in the attribute `traceparent`. Default: false.
+    ///
+    /// This needs the feature `opentelemetry`.
+    #[cfg(feature = "opentelemetry")]
+    pub fn tracing(mut self, is_on: bool) -> Self {
+        self.settings.tracing.is_on = is_on;
+        self
+    }
+
     /// Sets a function that supplies access tokens.
     ///
     /// The client calls it before the first call, shortly before the current token expires, and once when a server

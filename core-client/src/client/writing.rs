@@ -44,8 +44,13 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn append(&self, stream: &str, record: Record) -> Result<RecordId> {
-        self.appending(stream, record).await
+    pub async fn append(&self, stream: &str, mut record: Record) -> Result<RecordId> {
+        let span = self.cluster.settings().tracing.send(stream, &mut record);
+        let result = self.appending(stream, record).await;
+        if let Some(span) = span {
+            span.end(result.as_ref());
+        }
+        result
     }
 
     fn appending<'a>(&'a self, stream: &'a str, record: Record) -> BoundCall<'a, Result<RecordId>> {
@@ -61,7 +66,21 @@ impl Client {
     /// # Errors
     /// Fails only if no record was appended. The outcome has the result of each record.
     pub async fn append_batch(&self, stream: &str, batch: RecordBatch) -> Result<AppendOutcome> {
-        self.append_packed(stream, batch, AppendOptions::new()).await
+        self.append_traced(stream, batch, AppendOptions::new()).await
+    }
+
+    async fn append_traced(
+        &self,
+        stream: &str,
+        mut batch: RecordBatch,
+        options: AppendOptions,
+    ) -> Result<AppendOutcome> {
+        let span = self.cluster.settings().tracing.send_batch(stream, &mut batch);
+        let result = self.append_packed(stream, batch, options).await;
+        if let Some(span) = span {
+            span.end_batch(result.as_ref().map_or_else(Some, AppendOutcome::first_error));
+        }
+        result
     }
 
     pub(crate) fn append_packed<'a>(
@@ -85,7 +104,7 @@ impl Client {
         batch: RecordBatch,
         options: AppendOptions,
     ) -> Result<AppendOutcome> {
-        self.append_packed(stream, batch, options).await
+        self.append_traced(stream, batch, options).await
     }
 
     /// Returns the stream's current mapping from keys to shards.

@@ -16,6 +16,7 @@ use crate::{
     options::{OptionScope, OptionValue, Setting},
     retry::RetryPolicy,
     spelling::{advice, typed},
+    telemetry::Tracing,
 };
 use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
@@ -42,6 +43,7 @@ pub(crate) struct RawSettings {
     discovery_interval: Duration,
     max_receive_bytes: usize,
     pub(crate) recorder: Option<Arc<dyn MetricsRecorder>>,
+    pub(crate) tracing: Tracing,
     channels_per_node: usize,
     http2_keepalive: Duration,
 }
@@ -68,6 +70,7 @@ impl Default for RawSettings {
             discovery_interval: Duration::from_secs(30),
             max_receive_bytes: 32 << 20,
             recorder: None,
+            tracing: Tracing::default(),
             channels_per_node: 1,
             http2_keepalive: Duration::ZERO,
         }
@@ -142,6 +145,7 @@ impl RawSettings {
             node_check_interval: self.node_check_interval,
             discovery_interval: self.discovery_interval,
             recorder: self.recorder.clone(),
+            tracing: self.tracing,
             connection: ConnectionSettings {
                 tls: if tls { Some(Arc::new(Certificates::new(self.tls.clone())?)) } else { None },
                 headers,
@@ -238,6 +242,7 @@ pub(crate) struct Settings {
     pub node_check_interval: Duration,
     pub discovery_interval: Duration,
     pub recorder: Option<Arc<dyn MetricsRecorder>>,
+    pub tracing: Tracing,
     pub connection: ConnectionSettings,
 }
 

@@ -54,7 +54,8 @@ impl Client {
 
 impl ConsumerBuilder {
     fn new(client: Client, subscription: &str) -> Self {
-        ConsumerBuilder { client, subscription: subscription.to_owned(), settings: Settings::default() }
+        let settings = Settings { tracing: client.cluster.settings().tracing, ..Settings::default() };
+        ConsumerBuilder { client, subscription: subscription.to_owned(), settings }
     }
 
     /// Sets a consumer option by its name in the options table.

@@ -3,6 +3,7 @@
 use super::event::EventListener;
 use crate::error::Result;
 use crate::options::{OptionScope, OptionValue, Setting};
+use crate::telemetry::Tracing;
 use std::time::Duration;
 
 /// Validated settings of a consumer.
@@ -22,6 +23,7 @@ pub(super) struct Settings {
     /// Idle time before the owner is probed; zero disables probes.
     pub probe_interval: Duration,
     pub listener: Option<EventListener>,
+    pub tracing: Tracing,
 }
 
 impl Default for Settings {
@@ -37,6 +39,7 @@ impl Default for Settings {
             reconnect_timeout: Duration::ZERO,
             probe_interval: Duration::from_secs(15),
             listener: None,
+            tracing: Tracing::default(),
         }
     }
 }

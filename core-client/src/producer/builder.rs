@@ -54,7 +54,9 @@ pub struct ProducerBuilder {
 
 impl ProducerBuilder {
     pub(crate) fn new(cluster: Cluster, stream: impl Into<String>) -> Self {
-        ProducerBuilder { cluster, stream: stream.into(), settings: ProducerSettings::default() }
+        let settings =
+            ProducerSettings { tracing: cluster.settings().tracing, ..ProducerSettings::default() };
+        ProducerBuilder { cluster, stream: stream.into(), settings }
     }
 
     /// Sets a producer option by its name in the options table.

@@ -162,7 +162,7 @@ impl DirectProducers {
         let unsent = || out_of_time(stream, "the caller's timeout expired before the records could be sent");
         let producer = CallLimit::keep(self.producer(cluster, stream, options), unsent).await?;
         let outcome =
-            settled(&producer, CallLimit::keep(producer.append_until(end, &batch), unsent).await?, end)
+            settled(&producer, CallLimit::keep(producer.append_until(end, &batch, None), unsent).await?, end)
                 .await?;
         let stale: Vec<usize> = outcome
             .errors
@@ -173,7 +173,7 @@ impl DirectProducers {
         if stale.is_empty() {
             return Ok(outcome);
         }
-        match CallLimit::keep(producer.append_until(end, &batch.select(&stale)), unsent).await {
+        match CallLimit::keep(producer.append_until(end, &batch.select(&stale), None), unsent).await {
             Ok(again) => Ok(merge(outcome, &stale, settled(&producer, again, end).await?)),
             Err(_) => Ok(outcome),
         }

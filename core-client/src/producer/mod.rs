@@ -42,6 +42,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     record::{Record, RecordBatch, RecordView, Records, codec::RecordLayout},
     runtime::{CallLimit, SideEffects},
+    telemetry::{SendSpan, Tracing},
 };
 use batcher::Intake;
 use flow::{Permit, QueueSlot};
@@ -117,6 +118,10 @@ impl Producer {
         &self.0.0
     }
 
+    fn tracing(&self) -> Tracing {
+        self.shared().settings.tracing
+    }
+
     /// Queues a record and returns a receipt that resolves to its id once it is stored.
     ///
     /// Waits for flow-control capacity as configured by `when_full`. If the future is dropped before it
@@ -126,8 +131,9 @@ impl Producer {
     /// `InvalidArgument` (code 207) if the record exceeds the server's size limit or the flow-control limit.
     /// `Overloaded` if no capacity is available and `when_full` does not wait. `Routing` if no shard covers
     /// the key. `Closed` if the producer is closed.
-    pub async fn append(&self, record: Record) -> Result<Receipt> {
-        self.append_one(&record).await
+    pub async fn append(&self, mut record: Record) -> Result<Receipt> {
+        let span = self.tracing().send(self.stream(), &mut record);
+        receipt::ending(span, self.append_one(&record).await)
     }
 
     async fn append_one(&self, record: &Record) -> Result<Receipt> {
@@ -150,8 +156,9 @@ impl Producer {
     /// # Errors
     /// As for [`append`](Self::append); `Overloaded` if no capacity is available or earlier appends are
     /// waiting. After a `Routing` error, the producer refreshes its shard map in the background.
-    pub fn try_append(&self, record: Record) -> Result<Receipt> {
-        self.try_append_view(&record.view())
+    pub fn try_append(&self, mut record: Record) -> Result<Receipt> {
+        let span = self.tracing().send(self.stream(), &mut record);
+        receipt::ending(span, self.try_append_view(&record.view()))
     }
 
     pub(crate) fn try_append_view(&self, view: &RecordView<'_>) -> Result<Receipt> {
@@ -197,12 +204,22 @@ impl Producer {
     /// # Errors
     /// `InvalidArgument` if the records together exceed the flow-control limits, `Overloaded` or `Closed`.
     /// Nothing is appended in these cases.
-    pub async fn append_many(&self, batch: RecordBatch) -> Result<ManyReceipt> {
-        self.append_until(None, &batch).await
+    pub async fn append_many(&self, mut batch: RecordBatch) -> Result<ManyReceipt> {
+        let span = self.tracing().send_batch(self.stream(), &mut batch);
+        let receipt = self.append_until(None, &batch, span.as_ref()).await;
+        if let (Some(span), Err(error)) = (span, &receipt) {
+            span.end_batch(Some(error));
+        }
+        receipt
     }
 
     /// Appends records whose delivery may be abandoned after `end`.
-    async fn append_until(&self, end: Option<Instant>, batch: &RecordBatch) -> Result<ManyReceipt> {
+    async fn append_until(
+        &self,
+        end: Option<Instant>,
+        batch: &RecordBatch,
+        span: Option<&SendSpan>,
+    ) -> Result<ManyReceipt> {
         let (slot, permit) = self.enter(batch.len(), batch.flow_bytes()).await?;
         let is_complete = self.shared().intake().takes_every_key();
         let _slot = if is_complete { slot } else { self.keep(slot) };
@@ -211,7 +228,8 @@ impl Producer {
             let _ = self.shared().refresh_shards().await;
         }
         let (done, receipt) = outcome::many_receipt(batch.len());
-        self.hand_over(end, batch, permit, done).map_err(|(error, _)| error)?;
+        self.hand_over(end, batch, permit, outcome::ending(span.cloned(), done))
+            .map_err(|(error, _)| error)?;
         Ok(receipt)
     }
 

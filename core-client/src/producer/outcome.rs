@@ -9,6 +9,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     lock::Mutex,
     record::RecordId,
+    telemetry::SendSpan,
 };
 use std::{
     fmt,
@@ -32,6 +33,10 @@ pub struct AppendOutcome {
 }
 
 impl AppendOutcome {
+    pub(crate) fn first_error(&self) -> Option<&Error> {
+        self.errors.first().map(|(_, error)| error)
+    }
+
     /// Returns all ids, or the first error.
     ///
     /// # Errors
@@ -82,6 +87,16 @@ pub(super) fn many_receipt(records: usize) -> (Completion, ManyReceipt) {
         let _ = sender.send(outcome);
     });
     (done, ManyReceipt { receiver, records })
+}
+
+/// Returns a completion that ends the span of a traced call, and then calls `done`.
+#[inline]
+pub(super) fn ending(span: Option<SendSpan>, done: Completion) -> Completion {
+    let Some(span) = span else { return done };
+    Box::new(move |outcome: AppendOutcome| {
+        span.end_batch(outcome.first_error());
+        done(outcome);
+    })
 }
 
 /// One multi-record append call, shared by the batches that hold its records.

@@ -2,7 +2,7 @@
 
 use super::{
     Completion, Producer, WhenFull, background,
-    outcome::{Call, closed},
+    outcome::{Call, closed, ending},
     post_worker::PostWorker,
     posted::Posted,
     waiting_post::{Part, Refusal},
@@ -27,7 +27,8 @@ impl Producer {
     /// Up to 1,000,000 records and 256 MiB can queue in addition to the flow-control limits. Further posts
     /// fail with `Overloaded`. To avoid that, periodically await the appends or [`Posted::wait`]. A call that
     /// exceeds the flow-control limits is split into parts.
-    pub fn post(&self, batch: RecordBatch, done: Completion) -> Posted {
+    pub fn post(&self, mut batch: RecordBatch, done: Completion) -> Posted {
+        let done = ending(self.tracing().send_batch(self.stream(), &mut batch), done);
         match self.append_now(&batch, done) {
             Ok(()) => Posted::known(Ok(())),
             Err((error, done)) => self.post_later(error, batch, done),

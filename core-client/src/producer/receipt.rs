@@ -4,6 +4,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     lock::Mutex,
     record::RecordId,
+    telemetry::SendSpan,
 };
 use std::{
     collections::BTreeMap,
@@ -58,15 +59,50 @@ struct SharedResult {
     ids: OnceLock<Result<Box<[RecordId]>>>,
     /// By the index of the receipt.
     wakers: Mutex<BTreeMap<usize, Waker>>,
+    /// The spans of traced records, with the index of their receipt.
+    spans: Mutex<Vec<(usize, SendSpan)>>,
+}
+
+impl SharedResult {
+    /// Sets the result, unless it is set. Spans end first, because a program may exit as soon as it has the result.
+    fn set(&self, result: impl FnOnce() -> Result<Box<[RecordId]>>) {
+        if self.ids.get().is_some() {
+            return;
+        }
+        let (result, mut spans) = (result(), self.spans.lock());
+        for (index, span) in spans.drain(..) {
+            span.end(id_at(&result, index).as_ref());
+        }
+        let _ = self.ids.set(result);
+    }
+}
+
+#[inline]
+fn id_at(ids: &Result<Box<[RecordId]>>, index: usize) -> Result<RecordId> {
+    ids.as_ref().map_err(Error::clone)?.get(index).copied().ok_or_else(closed)
+}
+
+/// Ends the span of a traced append when its result is known.
+#[inline]
+pub(super) fn ending(span: Option<SendSpan>, receipt: Result<Receipt>) -> Result<Receipt> {
+    match (span, &receipt) {
+        (None, _) => {}
+        (Some(span), Err(error)) => span.end(Err(error)),
+        (Some(span), Ok(receipt)) => {
+            let mut spans = receipt.shared.spans.lock();
+            match receipt.result() {
+                Some(result) => span.end(result.as_ref()),
+                None => spans.push((receipt.index, span)),
+            }
+        }
+    }
+    receipt
 }
 
 impl Receipt {
     /// Returns the result if the record is resolved. Takes no lock.
     pub(crate) fn result(&self) -> Option<Result<RecordId>> {
-        Some(match self.shared.ids.get()? {
-            Ok(ids) => ids.get(self.index).copied().ok_or_else(closed),
-            Err(error) => Err(error.clone()),
-        })
+        self.shared.ids.get().map(|ids| id_at(ids, self.index))
     }
 
     /// Like [`Future::poll`]. Only the most recent waker is woken.
@@ -111,13 +147,13 @@ impl ReceiptGroup {
 
     /// Resolves all receipts. `result` holds one id for each, in order.
     pub fn resolve(self, result: Result<&[RecordId], &Error>) {
-        self.shared.ids.get_or_init(|| result.map(Box::from).map_err(Error::clone));
+        self.shared.set(|| result.map(Box::from).map_err(Error::clone));
     }
 }
 
 impl Drop for ReceiptGroup {
     fn drop(&mut self) {
-        self.shared.ids.get_or_init(|| Err(closed()));
+        self.shared.set(|| Err(closed()));
         let wakers = mem::take(&mut *self.shared.wakers.lock());
         wakers.into_values().for_each(Waker::wake);
     }

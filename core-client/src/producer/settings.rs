@@ -7,6 +7,7 @@ use crate::{
     record::codec::MAX_BATCH_BYTES,
     retry::RetryPolicy,
     spelling::typed,
+    telemetry::Tracing,
 };
 use hstreamdb_proto::api::CompressionType;
 use std::{fmt, sync::Arc, time::Duration};
@@ -88,6 +89,7 @@ pub(super) struct ProducerSettings {
     pub retry_base: Option<Duration>,
     pub retry_max: Option<Duration>,
     pub on_batch: Option<OnBatch>,
+    pub tracing: Tracing,
 }
 
 impl Default for ProducerSettings {
@@ -109,6 +111,7 @@ impl Default for ProducerSettings {
             retry_base: None,
             retry_max: None,
             on_batch: None,
+            tracing: Tracing::default(),
         }
     }
 }

@@ -166,6 +166,19 @@ impl RecordBatch {
         self.ends.push(Ends { payload: self.payloads.len(), key: self.keys.len(), kind: view.kind });
     }
 
+    /// Lets `edit` change the attributes of each record.
+    #[cfg(feature = "opentelemetry")]
+    pub(crate) fn edit_attributes(&mut self, mut edit: impl FnMut(&mut Vec<(String, String)>)) {
+        let mut before = std::mem::take(&mut self.attributes).into_iter().peekable();
+        self.attribute_bytes = 0;
+        for index in 0..self.len() {
+            let mut pairs = before.next_if(|(at, _)| *at == index).unwrap_or_default().1;
+            edit(&mut pairs);
+            self.attribute_bytes += pairs.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+            self.attributes.push((index, pairs));
+        }
+    }
+
     /// Copies the records at `positions`, which must be ascending.
     pub(crate) fn select(&self, positions: &[usize]) -> RecordBatch {
         let mut selected = RecordBatch::default();

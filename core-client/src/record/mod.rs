@@ -9,7 +9,7 @@ mod invalid;
 mod offset;
 mod received;
 mod row;
-mod structured;
+pub(crate) mod structured;
 
 pub(crate) use batch::Records;
 pub use batch::{RecordBatch, RecordView};
@@ -25,6 +25,7 @@ pub use structured::{StructDecoder, StructEncoder, Token};
 
 use crate::error::Result;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// The format of a record's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -72,6 +73,14 @@ impl From<ReceivedRecord> for Record {
     }
 }
 
+/// Creates the record that a consumer would receive, for a unit test. Its id and time are zero.
+impl From<Record> for ReceivedRecord {
+    fn from(Record { key, payload, kind, attributes }: Record) -> Self {
+        let attributes = BTreeMap::from_iter(attributes).into_iter().collect();
+        ReceivedRecord { id: RecordId::default(), key, attributes, publish_time_ms: 0, kind, payload }
+    }
+}
+
 impl Record {
     /// Creates a record with an opaque payload and no key.
     pub fn raw(payload: impl Into<Bytes>) -> Self {
@@ -100,7 +109,7 @@ impl Record {
         Record::structured(hrecord.encode())
     }
 
-    fn structured(payload: Bytes) -> Self {
+    pub(crate) fn structured(payload: Bytes) -> Self {
         Record { payload, kind: PayloadKind::HRecord, ..Record::default() }
     }
 

@@ -29,7 +29,7 @@ pub fn typed_payload(kind: PayloadKind, payload: &[u8]) -> Result<TypedRow> {
     }
 }
 
-fn json_object(payload: &[u8]) -> Result<Map<String, Json>> {
+pub(super) fn json_object(payload: &[u8]) -> Result<Map<String, Json>> {
     // The parser's message can quote the payload.
     serde_json::from_slice(payload).map_err(|error| {
         codec(format!(

@@ -89,7 +89,9 @@ impl Consumer {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
     {
-        let handler = Arc::new(handler);
+        let shared = &self.0.shared;
+        let handler =
+            Arc::new(shared.settings.tracing.batch_handler(Arc::clone(&shared.subscription), handler));
         self.run_job(options, move |attempts, batch| {
             let handler = Arc::clone(&handler);
             Box::pin(async move { attempts.batch(batch, &*handler).await })
@@ -158,7 +160,9 @@ impl Consumer {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
     {
-        let handler = Arc::new(handler);
+        let shared = &self.0.shared;
+        let handler =
+            Arc::new(shared.settings.tracing.record_handler(Arc::clone(&shared.subscription), handler));
         self.run_job(options, move |attempts, batch| {
             let handler = Arc::clone(&handler);
             Box::pin(async move { attempts.records(batch, &*handler).await })

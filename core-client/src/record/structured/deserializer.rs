@@ -1,41 +1,37 @@
 //! Deserialises the application's types from the tokens of a payload.
 
 use super::decoder::Token;
+use super::labels::{self, Label};
+use super::refused::Refused;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor,
-    value::{MapAccessDeserializer, StrDeserializer},
+    value::{MapAccessDeserializer, SeqDeserializer, StrDeserializer},
 };
-use std::fmt;
+
+type Read<T> = Result<T, Refused>;
 
 /// Returns `None` if the value does not match `T`, or needs a conversion such as that of integer keys.
 pub(super) fn deserialize<T: DeserializeOwned>(tokens: &[Token<'_>]) -> Option<T> {
-    let mut values = Values { tokens, has_failed: false };
+    let mut values = Values::<false> { tokens, has_failed: false };
     T::deserialize(&mut values).ok().filter(|_| !values.has_failed)
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("the value does not match the type")]
-struct Mismatch;
-
-impl de::Error for Mismatch {
-    fn custom<T: fmt::Display>(_: T) -> Self {
-        Mismatch
-    }
+/// Deserialises a typed record, in which a type label stands for its value.
+pub(super) fn deserialize_labelled<T: DeserializeOwned>(tokens: &[Token<'_>]) -> Read<T> {
+    T::deserialize(&mut Values::<true> { tokens, has_failed: false })
 }
 
-struct Values<'a> {
+struct Values<'a, const LABELS: bool> {
     tokens: &'a [Token<'a>],
     /// A type may ignore an error, after which the position in `tokens` is wrong.
     has_failed: bool,
 }
 
-impl<'a> Values<'a> {
+impl<'a, const LABELS: bool> Values<'a, LABELS> {
     #[inline]
-    fn take<T>(
-        &mut self,
-        visit: impl FnOnce(Token<'a>, &mut Self) -> Result<T, Mismatch>,
-    ) -> Result<T, Mismatch> {
-        let token = self.tokens.split_off_first().ok_or(Mismatch);
+    fn take<T>(&mut self, visit: impl FnOnce(Token<'a>, &mut Self) -> Read<T>) -> Read<T> {
+        let token = self.tokens.split_off_first().ok_or_else(|| Refused::new("a value is missing"));
         let result = token.and_then(|token| visit(*token, self));
         self.has_failed |= result.is_err();
         result
@@ -46,85 +42,244 @@ impl<'a> Values<'a> {
     fn within<T>(
         &mut self,
         count: usize,
-        visit: impl FnOnce(&mut Children<'_, 'a>) -> Result<T, Mismatch>,
-    ) -> Result<T, Mismatch> {
-        let mut children = Children { values: self, left: count };
-        visit(&mut children).and_then(|value| if children.left == 0 { Ok(value) } else { Err(Mismatch) })
+        visit: impl FnOnce(&mut Children<'_, 'a, LABELS>) -> Read<T>,
+    ) -> Read<T> {
+        let mut children = Children { values: self, count, left: count, name: "" };
+        let value = visit(&mut children)?;
+        if children.left == 0 { Ok(value) } else { Err(de::Error::invalid_length(count, &"fewer items")) }
     }
-}
 
-impl<'de> de::Deserializer<'de> for &mut Values<'_> {
-    type Error = Mismatch;
-
+    /// Visits the next value. A label is an object like any other here.
     #[inline]
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+    fn plain<'de, V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         self.take(|token, values| match token {
             Token::Null => visitor.visit_unit(),
             Token::Bool(truth) => visitor.visit_bool(truth),
-            Token::Integer(number @ ..0) => visitor.visit_i64(number),
-            Token::Integer(number) => visitor.visit_u64(number.unsigned_abs()),
+            Token::Integer(number) => visit_signed(number, visitor),
             Token::Unsigned(number) => visitor.visit_u64(number),
             Token::Float(number) => visitor.visit_f64(number),
             Token::Text(text) => visitor.visit_str(text),
             Token::List(count) => values.within(count, |items| visitor.visit_seq(items)),
             Token::Object(count) => values.within(count, |fields| visitor.visit_map(fields)),
-            Token::Name(_) => Err(Mismatch),
+            Token::Name(_) => Err(Refused::new("a value is missing")),
         })
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+    /// Visits the next value, and converts a label to the form that the type has asked for.
+    #[inline]
+    fn value<'de, V: Visitor<'de>>(&mut self, wanted: Wanted, visitor: V) -> Read<V::Value> {
+        if LABELS && let Some((label, rest)) = labels::split_label(self.tokens) {
+            self.tokens = rest;
+            return visit_label(label, wanted, visitor);
+        }
+        self.plain(visitor)
+    }
+}
+
+/// The form in which a type asks for a value.
+#[derive(Clone, Copy)]
+enum Wanted {
+    Any,
+    Integer,
+    Float,
+    Text,
+    Bytes,
+}
+
+fn visit_label<'de, V: Visitor<'de>>(label: Label<'_>, wanted: Wanted, visitor: V) -> Read<V::Value> {
+    match (label, wanted) {
+        (Label::Integer(number), _) => visit_signed(number, visitor),
+        (Label::Float(number), Wanted::Integer) if number.fract() == 0.0 => {
+            visit_digits(&number.to_string(), visitor)
+        }
+        (Label::Float(number), _) => visitor.visit_f64(number),
+        (Label::Decimal(text), Wanted::Integer) => visit_digits(text, visitor),
+        (Label::Decimal(text), Wanted::Float) => visitor.visit_f64(text.parse().map_err(Refused::new)?),
+        // Flattened structs and tagged enums do not say what they expect. Large `u64`s have this label.
+        (Label::Decimal(text), Wanted::Any) if text.parse::<u64>().is_ok_and(|number| number >= 1 << 63) => {
+            visit_digits(text, visitor)
+        }
+        (Label::Decimal(text) | Label::Time(text), _) | (Label::Binary(text), Wanted::Text) => {
+            visitor.visit_str(text)
+        }
+        (Label::Binary(text), _) => {
+            let bytes = BASE64_STANDARD.decode(text).map_err(Refused::new)?;
+            match wanted {
+                Wanted::Bytes => visitor.visit_byte_buf(bytes),
+                _ => de::Deserializer::deserialize_any(SeqDeserializer::new(bytes.into_iter()), visitor),
+            }
+        }
+    }
+}
+
+#[inline]
+fn visit_signed<'de, V: Visitor<'de>>(number: i64, visitor: V) -> Read<V::Value> {
+    if number < 0 { visitor.visit_i64(number) } else { visitor.visit_u64(number.unsigned_abs()) }
+}
+
+/// Visits a whole number as the narrowest integer type. Any other text is visited as a string.
+fn visit_digits<'de, V: Visitor<'de>>(text: &str, visitor: V) -> Read<V::Value> {
+    let whole = text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
+    let digits = whole.map_or(text, |(digits, _)| digits);
+    if let Ok(number) = digits.parse() {
+        visitor.visit_u64(number)
+    } else if let Ok(number) = digits.parse() {
+        visitor.visit_i64(number)
+    } else if let Ok(number) = digits.parse() {
+        visitor.visit_u128(number)
+    } else if let Ok(number) = digits.parse() {
+        visitor.visit_i128(number)
+    } else {
+        visitor.visit_str(text)
+    }
+}
+
+/// Returns the tokens that follow the first value.
+fn after_value<'a>(mut tokens: &'a [Token<'a>]) -> &'a [Token<'a>] {
+    let mut left = 1;
+    while left > 0
+        && let Some(token) = tokens.split_off_first()
+    {
+        left += match token {
+            Token::Object(fields) => 2 * fields,
+            Token::List(items) => *items,
+            _ => 0,
+        };
+        left -= 1;
+    }
+    tokens
+}
+
+macro_rules! wanted {
+    ($($wanted:ident: $($method:ident)*;)*) => {$($(
+        #[inline]
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+            self.value(Wanted::$wanted, visitor)
+        }
+    )*)*};
+}
+
+impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> {
+    type Error = Refused;
+
+    wanted! {
+        Any: deserialize_any;
+        Integer: deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128;
+        Integer: deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128;
+        Float: deserialize_f32 deserialize_f64;
+        Text: deserialize_str deserialize_string;
+        Bytes: deserialize_bytes deserialize_byte_buf;
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        self.plain(visitor)
+    }
+
+    #[inline]
+    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
+        self.plain(visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        self.plain(visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         match self.tokens.first() {
             Some(Token::Null) => self.take(|_, _| visitor.visit_none()),
             _ => visitor.visit_some(self),
         }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Mismatch> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Read<V::Value> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        _: &str,
-        _: &[&str],
-        visitor: V,
-    ) -> Result<V::Value, Mismatch> {
+    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
         self.take(|token, values| match token {
             Token::Text(variant) => visitor.visit_enum(StrDeserializer::new(variant)),
             Token::Object(1) => {
                 values.within(1, |field| visitor.visit_enum(MapAccessDeserializer::new(field)))
             }
-            _ => Err(Mismatch),
+            _ => Err(Refused::new("expected the name of a variant, or an object with one field")),
         })
     }
 
+    serde::forward_to_deserialize_any! { bool char unit unit_struct seq tuple tuple_struct identifier }
+}
+
+/// The name of a field, as the key of a map. Keys may be numbers or booleans, which were formatted as JSON.
+struct Key<'a>(&'a str);
+
+macro_rules! parsed_keys {
+    ($($method:ident => $visit:ident),*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+            match self.0.parse() {
+                Ok(key) => visitor.$visit(key),
+                Err(_) => visitor.visit_str(self.0),
+            }
+        }
+    )*};
+}
+
+impl<'de> de::Deserializer<'de> for Key<'_> {
+    type Error = Refused;
+
+    #[inline]
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        visitor.visit_str(self.0)
+    }
+
+    parsed_keys! {
+        deserialize_i8 => visit_i8, deserialize_i16 => visit_i16, deserialize_i32 => visit_i32,
+        deserialize_i64 => visit_i64, deserialize_i128 => visit_i128, deserialize_u8 => visit_u8,
+        deserialize_u16 => visit_u16, deserialize_u32 => visit_u32, deserialize_u64 => visit_u64,
+        deserialize_u128 => visit_u128, deserialize_f32 => visit_f32, deserialize_f64 => visit_f64,
+        deserialize_bool => visit_bool
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, key: V) -> Read<V::Value> {
+        key.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], key: V) -> Read<V::Value> {
+        key.visit_enum(StrDeserializer::new(self.0))
+    }
+
     serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq
-        tuple tuple_struct map struct identifier ignored_any
+        char str string bytes byte_buf option unit unit_struct seq tuple tuple_struct map struct identifier
+        ignored_any
     }
 }
 
-struct Children<'v, 'a> {
-    values: &'v mut Values<'a>,
+struct Children<'v, 'a, const LABELS: bool> {
+    values: &'v mut Values<'a, LABELS>,
+    count: usize,
     left: usize,
+    /// The name of the current field.
+    name: &'a str,
 }
 
-impl Children<'_, '_> {
+impl<const LABELS: bool> Children<'_, '_, LABELS> {
     #[inline]
-    fn next<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Mismatch> {
-        let before = self.values.tokens.len();
+    fn next<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
+        let before = self.values.tokens;
         let value = seed.deserialize(&mut *self.values);
-        self.values.has_failed |= value.is_err() || self.values.tokens.len() == before;
+        self.values.has_failed |= value.is_err() || self.values.tokens.len() == before.len();
+        if LABELS && self.values.has_failed {
+            (self.values.tokens, self.values.has_failed) = (after_value(before), false);
+        }
         self.left = self.left.saturating_sub(1);
         value
     }
 }
 
-impl<'de> SeqAccess<'de> for Children<'_, '_> {
-    type Error = Mismatch;
+impl<'de, const LABELS: bool> SeqAccess<'de> for Children<'_, '_, LABELS> {
+    type Error = Refused;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Mismatch> {
-        (self.left > 0).then(|| self.next(seed)).transpose()
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
+        let index = self.count - self.left;
+        (self.left > 0).then(|| self.next(seed).map_err(|error| error.in_item(index))).transpose()
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -132,21 +287,27 @@ impl<'de> SeqAccess<'de> for Children<'_, '_> {
     }
 }
 
-impl<'de> MapAccess<'de> for Children<'_, '_> {
-    type Error = Mismatch;
+impl<'de, const LABELS: bool> MapAccess<'de> for Children<'_, '_, LABELS> {
+    type Error = Refused;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Mismatch> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         if self.left == 0 {
             return Ok(None);
         }
-        self.values.take(|token, _| match token {
-            Token::Name(name) => seed.deserialize(StrDeserializer::new(name)).map(Some),
-            _ => Err(Mismatch),
+        self.values.take(|token, _| {
+            let Token::Name(name) = token else { return Err(Refused::new("a field name is missing")) };
+            self.name = name;
+            let key = if LABELS {
+                seed.deserialize(Key(name))
+            } else {
+                seed.deserialize(StrDeserializer::new(name))
+            };
+            key.map(Some)
         })
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Mismatch> {
-        self.next(seed)
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
+        self.next(seed).map_err(|error| error.in_field(self.name))
     }
 
     fn size_hint(&self) -> Option<usize> {

@@ -144,3 +144,29 @@ impl Serialize for NextValue<'_> {
         }
     }
 }
+
+/// Appends the tokens of a JSON value.
+pub(super) fn push_tokens<'a>(json: &'a serde_json::Value, tokens: &mut Vec<Token<'a>>) {
+    use serde_json::Value as Json;
+    match json {
+        Json::Null => tokens.push(Token::Null),
+        Json::Bool(truth) => tokens.push(Token::Bool(*truth)),
+        Json::Number(number) => tokens.push(match (number.as_i64(), number.as_u64(), number.as_f64()) {
+            (Some(integer), ..) => Token::Integer(integer),
+            (_, Some(integer), _) => Token::Unsigned(integer),
+            (.., float) => float.map_or(Token::Null, Token::Float),
+        }),
+        Json::String(text) => tokens.push(Token::Text(text)),
+        Json::Array(items) => {
+            tokens.push(Token::List(items.len()));
+            items.iter().for_each(|item| push_tokens(item, tokens));
+        }
+        Json::Object(fields) => {
+            tokens.push(Token::Object(fields.len()));
+            for (name, value) in fields {
+                tokens.push(Token::Name(name));
+                push_tokens(value, tokens);
+            }
+        }
+    }
+}

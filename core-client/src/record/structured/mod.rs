@@ -1,12 +1,14 @@
 //! Writes and reads `google.protobuf.Struct`, the payload of an HRecord, without a tree of values.
 //!
 //! The direct conversions handle valid input in its usual form. Everything else goes through [`tree`], which defines
-//! the results and the error messages.
+//! the results and the error messages. Typed records, which have [`labels`], are always converted directly.
 
 mod decoder;
 mod deserializer;
 mod encoder;
 mod json;
+mod labels;
+mod refused;
 mod serializer;
 mod tags;
 #[cfg(test)]
@@ -16,8 +18,10 @@ mod tree;
 pub use decoder::{StructDecoder, Token};
 pub use encoder::StructEncoder;
 
+use super::row::json_object;
 use crate::error::Result;
 use bytes::Bytes;
+use refused::Refused;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cell::Cell;
 
@@ -41,6 +45,24 @@ pub(super) fn from_json_of_doubles(text: &str) -> Result<Bytes> {
 
 pub(super) fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Bytes> {
     encode(|encoder| serializer::serialize(value, encoder)).map_or_else(|| tree::from_serialize(value), Ok)
+}
+
+/// Encodes a typed record: values that JSON lacks get a type label.
+pub(crate) fn encode_labelled<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, Refused> {
+    try_encode(|encoder| serializer::serialize_labelled(value, encoder))
+}
+
+/// Decodes a typed record from a `Struct`.
+pub(crate) fn decode_labelled<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Refused> {
+    read(payload, deserializer::deserialize_labelled).map_err(|error| Refused::new(error.message()))?
+}
+
+/// Decodes a typed record from the text of a JSON object.
+pub(crate) fn decode_labelled_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, Refused> {
+    let object: serde_json::Value = json_object(text).map_err(|error| Refused::new(error.message()))?.into();
+    let mut tokens = Vec::new();
+    json::push_tokens(&object, &mut tokens);
+    deserializer::deserialize_labelled(&tokens)
 }
 
 /// Validates a payload, and returns it as the encoder would write it.
@@ -69,8 +91,12 @@ pub(super) fn read<R>(payload: &[u8], take: impl FnOnce(&[Token<'_>]) -> R) -> R
     with_decoder(payload, |decoder| decoder.read(payload, take))
 }
 
-/// Takes the encoder from the thread while it is in use, because `write` may run code that encodes another record.
 fn encode(write: impl FnOnce(&mut StructEncoder) -> Option<()>) -> Option<Bytes> {
+    try_encode(|encoder| write(encoder).ok_or(())).ok()
+}
+
+/// Takes the encoder from the thread while it is in use, because `write` may run code that encodes another record.
+fn try_encode<E>(write: impl FnOnce(&mut StructEncoder) -> Result<(), E>) -> Result<Bytes, E> {
     let mut encoder = ENCODER.try_with(Cell::take).ok().flatten().unwrap_or_default();
     write(&mut encoder)?;
     let payload = Bytes::copy_from_slice(encoder.finish());
@@ -78,7 +104,7 @@ fn encode(write: impl FnOnce(&mut StructEncoder) -> Option<()>) -> Option<Bytes>
         // This fails only while the thread ends.
         let _ = ENCODER.try_with(|slot| slot.set(Some(encoder)));
     }
-    Some(payload)
+    Ok(payload)
 }
 
 fn with_decoder<R>(payload: &[u8], work: impl FnOnce(&mut StructDecoder) -> R) -> R {

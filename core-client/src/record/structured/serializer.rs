@@ -1,22 +1,21 @@
 //! Serialises the application's types to a `Struct`, with the data model of `serde_json`.
+//!
+//! With `LABELS`, values that JSON lacks get a type label.
 
-use super::{encoder::StructEncoder, tree};
+use super::{encoder::StructEncoder, labels, refused::Refused, tree};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::ser::{self, Serialize};
-use std::fmt;
+use std::any::type_name;
 
 /// Returns `None` if the value cannot be stored. Only then is it serialised a second time, for the error message.
 pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, encoder: &mut StructEncoder) -> Option<()> {
-    value.serialize(Value { encoder, role: Role::Value }).ok()
+    Value::<false>::new(encoder, Role::Value).write(value).ok()
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("the value cannot be stored")]
-struct Refused;
-
-impl ser::Error for Refused {
-    fn custom<T: fmt::Display>(_: T) -> Self {
-        Refused
-    }
+/// Serialises a typed record.
+pub(super) fn serialize_labelled<T: Serialize + ?Sized>(value: &T, encoder: &mut StructEncoder) -> Written {
+    Value::<true>::new(encoder, Role::Value).write(value)
 }
 
 type Written<T = ()> = Result<T, Refused>;
@@ -30,12 +29,47 @@ enum Role {
     JsonText,
 }
 
-struct Value<'e> {
+struct Value<'e, const LABELS: bool> {
     encoder: &'e mut StructEncoder,
     role: Role,
+    /// The name of the type that is being serialised.
+    rust_type: &'static str,
 }
 
-impl<'e> Value<'e> {
+impl<'e, const LABELS: bool> Value<'e, LABELS> {
+    #[inline]
+    fn new(encoder: &'e mut StructEncoder, role: Role) -> Self {
+        Value { encoder, role, rust_type: "" }
+    }
+
+    #[inline]
+    fn write<T: Serialize + ?Sized>(self, value: &T) -> Written {
+        value.serialize(Value::<LABELS> { rust_type: if LABELS { type_name::<T>() } else { "" }, ..self })
+    }
+
+    /// Returns whether the value may have a label, which a key and the record itself cannot.
+    #[inline]
+    fn takes_label(&self) -> bool {
+        LABELS && self.role == Role::Value && self.encoder.is_open()
+    }
+
+    fn label(self, label: &str, text: &str) -> Written {
+        let object = self.object(1)?;
+        object.encoder.name(label);
+        object.encoder.text(text);
+        object.finish()
+    }
+
+    /// Returns the error for a value that cannot have its role.
+    #[cold]
+    fn misplaced(&self) -> Refused {
+        Refused::new(match self.role {
+            Role::Name => "the key of a map must be a string, a number or a boolean",
+            Role::JsonText => "expected JSON text",
+            Role::Value => "a structured record must be a struct or a map",
+        })
+    }
+
     /// Writes a value inside an object or a list. As the key of a map, it is formatted as JSON.
     #[inline]
     fn scalar(self, value: impl Serialize, write: impl FnOnce(&mut StructEncoder)) -> Written {
@@ -43,21 +77,25 @@ impl<'e> Value<'e> {
             Role::Value if self.encoder.is_open() => write(self.encoder),
             Role::Name => match serde_json::to_string(&value) {
                 Ok(name) if name != "null" => self.encoder.name(&name),
-                _ => return Err(Refused),
+                _ => return Err(self.misplaced()),
             },
-            _ => return Err(Refused),
+            _ => return Err(self.misplaced()),
         }
         Ok(())
     }
 
     #[inline]
     fn integer(self, number: i128) -> Written {
+        if self.takes_label() && number.unsigned_abs() > labels::MAX_PLAIN_INTEGER.into() {
+            let label = if i64::try_from(number).is_ok() { labels::INTEGER } else { labels::DECIMAL };
+            return self.label(label, &number.to_string());
+        }
         let is_exact = i64::try_from(number).map_or_else(
             |_| u64::try_from(number).is_ok_and(|number| number as f64 as i128 == number.into()),
             |number| number.unsigned_abs() <= 1 << 53 || number as f64 as i128 == number.into(),
         );
         if !is_exact && self.role == Role::Value {
-            return Err(Refused);
+            return Err(self.misplaced());
         }
         let double = i64::try_from(number).map_or_else(|_| number as f64, |number| number as f64);
         self.scalar(number, |encoder| encoder.number(double))
@@ -65,32 +103,47 @@ impl<'e> Value<'e> {
 
     #[inline]
     fn float(self, number: impl Serialize + Into<f64> + Copy) -> Written {
-        let double = number.into();
+        let double: f64 = number.into();
+        if LABELS && !double.is_finite() {
+            return Err(Refused::new(format_args!("{double} cannot be stored; use an Option, or a string")));
+        }
         self.scalar(
             number,
             |encoder| if double.is_finite() { encoder.number(double) } else { encoder.null() },
         )
     }
 
+    /// Begins an object or a list.
     #[inline]
-    fn object(self, ends: u8) -> Written<Children<'e>> {
-        (self.role == Role::Value && self.encoder.can_nest()).then_some(()).ok_or(Refused)?;
-        self.encoder.begin_object();
-        Ok(Children { encoder: self.encoder, ends })
+    fn container(self, ends: u8, begin: impl FnOnce(&mut StructEncoder)) -> Written<Children<'e, LABELS>> {
+        if self.role != Role::Value {
+            return Err(self.misplaced());
+        }
+        if !self.encoder.can_nest() {
+            return Err(Refused::new(format_args!("the record is nested deeper than {MAX_DEPTH} levels")));
+        }
+        begin(self.encoder);
+        Ok(Children { encoder: self.encoder, ends, items: 0 })
     }
 
-    fn list(self, ends: u8) -> Written<Children<'e>> {
-        let is_allowed = self.role == Role::Value && self.encoder.is_open() && self.encoder.can_nest();
-        is_allowed.then_some(()).ok_or(Refused)?;
-        self.encoder.begin_list();
-        Ok(Children { encoder: self.encoder, ends })
+    #[inline]
+    fn object(self, ends: u8) -> Written<Children<'e, LABELS>> {
+        self.container(ends, StructEncoder::begin_object)
+    }
+
+    fn list(self, ends: u8) -> Written<Children<'e, LABELS>> {
+        if self.encoder.is_open() {
+            self.container(ends, StructEncoder::begin_list)
+        } else {
+            Err(self.misplaced())
+        }
     }
 
     /// Begins the object whose only field holds the content of a variant.
     fn variant(self, name: &str) -> Written<Self> {
         let encoder = self.object(1)?.encoder;
         encoder.name(name);
-        Ok(Value { encoder, role: Role::Value })
+        Ok(Value::new(encoder, Role::Value))
     }
 }
 
@@ -103,16 +156,16 @@ macro_rules! integers {
     )*};
 }
 
-impl<'e> ser::Serializer for Value<'e> {
+impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     type Ok = ();
     type Error = Refused;
-    type SerializeSeq = Children<'e>;
-    type SerializeTuple = Children<'e>;
-    type SerializeTupleStruct = Children<'e>;
-    type SerializeTupleVariant = Children<'e>;
-    type SerializeMap = Children<'e>;
-    type SerializeStruct = Children<'e>;
-    type SerializeStructVariant = Children<'e>;
+    type SerializeSeq = Children<'e, LABELS>;
+    type SerializeTuple = Children<'e, LABELS>;
+    type SerializeTupleStruct = Children<'e, LABELS>;
+    type SerializeTupleVariant = Children<'e, LABELS>;
+    type SerializeMap = Children<'e, LABELS>;
+    type SerializeStruct = Children<'e, LABELS>;
+    type SerializeStructVariant = Children<'e, LABELS>;
 
     integers!(
         serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64, serialize_i128: i128,
@@ -120,7 +173,12 @@ impl<'e> ser::Serializer for Value<'e> {
     );
 
     fn serialize_u128(self, number: u128) -> Written {
-        self.integer(number.try_into().map_err(|_| Refused)?)
+        match number.try_into() {
+            Ok(number) => self.integer(number),
+            Err(_) if self.takes_label() => self.label(labels::DECIMAL, &number.to_string()),
+            Err(_) if LABELS => self.serialize_str(&number.to_string()),
+            Err(_) => Err(self.misplaced()),
+        }
     }
 
     #[inline]
@@ -143,18 +201,29 @@ impl<'e> ser::Serializer for Value<'e> {
 
     #[inline]
     fn serialize_str(self, text: &str) -> Written {
+        if self.takes_label()
+            && let Some((label, text)) = labels::of_string(self.rust_type, text)
+        {
+            return self.label(label, &text);
+        }
         match self.role {
             Role::Value => self.scalar(text, |encoder| encoder.text(text)),
             Role::Name => {
                 self.encoder.name(text);
                 Ok(())
             }
-            Role::JsonText => write_json(text, self.encoder),
+            Role::JsonText => write_json(text, Value::<LABELS>::new(self.encoder, Role::Value)),
         }
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Written {
-        self.collect_seq(bytes)
+        if !self.takes_label() {
+            return self.collect_seq(bytes);
+        }
+        let mut content = self.variant(labels::BINARY)?.object(2)?;
+        content.field(labels::BASE64, &BASE64_STANDARD.encode(bytes))?;
+        content.field(labels::SUBTYPE, "00")?;
+        content.finish()
     }
 
     fn serialize_none(self) -> Written {
@@ -162,7 +231,7 @@ impl<'e> ser::Serializer for Value<'e> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
-        if self.role == Role::Value { value.serialize(self) } else { Err(Refused) }
+        if self.role == Role::Value { self.write(value) } else { Err(self.misplaced()) }
     }
 
     fn serialize_unit(self) -> Written {
@@ -178,7 +247,7 @@ impl<'e> ser::Serializer for Value<'e> {
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
-        value.serialize(self)
+        self.write(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -193,64 +262,78 @@ impl<'e> ser::Serializer for Value<'e> {
         object.finish()
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Written<Children<'e>> {
+    fn serialize_seq(self, _: Option<usize>) -> Written<Children<'e, LABELS>> {
         self.list(1)
     }
 
-    fn serialize_tuple(self, _: usize) -> Written<Children<'e>> {
+    fn serialize_tuple(self, _: usize) -> Written<Children<'e, LABELS>> {
         self.list(1)
     }
 
-    fn serialize_tuple_struct(self, _: &str, _: usize) -> Written<Children<'e>> {
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Written<Children<'e, LABELS>> {
         self.list(1)
     }
 
-    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Written<Children<'e>> {
+    fn serialize_tuple_variant(
+        self,
+        _: &str,
+        _: u32,
+        variant: &str,
+        _: usize,
+    ) -> Written<Children<'e, LABELS>> {
         self.variant(variant)?.list(2)
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Written<Children<'e>> {
+    fn serialize_map(self, _: Option<usize>) -> Written<Children<'e, LABELS>> {
         self.object(1)
     }
 
     #[inline]
-    fn serialize_struct(self, name: &str, _: usize) -> Written<Children<'e>> {
+    fn serialize_struct(self, name: &str, _: usize) -> Written<Children<'e, LABELS>> {
         if self.role == Role::Value && name.starts_with(tree::SERDE_JSON_PREFIX) {
-            return Ok(Children { encoder: self.encoder, ends: 0 });
+            return Ok(Children { encoder: self.encoder, ends: 0, items: 0 });
         }
         self.object(1)
     }
 
-    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Written<Children<'e>> {
+    fn serialize_struct_variant(
+        self,
+        _: &str,
+        _: u32,
+        variant: &str,
+        _: usize,
+    ) -> Written<Children<'e, LABELS>> {
         self.variant(variant)?.object(2)
     }
 }
 
 #[cold]
-fn write_json(text: &str, encoder: &mut StructEncoder) -> Written {
-    let json: serde_json::Value = serde_json::from_str(text).map_err(|_| Refused)?;
+fn write_json<const LABELS: bool>(text: &str, value: Value<'_, LABELS>) -> Written {
+    let json: serde_json::Value = serde_json::from_str(text).map_err(Refused::new)?;
     match json.as_number() {
         // A number of arbitrary precision would serialise as its text again.
         Some(number) => match (number.as_i128(), number.as_f64()) {
-            (Some(integer), _) => Value { encoder, role: Role::Value }.integer(integer),
-            (None, Some(double)) if number.is_f64() => Value { encoder, role: Role::Value }.float(double),
-            _ => Err(Refused),
+            (Some(integer), _) => value.integer(integer),
+            (None, Some(double)) if number.is_f64() => value.float(double),
+            _ => Err(Refused::new("the number is out of range")),
         },
-        None => json.serialize(Value { encoder, role: Role::Value }),
+        None => value.write(&json),
     }
 }
 
 /// The fields of an object or the items of a list.
-struct Children<'e> {
+struct Children<'e, const LABELS: bool> {
     encoder: &'e mut StructEncoder,
     /// The number of containers that end with this one: two in a variant, and none around JSON text.
     ends: u8,
+    /// The number of list items so far.
+    items: usize,
 }
 
-impl Children<'_> {
+impl<const LABELS: bool> Children<'_, LABELS> {
     #[inline]
     fn write<T: Serialize + ?Sized>(&mut self, role: Role, value: &T) -> Written {
-        value.serialize(Value { encoder: self.encoder, role })
+        Value::<LABELS>::new(self.encoder, role).write(value)
     }
 
     #[inline]
@@ -259,7 +342,20 @@ impl Children<'_> {
             return self.write(Role::JsonText, value);
         }
         self.encoder.name(name);
+        self.write(Role::Value, value).map_err(|error| error.in_field(name))
+    }
+
+    #[inline]
+    fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+        self.items += 1;
+        self.write(Role::Value, value).map_err(|error| error.in_item(self.items - 1))
+    }
+
+    #[inline]
+    fn entry<K: Serialize + ?Sized, T: Serialize + ?Sized>(&mut self, key: &K, value: &T) -> Written {
+        self.write(Role::Name, key)?;
         self.write(Role::Value, value)
+            .map_err(|error| error.in_field(serde_json::to_string(key).unwrap_or_default().trim_matches('"')))
     }
 
     fn finish(self) -> Written {
@@ -271,7 +367,7 @@ impl Children<'_> {
 /// Implements one of serde's traits for containers, with the methods in braces.
 macro_rules! container {
     ($($name:ident { $($methods:tt)* })*) => {$(
-        impl ser::$name for Children<'_> {
+        impl<const LABELS: bool> ser::$name for Children<'_, LABELS> {
             type Ok = ();
             type Error = Refused;
 
@@ -292,6 +388,14 @@ macro_rules! child {
     };
 }
 
+macro_rules! item {
+    ($method:ident) => {
+        fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+            self.item(value)
+        }
+    };
+}
+
 macro_rules! named_child {
     () => {
         #[inline]
@@ -302,11 +406,18 @@ macro_rules! named_child {
 }
 
 container! {
-    SerializeSeq { child!(serialize_element, Value); }
-    SerializeTuple { child!(serialize_element, Value); }
-    SerializeTupleStruct { child!(serialize_field, Value); }
-    SerializeTupleVariant { child!(serialize_field, Value); }
-    SerializeMap { child!(serialize_key, Name); child!(serialize_value, Value); }
+    SerializeSeq { item!(serialize_element); }
+    SerializeTuple { item!(serialize_element); }
+    SerializeTupleStruct { item!(serialize_field); }
+    SerializeTupleVariant { item!(serialize_field); }
+    SerializeMap {
+        child!(serialize_key, Name);
+        child!(serialize_value, Value);
+
+        fn serialize_entry<K: Serialize + ?Sized, T: Serialize + ?Sized>(&mut self, key: &K, value: &T) -> Written {
+            self.entry(key, value)
+        }
+    }
     SerializeStruct { named_child!(); }
     SerializeStructVariant { named_child!(); }
 }

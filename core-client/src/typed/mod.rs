@@ -1,0 +1,13 @@
+//! Typed records: producers and consumers that convert the application's values with a [`Codec`].
+
+mod codec;
+mod consumer;
+mod producer;
+mod record;
+#[cfg(test)]
+mod tests;
+
+pub use codec::{Codec, CodecError, Protobuf, Serde};
+pub use consumer::{TypedConsumer, TypedConsumerBuilder};
+pub use producer::{TypedProducer, TypedProducerBuilder};
+pub use record::{TypedBatch, TypedRecord};
