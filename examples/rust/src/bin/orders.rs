@@ -1,0 +1,56 @@
+//! An order service: turns each order into an invoice, with retries, dead letters and tracing.
+
+use chrono::{DateTime, Utc};
+use hstreamdb::{Client, FailureAction, Result, RunOptions, Serde, StartFrom, SubscriptionOptions};
+use opentelemetry_sdk::trace::SdkTracerProvider;
+use rust_decimal::Decimal;
+use serde::{Deserialize, Serialize};
+use std::{env, time::Duration};
+use uuid::Uuid;
+
+#[derive(Serialize, Deserialize)]
+#[rustfmt::skip]
+struct Order { id: Uuid, customer: String, quantity: i64, price: Decimal, placed_at: DateTime<Utc> }
+
+#[derive(Serialize, Deserialize)]
+#[rustfmt::skip]
+struct Invoice { order_id: Uuid, quantity: i64, price: Decimal, placed_at: DateTime<Utc> }
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let exporter = opentelemetry_stdout::SpanExporter::default();
+    let provider = SdkTracerProvider::builder().with_batch_exporter(exporter).build();
+    opentelemetry::global::set_tracer_provider(provider.clone());
+
+    let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
+    let client = Client::builder().url(url).tracing(true).connect().await?;
+    for stream in ["shop_orders", "shop_invoices", "shop_dead_orders"] {
+        if !client.stream_exists(stream).await? {
+            client.create_stream(stream, Default::default()).await?;
+        }
+    }
+    if !client.subscription_exists("shop_billing").await? {
+        let new = SubscriptionOptions::new().offset(StartFrom::Earliest).dead_letter("shop_dead_orders", 5);
+        client.create_subscription("shop_billing", "shop_orders", new).await?;
+    }
+
+    let invoices = client.producer("shop_invoices").codec(Serde::<Invoice>::new()).build().await?;
+    let orders = client.consumer("shop_billing").codec(Serde::<Order>::new()).start().await?;
+    orders.stop_on_signal(Duration::from_secs(30))?;
+    // An invalid record is a dead letter at once, and a failing one after three retries.
+    let options = RunOptions::new().retries(3).on_error(FailureAction::Reject);
+    let billing = orders.run_records_with(options, move |order, context| {
+        let invoices = invoices.clone();
+        async move {
+            let Order { id: order_id, customer, quantity, price, placed_at } = order.value;
+            if quantity <= 0 {
+                return context.acker().reject(&[order.record.id], "the quantity must be positive");
+            }
+            let invoice = Invoice { order_id, quantity, price, placed_at };
+            invoices.append(customer, &invoice).await?.await.map(drop)
+        }
+    });
+    billing.await?;
+    client.close(Duration::from_secs(10)).await?;
+    Ok(provider.shutdown()?)
+}
