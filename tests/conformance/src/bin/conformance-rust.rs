@@ -2,9 +2,9 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hstreamdb::{
-    Client, ClientBuilder, Consumer, ConsumerBuilder, Error, ErrorKind, HandlerContext, Offset, OptionValue,
-    Parameters, PolledReader, PolledReaderBuilder, Producer, ProducerBuilder, Reader, ReaderBuilder,
-    ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId, Rows, RunOptions,
+    Client, ClientBuilder, Codec as _, Consumer, ConsumerBuilder, Error, ErrorKind, HandlerContext, Offset,
+    OptionValue, Parameters, PolledReader, PolledReaderBuilder, Producer, ProducerBuilder, Reader,
+    ReaderBuilder, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId, Rows, RunOptions, Serde,
 };
 use serde_json::{Map, Value, json};
 use std::{
@@ -184,6 +184,8 @@ impl Adapter {
             "rows" => return self.rows(command).await,
             "select" => return select(&self.client()?, command).await,
             "first_row" => return first_row(&self.client()?, text(command, "stream")).await,
+            "typed" => copy_typed(&self.client()?, command).await?,
+            "handle_typed" => return handle_typed(&self.client()?, command).await,
             "close_query" => self.rows.take().ok_or_else(|| missing("query"))?.close().await?,
             "close" => self.client()?.close(CLOSE).await?,
             "call" => return manage(&self.client()?, command).await,
@@ -425,4 +427,46 @@ async fn manage(client: &Client, command: &Value) -> Result<Value, Error> {
     let arguments = arguments.into_iter().map(|(name, value)| (name, value.into()));
     let answer = client.call(text(command, "name"), arguments).await?;
     Ok(json!({ "answer": Value::from(answer) }))
+}
+
+/// The record type of the commands `typed` and `handle_typed`.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Sample {
+    count: i32,
+    big: i64,
+    huge: u64,
+    ratio: f64,
+    price: rust_decimal::Decimal,
+    at: chrono::DateTime<chrono::Utc>,
+    id: uuid::Uuid,
+    tags: Vec<String>,
+    note: Option<String>,
+}
+
+/// Decodes the first record of one stream, and appends its value to another.
+async fn copy_typed(client: &Client, command: &Value) -> Result<(), Error> {
+    let reader = client.stream_reader(text(command, "from")).open().await?;
+    let records = reader.next_batch().await?.ok_or_else(|| missing("batch"))?.records()?;
+    let codec = Serde::<Sample>::new();
+    let sample = codec.decode(records.first().ok_or_else(|| missing("record"))?);
+    let sample = sample.map_err(|error| missing(&format!("sample: {error}")))?;
+    let producer = client.producer(text(command, "to")).codec(codec).build().await?;
+    producer.append("", &sample).await?.await.map(drop)
+}
+
+async fn handle_typed(client: &Client, command: &Value) -> Result<Value, Error> {
+    let consumer =
+        client.consumer(text(command, "subscription")).codec(Serde::<Sample>::new()).start().await?;
+    let options = hstreamdb::RunOptions::new().retries(2).set("on_error", "acknowledge")?;
+    let (counts, handled) = tokio::sync::watch::channel(Vec::new());
+    let (handle, limit) = (consumer.clone(), command["count"].clone());
+    let run = consumer.run_records_with(options, move |sample, _| {
+        counts.send_modify(|counts| counts.push(sample.value.count));
+        if limit == counts.borrow().len() {
+            handle.drain(CLOSE);
+        }
+        std::future::ready(Ok::<_, Error>(()))
+    });
+    run.await?;
+    Ok(json!({ "counts": *handled.borrow() }))
 }
