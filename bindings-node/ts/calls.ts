@@ -200,9 +200,9 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * shard. With `force`, attached consumers reconnect at the new position. Returns the id of the next record of
    * each shard, which may not exist yet.
    *
-   * Rejects with `NotFoundError` also if the record is not in the subscription's stream; `InvalidArgumentError`;
-   * `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on an upstream
-   * server; `OutcomeUnknownError`.
+   * Rejects with `NotFoundError`; `InvalidArgumentError` if the record is in another stream; `FailedPreconditionError`
+   * if consumers are attached and `force` is not set; `UnimplementedError` on an upstream server;
+   * `OutcomeUnknownError`.
    */
   seekSubscription(
     subscription: string,

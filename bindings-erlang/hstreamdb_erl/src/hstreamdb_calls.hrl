@@ -737,9 +737,8 @@ seek_subscription(Client, Subscription, To) -> seek_subscription(Client, Subscri
 %%
 %% Options: `force' (false).
 %%
-%% Errors: `not_found' also if the record is not in the subscription's stream; `invalid_argument';
-%% `failed_precondition' if consumers are attached and `force' is not set; `unimplemented' on an upstream server;
-%% `outcome_unknown'.
+%% Errors: `not_found'; `invalid_argument' if the record is in another stream; `failed_precondition' if consumers are
+%% attached and `force' is not set; `unimplemented' on an upstream server; `outcome_unknown'.
 -spec seek_subscription(client(), text(), offset(), options()) -> {ok, [#record_id{}]} | {error, error()}.
 seek_subscription(Client, Subscription, To, Options) ->
     manage(

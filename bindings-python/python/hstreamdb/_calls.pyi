@@ -264,10 +264,10 @@ class ClientCalls:
 
         Result: `List[RecordId]`.
 
-        Raises `NotFoundError` also if the record is not in the subscription's stream;
-        `InvalidArgumentError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
-        `UnimplementedError` on an upstream server; `OutcomeUnknownError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError` if the record is in another stream;
+        `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on
+        an upstream server; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def redrive_subscription(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[int]:
@@ -1052,10 +1052,10 @@ class SyncClientCalls:
 
         Result: `List[RecordId]`.
 
-        Raises `NotFoundError` also if the record is not in the subscription's stream;
-        `InvalidArgumentError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
-        `UnimplementedError` on an upstream server; `OutcomeUnknownError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError` if the record is in another stream;
+        `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on
+        an upstream server; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def redrive_subscription(self, subscription: str, *, timeout: Optional[float] = None) -> int:

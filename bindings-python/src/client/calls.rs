@@ -312,10 +312,10 @@ impl ClientBase {
     ///
     /// Result: `List[RecordId]`.
     ///
-    /// Raises `NotFoundError` also if the record is not in the subscription's stream;
-    /// `InvalidArgumentError`; `FailedPreconditionError` if consumers are attached and `force` is not set;
-    /// `UnimplementedError` on an upstream server; `OutcomeUnknownError`; or, like every call,
-    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError` if the record is in another stream;
+    /// `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on
+    /// an upstream server; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+    /// or `ClosedError`.
     #[pyo3(signature = (subscription, to, *, force = false, timeout = None))]
     fn seek_subscription<'py>(
         &self,

@@ -89,9 +89,9 @@ impl Client {
     /// A record id moves only its own shard. With `force`, attached consumers reconnect at the new position.
     ///
     /// # Errors
-    /// - `NotFound` if the subscription does not exist, or the record is not in its stream.
+    /// - `NotFound` if the subscription does not exist.
     /// - `FailedPrecondition` if consumers are attached and `force` is not set.
-    /// - `InvalidArgument` for a malformed id, or a time that is not in milliseconds.
+    /// - `InvalidArgument` for a malformed id, a record of another stream, or a time that is not in milliseconds.
     /// - `Unimplemented` on an upstream server.
     /// - `OutcomeUnknown` if the connection broke after the request was sent.
     pub async fn seek_subscription(&self, id: &str, to: Offset, force: bool) -> Result<Vec<RecordId>> {

@@ -334,7 +334,7 @@ calls! {
         /// each shard, which may not exist yet.
         seek_subscription(subscription: String, to: Offset; force: bool = false) -> Vec<RecordId>,
         [
-            NotFound "also if the record is not in the subscription's stream", InvalidArgument,
+            NotFound, InvalidArgument "if the record is in another stream",
             FailedPrecondition "if consumers are attached and `force` is not set",
             Unimplemented "on an upstream server", OutcomeUnknown
         ],
