@@ -1,8 +1,8 @@
 /** Typed events of clients, producers and consumers. */
 import { EventEmitter } from 'node:events'
 
+import type { ReceivedBatch } from './batch.js'
 import type { HStreamError } from './errors.js'
-import type { HandlerFailure } from './failures.js'
 import type { RecordId } from './record-id.js'
 import type { Node } from './resources.js'
 import { camel, fromText } from './values.js'
@@ -94,6 +94,16 @@ export interface ProducerEvents {
 
 /** The state of a consumer. */
 export type ConsumerState = 'connecting' | 'connected' | 'reconnecting' | 'stopping' | 'closed'
+
+/** A failed handler attempt, passed to `onFailure` and to the consumer's `failure` event. */
+export interface HandlerFailure<T = unknown> {
+  /** The value that the handler threw, or the `CodecError` of an invalid record. */
+  readonly error: unknown
+  /** The batch that the handler received; for `runRecords`, a batch of one record. */
+  readonly batch: ReceivedBatch<T>
+  /** Number of attempts so far. */
+  readonly tries: number
+}
 
 /** Events of a consumer. */
 export interface ConsumerEvents {

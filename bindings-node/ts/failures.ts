@@ -1,20 +1,10 @@
 /** Failed handler attempts: how they are reported, and the action that follows them. */
 import { inspect } from 'node:util'
 
-import type { ReceivedBatch } from './batch.js'
+import type { HandlerFailure } from './events.js'
 import { log } from './logger.js'
 
 const ACTIONS = ['skip', 'acknowledge', 'nack', 'reject', 'stop']
-
-/** A failed handler attempt, passed to `onFailure` and to the consumer's `failure` event. */
-export interface HandlerFailure<T = unknown> {
-  /** The value that the handler threw, or the `CodecError` of an invalid record. */
-  readonly error: unknown
-  /** The batch that the handler received; for `runRecords`, a batch of one record. */
-  readonly batch: ReceivedBatch<T>
-  /** Number of attempts so far. */
-  readonly tries: number
-}
 
 /**
  * The response to a handler failure.

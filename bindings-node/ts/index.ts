@@ -25,8 +25,15 @@ export {
   UnimplementedError,
   type ErrorKind,
 } from './errors.js'
-export type { BatchReport, ClientEvents, ConsumerEvents, ConsumerState, ProducerEvents } from './events.js'
-export type { FailureAction, HandlerFailure } from './failures.js'
+export type {
+  BatchReport,
+  ClientEvents,
+  ConsumerEvents,
+  ConsumerState,
+  HandlerFailure,
+  ProducerEvents,
+} from './events.js'
+export type { FailureAction } from './failures.js'
 export type { HandlerContext, RunOptions } from './handlers.js'
 export { setLogger, type Logger, type LogLevel } from './logger.js'
 export type * from './options.js'
