@@ -18,7 +18,7 @@ def draw(found: Dict[int, Dict[str, Dict[str, Any]]], core: str) -> str:
             if not rates:
                 continue
             top += 26
-            parts.append(text(10, top, "Records of %d bytes %s, thousands a second" % (size, title), "bold"))
+            parts.append(text(10, top, "Records of %d bytes %s, thousands per second" % (size, title), "bold"))
             top += 8
             for name, rate in rates.items():
                 length = (WIDTH - LEFT - 80) * rate / max(rates.values())
