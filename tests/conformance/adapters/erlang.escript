@@ -132,7 +132,8 @@ run(<<"handle_typed">>, #{<<"subscription">> := Id, <<"count">> := Last}, State)
     Options = #{subscription => Id, options => #{codec => ?SAMPLE}, handler => #{retries => 2, on_error => acknowledge}},
     {with(handle(client(State), Options, Report), fun(Counts) -> #{<<"counts">> => Counts} end), State};
 run(<<"typed">>, #{<<"from">> := From, <<"to">> := To}, State) ->
-    {ok, Sample} = hstreamdb:value(first_record(client(State), From), ?SAMPLE),
+    {ok, Reader} = hstreamdb:stream_reader(client(State), From, #{}),
+    {ok, Sample} = hstreamdb:value(first_record(Reader), ?SAMPLE),
     {ok, Producer} = hstreamdb:producer(client(State), To, #{codec => ?SAMPLE}),
     {with(hstreamdb:append(Producer, <<>>, Sample), fun(_) -> #{} end), State};
 run(<<"detach">>, #{<<"consumer">> := Name}, State) ->
@@ -185,7 +186,11 @@ run(<<"select">>, #{<<"sql">> := Sql} = Command, State) ->
         end,
     {with(hstreamdb:Call(client(State), Sql, maps:get(<<"params">>, Command, [])), Select), State};
 run(<<"first_row">>, #{<<"stream">> := Stream}, State) ->
-    {with(hstreamdb:record_to_row(first_record(client(State), Stream)), fun(Row) -> #{<<"row">> => plain(Row)} end), State};
+    First = fun(Reader) ->
+        {ok, Row} = hstreamdb:record_to_row(first_record(Reader)),
+        #{<<"row">> => plain(Row)}
+    end,
+    {with(hstreamdb:stream_reader(client(State), Stream, #{}), First), State};
 run(<<"close_query">>, _, #{rows := Rows} = State) ->
     {hstreamdb:close_query(Rows), State};
 run(<<"close">>, _, State) ->
@@ -193,8 +198,7 @@ run(<<"close">>, _, State) ->
 run(<<"call">>, Command, State) ->
     {manage(client(State), Command), State}.
 
-first_record(Client, Stream) ->
-    {ok, Reader} = hstreamdb:stream_reader(Client, Stream, #{}),
+first_record(Reader) ->
     {ok, [Record | _]} = hstreamdb:read(Reader, infinity),
     ok = hstreamdb:close_reader(Reader),
     Record.
