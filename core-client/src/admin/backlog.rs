@@ -124,6 +124,7 @@ impl Client {
     /// # Errors
     /// - `NotFound` if the subscription or its dead-letter stream does not exist.
     /// - `FailedPrecondition` if the subscription has no dead-letter stream.
+    /// - `PermissionDenied` unless the token may read both streams and write to the subscription's stream.
     /// - `Unimplemented` if the subscription's node is an upstream server or runs an earlier release.
     /// - `InvalidArgument`, `OutcomeUnknown` as for [`seek_subscription`](Client::seek_subscription).
     pub async fn redrive_subscription(&self, id: &str) -> Result<u64> {

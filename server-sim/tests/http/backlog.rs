@@ -8,7 +8,8 @@ use hstream_server::node::NodeConfig;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const TOKENS: &str = "admin\nviewer describe:s\nreader read:s\noperator read:s,dead\n";
+const TOKENS: &str = "admin\nviewer describe:s\nreader read:s\nworker read:s,dead write:dead\n\
+                      writer read:s write:s\noperator read:s,dead write:s\n";
 
 #[tokio::test]
 async fn each_call_needs_its_rights() {
@@ -54,6 +55,8 @@ async fn each_call_needs_its_rights() {
         ("admin", "missing/seek", json!({"to": "latest"}), 404),
         ("viewer", "b/redrive", Value::Null, 403),
         ("reader", "b/redrive", Value::Null, 403),
+        ("worker", "b/redrive", Value::Null, 403),
+        ("writer", "b/redrive", Value::Null, 403),
     ] {
         assert_eq!(
             call(token, &format!("subscriptions/{path}"), Some(body)).await.0,

@@ -82,8 +82,12 @@ impl SubExtension {
         match self {
             SubExtension::Lag { id, oldest } => Ok(lag_table(subscriptions.lag(&id).await?, oldest)),
             SubExtension::Redrive { id } => {
-                let may_read = |dead_letters: &str| node.stream(Right::Read, dead_letters).map(drop);
-                let redriven = subscriptions.redrive(&id, may_read).await?;
+                // The consumers receive the dead letters as records of their stream, so a redrive is a write.
+                let authorise = |dead_letters: &str| {
+                    node.subscription(Right::Write, &id)?;
+                    node.stream(Right::Read, dead_letters).map(drop)
+                };
+                let redriven = subscriptions.redrive(&id, authorise).await?;
                 let row = [redriven.records.to_string(), redriven.is_complete.to_string()];
                 Ok(CommandOutput::table(["Records", "Complete"], [row]))
             }
