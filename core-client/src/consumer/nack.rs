@@ -102,10 +102,9 @@ impl ConsumerShared {
         if ack_state.closed {
             return Err(closed_for(operation, &self.subscription));
         }
-        let applies = |&&RecordId { shard_id, batch_id, batch_index }: &&RecordId| {
-            // Ids that were not delivered since a replacement belong to the old subscription.
-            (!ack_state.replaced || ack_state.seen.covers(shard_id, batch_id, batch_index))
-                && !ack_state.pending_acks.has_run(shard_id, batch_id, batch_index, batch_index)
+        let applies = |id: &&RecordId| {
+            ack_state.is_current(id)
+                && !ack_state.pending_acks.has_run(id.shard_id, id.batch_id, id.batch_index, id.batch_index)
         };
         let ids: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
         let queued = self.reports.release(directive, &ids, reason);

@@ -6,7 +6,7 @@ use super::handler_tracker::HandlerTracker;
 use super::identity::Identity;
 use super::pending_acks::{PendingAcks, PendingAcksFull};
 use super::prefetch::Prefetch;
-use super::redelivery::RedeliveryTracker;
+use super::redelivery::{OpenRecords, RedeliveryTracker};
 use super::reports::Reports;
 use super::settings::Settings;
 use super::suspects::Suspects;
@@ -110,8 +110,20 @@ pub(super) struct AckState {
     pub session: RedeliveryTracker,
     /// Whether the subscription has ever been replaced.
     pub replaced: bool,
+    /// The records delivered since the replacement, if the subscription has a strict order.
+    pub open: Option<OpenRecords>,
     /// Whether new acknowledgements are rejected.
     pub closed: bool,
+}
+
+impl AckState {
+    /// Whether an id is valid. Ids that were not delivered since a replacement belong to the old subscription.
+    pub fn is_current(&self, id: &RecordId) -> bool {
+        match &self.open {
+            Some(open) => open.contains(id),
+            None => !self.replaced || self.seen.covers(id.shard_id, id.batch_id, id.batch_index),
+        }
+    }
 }
 
 impl fmt::Debug for ConsumerShared {
@@ -165,6 +177,7 @@ impl ConsumerShared {
                 seen: RedeliveryTracker::default(),
                 session: RedeliveryTracker::default(),
                 replaced: false,
+                open: None,
                 closed: false,
             }),
             sink,
@@ -250,6 +263,7 @@ impl ConsumerShared {
                 ack_state.pending_acks.clear();
                 ack_state.seen.clear();
                 ack_state.replaced = true;
+                ack_state.open = None;
                 self.reports.clear();
             }
             replaced
@@ -361,13 +375,12 @@ impl ConsumerShared {
         }
         let before = ack_state.pending_acks.unsent();
         let result = if ack_state.replaced {
-            // Ids that were not delivered since the replacement belong to the old subscription.
-            let of_this: Vec<RecordId> = ids
-                .iter()
-                .filter(|id| ack_state.seen.covers(id.shard_id, id.batch_id, id.batch_index))
-                .copied()
-                .collect();
-            if of_this.is_empty() { Ok(()) } else { ack_state.pending_acks.ack(&of_this) }
+            let of_this: Vec<RecordId> = ids.iter().filter(|id| ack_state.is_current(id)).copied().collect();
+            let result = if of_this.is_empty() { Ok(()) } else { ack_state.pending_acks.ack(&of_this) };
+            if let (Ok(()), Some(open)) = (result, &mut ack_state.open) {
+                open.remove(&of_this);
+            }
+            result
         } else {
             ack_state.pending_acks.ack(ids)
         };

@@ -130,6 +130,24 @@ async fn with_a_strict_order_a_failing_record_is_overtaken_only_by_other_keys() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_acknowledgement_from_before_a_seek_does_not_skip_a_held_back_record() {
+    let mut queue = Queue::new(1, patient(3).strict_order(true)).await;
+    let records = ["a", "a", "b"].map(|key| (key, Vec::new()));
+    let ids = queue.node.append("s", queue.shards[0], &records).await;
+    let consumer = queue.consumer(0).await;
+    let next = async || soon(consumer.next_batch()).await.unwrap().unwrap().ids().to_vec();
+    assert_eq!([next().await, next().await], [[ids[0]], [ids[2]]]);
+    consumer.ack(&ids[..1]).unwrap();
+    assert_eq!(next().await, [ids[1]]);
+    let admin = Client::connect(&format!("hstream://{}", queue.node.address())).await.unwrap();
+    admin.seek_subscription("sub", hstreamdb::Offset::Earliest, true).await.unwrap();
+    assert_eq!([next().await, next().await], [[ids[0]], [ids[2]]]);
+    // The second id is from the delivery before the seek.
+    consumer.ack(&ids[..2]).unwrap();
+    assert_eq!(next().await, [ids[1]]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_server_support_a_nack_waits_for_the_ack_timeout_and_a_rejection_is_refused() {
     for fault in [Fault::DropReports, Fault::Published] {
         let mut queue = Queue::new(1, limit(5)).await;

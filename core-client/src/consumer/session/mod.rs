@@ -352,6 +352,11 @@ impl Session {
         metrics.consumer_bytes.add(batch.encoded_bytes() as u64);
         let (delivery, is_behind, is_behind_in_session) = {
             let (ack_state, ids) = (&mut *self.shared.ack_state(), batch.ids());
+            if ack_state.replaced && self.has_strict_order {
+                ack_state.open.get_or_insert_default().note(ids);
+            } else {
+                ack_state.open = None;
+            }
             (ack_state.pending_acks.delivered(ids), ack_state.seen.note(ids), ack_state.session.note(ids))
         };
         let acked = match delivery {
