@@ -1,14 +1,16 @@
 //! Computes the lag of subscriptions.
 
 use super::ack_window::AckedAhead;
-use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition};
+use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition, RETRIES};
 use super::entries::Entry;
 use super::live::{read_acknowledged, read_checkpoints};
 use super::registry::Subscriptions;
+use super::retries::Retries;
 use super::state::Progress;
 use crate::error::Result;
 use hstream_cluster::ownership::Kind;
-use hstream_store::{Lag, Lsn, ShardId, StoreError};
+use hstream_store::{Lag, Lsn, ShardId, StoreError, Versioned};
+use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +56,7 @@ pub struct SubscriptionLag {
 struct Stored {
     checkpoints: HashMap<(u64, ShardId), Lsn>,
     acknowledged: HashMap<(u64, ShardId), AckedAhead>,
+    retries: HashMap<(u64, ShardId), Retries>,
 }
 
 impl Subscriptions {
@@ -67,12 +70,15 @@ impl Subscriptions {
             Some(live) => live.progress(),
             None => {
                 let definition = entry.definition();
-                let stored = futures::future::try_join(
+                let stored = futures::future::try_join3(
                     read_checkpoints(&definition, &*self.meta),
                     read_acknowledged(&definition, &*self.meta),
+                    Retries::read(&definition, &*self.meta),
                 );
-                let (checkpoints, acknowledged) = stored.await?;
-                progress(&definition, |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard)))
+                let (checkpoints, acknowledged, retries) = stored.await?;
+                let of_shard = |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard));
+                let shards = progress(&definition, of_shard).into_iter();
+                shards.map(|stored| with_snapshot(stored, retries.get(&stored.shard))).collect()
             }
         };
         let lags = progress.into_iter().filter_map(|progress| if_there(self.shard_lag(&progress)));
@@ -108,12 +114,14 @@ impl Subscriptions {
         let (progress, consumers) = match entry.live() {
             Some(live) => (live.progress(), live.consumer_count()),
             None => {
-                let Stored { checkpoints, acknowledged } = stored?;
+                let Stored { checkpoints, acknowledged, retries } = stored?;
                 let of_shard = |shard| {
                     let key = (definition.incarnation, shard);
                     (checkpoints.get(&key).copied(), acknowledged.get(&key))
                 };
-                (progress(&definition, of_shard), 0)
+                let snapshot = |shard| retries.get(&(definition.incarnation, shard));
+                let shards = progress(&definition, of_shard).into_iter();
+                (shards.map(|stored| with_snapshot(stored, snapshot(stored.shard))).collect(), 0)
             }
         };
         let lags = progress.iter().filter_map(|progress| if_there(self.open_records(progress)));
@@ -122,16 +130,13 @@ impl Subscriptions {
     }
 
     async fn all_stored(&self) -> Option<Stored> {
-        let listed = futures::future::try_join(self.meta.list(CHECKPOINTS), self.meta.list(ACKNOWLEDGED));
-        let (checkpoints, acknowledged) = timeout(CHECKPOINT_READ_TIMEOUT, listed).await.ok()?.ok()?;
-        let checkpoints = checkpoints.iter().filter_map(|(key, value)| {
-            let lsn = std::str::from_utf8(&value.value).ok()?.parse().ok()?;
-            Some((Definition::parse_checkpoint(key)?, lsn))
-        });
-        let acknowledged = acknowledged.iter().filter_map(|(key, value)| {
-            Some((Definition::parse_checkpoint(key)?, serde_json::from_slice(&value.value).ok()?))
-        });
-        Some(Stored { checkpoints: checkpoints.collect(), acknowledged: acknowledged.collect() })
+        let meta = &self.meta;
+        let listed =
+            futures::future::try_join3(meta.list(CHECKPOINTS), meta.list(ACKNOWLEDGED), meta.list(RETRIES));
+        let (checkpoints, acknowledged, retries) =
+            timeout(CHECKPOINT_READ_TIMEOUT, listed).await.ok()?.ok()?;
+        let (checkpoints, acknowledged) = (by_shard(&checkpoints), by_shard(&acknowledged));
+        Some(Stored { checkpoints, acknowledged, retries: by_shard(&retries) })
     }
 
     fn shard_lag(&self, progress: &Progress) -> Result<ShardLag, StoreError> {
@@ -150,6 +155,25 @@ impl Subscriptions {
         let records = unacked + new.records.saturating_sub(begun);
         Ok(Lag { records, oldest_ms: open.oldest_ms.filter(|_| records > 0) })
     }
+}
+
+/// Decodes metadata entries of JSON by incarnation and shard, and skips unreadable ones.
+fn by_shard<T: DeserializeOwned>(entries: &[(String, Versioned)]) -> HashMap<(u64, ShardId), T> {
+    let decode = |(key, entry): &(String, Versioned)| {
+        Some((Definition::parse_checkpoint(key)?, serde_json::from_slice(&entry.value).ok()?))
+    };
+    entries.iter().filter_map(decode).collect()
+}
+
+/// Adds the acknowledgements of a snapshot to the stored progress, unless the checkpoint has passed the snapshot.
+fn with_snapshot(stored: Progress, snapshot: Option<&Retries>) -> Progress {
+    let Some(Retries { end, open }) = snapshot.filter(|snapshot| snapshot.last_batch() > stored.committed)
+    else {
+        return stored;
+    };
+    let open = open.iter().filter(|open| open.lsn > stored.committed);
+    let unacked = open.map(|open| open.indexes.len() as u64).sum();
+    Progress { delivered: end.0.saturating_sub(1), begun: u64::from(end.1), unacked, ..stored }
 }
 
 /// Filters out the result for a deleted shard.
@@ -172,4 +196,29 @@ pub(super) fn progress<'a>(
         Progress { shard, committed, delivered: committed, begun, unacked: 0, open: None }
     };
     definition.start.iter().map(of_shard).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subscription::retries::OpenRecords;
+
+    #[test]
+    fn a_snapshot_counts_until_the_checkpoint_passes_it() {
+        let at = |committed| Progress {
+            shard: 1,
+            committed,
+            delivered: committed,
+            begun: 0,
+            unacked: 0,
+            open: None,
+        };
+        let open = [5, 7].map(|lsn| OpenRecords { lsn, indexes: 1..3, attempts: 1, due_ms: 0 }).to_vec();
+        let snapshot = Retries { end: (30, 4), open };
+        assert_eq!(
+            with_snapshot(at(5), Some(&snapshot)),
+            Progress { delivered: 29, begun: 4, unacked: 2, ..at(5) }
+        );
+        assert_eq!(with_snapshot(at(30), Some(&snapshot)), at(30));
+    }
 }
