@@ -30,7 +30,7 @@ check mypy env MYPYPATH="$sources" "$types/mypy" --config-file "$config" -p hstr
 check examples env MYPYPATH="$sources" "$types/mypy" --config-file "$config" examples/python
 check pyright "$types/pyright" --project "$config" "$sources/hstreamdb"
 # Run from another folder, so that the installed package is checked and not the sources.
-check stubtest env -C / PYTHONPATH="$site" MYPYPATH="$site" "$types/stubtest" hstreamdb --mypy-config-file "$config" \
+check stubtest env -C / PYTHONPATH="$site" "$types/stubtest" hstreamdb --mypy-config-file "$config" \
     --allowlist "$PWD/bindings-python/tests/stubtest-allowed.txt"
 echo "typing: $passed passed, $failed failed"
 [ "$failed" = 0 ]
