@@ -197,8 +197,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Moves a subscription to another position and discards its acknowledgements. A record id moves only its own
-   * shard. With `force`, attached consumers reconnect at the new position. Returns the id of the next record of
-   * each shard, which may not exist yet.
+   * shard. With `force`, attached consumers reconnect at the new position. Returns each shard's new position as
+   * a record id: delivery continues with the first record at or after it.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if the record is in another stream; `FailedPreconditionError`
    * if consumers are attached and `force` is not set; `UnimplementedError` on an upstream server;

@@ -732,8 +732,8 @@ subscription_lag(Client, Subscription, Options) ->
 seek_subscription(Client, Subscription, To) -> seek_subscription(Client, Subscription, To, #{}).
 
 %% @doc Moves a subscription to another position and discards its acknowledgements. A record id moves only its own
-%% shard. With `force', attached consumers reconnect at the new position. Returns the id of the next record of each
-%% shard, which may not exist yet.
+%% shard. With `force', attached consumers reconnect at the new position. Returns each shard's new position as a
+%% record id: delivery continues with the first record at or after it.
 %%
 %% Options: `force' (false).
 %%

@@ -257,8 +257,8 @@ class ClientCalls:
         timeout: Optional[float] = None,
     ) -> Awaitable[List[RecordId]]:
         """Moves a subscription to another position and discards its acknowledgements. A record id moves only
-        its own shard. With `force`, attached consumers reconnect at the new position. Returns the id of the
-        next record of each shard, which may not exist yet.
+        its own shard. With `force`, attached consumers reconnect at the new position. Returns each shard's
+        new position as a record id: delivery continues with the first record at or after it.
 
         `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970.
 
@@ -1045,8 +1045,8 @@ class SyncClientCalls:
         timeout: Optional[float] = None,
     ) -> List[RecordId]:
         """Moves a subscription to another position and discards its acknowledgements. A record id moves only
-        its own shard. With `force`, attached consumers reconnect at the new position. Returns the id of the
-        next record of each shard, which may not exist yet.
+        its own shard. With `force`, attached consumers reconnect at the new position. Returns each shard's
+        new position as a record id: delivery continues with the first record at or after it.
 
         `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970.
 

@@ -305,8 +305,8 @@ impl ClientBase {
     }
 
     /// Moves a subscription to another position and discards its acknowledgements. A record id moves only
-    /// its own shard. With `force`, attached consumers reconnect at the new position. Returns the id of the
-    /// next record of each shard, which may not exist yet.
+    /// its own shard. With `force`, attached consumers reconnect at the new position. Returns each shard's
+    /// new position as a record id: delivery continues with the first record at or after it.
     ///
     /// `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970.
     ///

@@ -83,8 +83,8 @@ impl Client {
         })
     }
 
-    /// Moves a subscription to another position and discards its acknowledgements. Returns the id of the next record
-    /// of each shard, which may not exist yet.
+    /// Moves a subscription to another position and discards its acknowledgements. Returns each shard's new position
+    /// as a record id: delivery continues with the first record at or after it.
     ///
     /// A record id moves only its own shard. With `force`, attached consumers reconnect at the new position.
     ///

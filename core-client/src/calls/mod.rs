@@ -330,8 +330,8 @@ calls! {
         |client| client.subscription_lag(&subscription);
 
         /// Moves a subscription to another position and discards its acknowledgements. A record id moves only its own
-        /// shard. With `force`, attached consumers reconnect at the new position. Returns the id of the next record of
-        /// each shard, which may not exist yet.
+        /// shard. With `force`, attached consumers reconnect at the new position. Returns each shard's new position as
+        /// a record id: delivery continues with the first record at or after it.
         seek_subscription(subscription: String, to: Offset; force: bool = false) -> Vec<RecordId>,
         [
             NotFound, InvalidArgument "if the record is in another stream",

@@ -117,7 +117,7 @@ struct Seek {
 /// The position of a subscription after a seek.
 #[derive(Debug, Serialize, ToSchema)]
 struct NextRecords {
-    /// The id of the next record of each shard, which may not exist yet.
+    /// The new position of each shard. Delivery continues with the first record at or after this id.
     next: Vec<String>,
 }
 
