@@ -35,6 +35,8 @@ async fn the_lag_has_every_shard_and_the_age_of_the_oldest_record() {
         assert_eq!(client.seek_subscription("sub", to, false).await.unwrap().len(), 2);
         assert_eq!(client.subscription_lag("sub").await.unwrap().records, records, "{to:?}");
     }
+    // Ids on the embedded store have no gaps, so the earliest position is the id of the first record.
+    assert_eq!(client.seek_subscription("sub", Offset::Earliest, false).await.unwrap()[0], ids[0]);
 }
 
 #[tokio::test]
