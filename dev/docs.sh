@@ -31,7 +31,7 @@ site() {
 
     rm -rf "$pages"
     mkdir -p "$pages"
-    git ls-files -z --cached --others --exclude-standard -- '*.md' 'docs/*.svg' server-sim/config.example.yaml | tar -c --null -T - | tar -x -C "$pages"
+    git ls-files -z --cached --others --exclude-standard -- '*.md' 'docs/*.svg' 'docs/*.png' server-sim/config.example.yaml | tar -c --null -T - | tar -x -C "$pages"
     # mdBook renders README.md as index.html but does not update links to it.
     find "$pages" -name README.md -execdir mv {} index.md \;
     find "$pages" -name '*.md' -exec sed -i -E 's#(\]\([^)]*)README\.md#\1index.md#g' {} +

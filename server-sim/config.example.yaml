@@ -40,6 +40,8 @@ hserver:
   tls-ca-path: /etc/hstream/clients.pem
   # critical, fatal, warning, info, debug, trace
   log-level: info
+  # text, or json for one object per line.
+  log-format: text
   # Default: only on a terminal.
   log-with-color: true
   # Log to rotating files instead of stderr.

@@ -146,7 +146,8 @@ impl NativeClient {
         records: Records,
         options: String,
     ) -> Result<()> {
-        let (batch, invalid): (RecordBatch, _) = records.show(|records| records.iter().copied().collect())?;
+        let (batch, invalid): (RecordBatch, _) =
+            records.show(|records, _| records.iter().copied().collect())?;
         let options =
             set_all(AppendOptions::new(), &options, |options, name, value| options.set(name, value))?;
         let client = self.inner.clone();

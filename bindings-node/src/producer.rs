@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hstreamdb::{
-    BatchReport, Posted, Producer, ProducerBuilder,
+    BatchReport, Posted, Producer, ProducerBuilder, RecordBatch,
     bindings::{Value, drain, post_views},
 };
 use napi::bindgen_prelude::{Env, Result};
@@ -99,7 +99,12 @@ impl NativeProducer {
     pub fn append(&self, to: f64, records: Records, revocable: bool) -> Result<SubmittedAppend> {
         let port = self.port.clone();
         let done = Box::new(move |outcome| port.notify(to, move || Appended::from(outcome)));
-        let (posted, invalid) = records.show(|records| post_views(&self.inner, records, done))?;
+        let (posted, invalid) = records.show(|records, sequences| match sequences.is_empty() {
+            true => post_views(&self.inner, records, done),
+            false => self
+                .inner
+                .post(RecordBatch::from_iter(records.iter().copied()).with_sequences(sequences), done),
+        })?;
         let waits = posted.accepted().is_none();
         Ok(SubmittedAppend { invalid, waits, posted: revocable.then(|| NativePosted(posted)) })
     }

@@ -1,7 +1,7 @@
 //! The memory layout of records appended from JavaScript, and their outcomes.
 
 use hstreamdb::{AppendOutcome, PayloadKind, Record, bindings::RecordView};
-use napi::bindgen_prelude::{Buffer, Result, Uint8Array, Uint32Array};
+use napi::bindgen_prelude::{BigUint64Array, Buffer, Result, Uint8Array, Uint32Array};
 use napi_derive::napi;
 
 use crate::errors::{invalid_argument, to_json, to_napi};
@@ -34,6 +34,8 @@ pub struct Records {
     /// For every record, 1 if it is an HRecord and 0 if it is raw.
     pub kinds: Uint8Array,
     pub extras: Vec<RecordExtra>,
+    /// For a named producer, the sequence number of each record.
+    pub sequences: Option<BigUint64Array>,
 }
 
 /// The parts of a record other than its kind, an encoded payload and a key.
@@ -56,10 +58,14 @@ pub struct InvalidRecord {
 }
 
 impl Records {
-    /// Passes borrowed views of the valid records to `take`. Returns its result and the invalid records, in ascending
-    /// order.
-    pub fn show<T>(self, take: impl FnOnce(&[RecordView<'_>]) -> T) -> Result<(T, Vec<InvalidRecord>)> {
-        let Records { payloads, keys, kinds, extras } = self;
+    /// Passes borrowed views of the valid records and their sequence numbers to `take`. Returns its result and the
+    /// invalid records, in ascending order.
+    pub fn show<T>(
+        self,
+        take: impl FnOnce(&[RecordView<'_>], Vec<u64>) -> T,
+    ) -> Result<(T, Vec<InvalidRecord>)> {
+        let Records { payloads, keys, kinds, extras, sequences } = self;
+        let mut sequences = sequences.map(|sequences| sequences.to_vec()).unwrap_or_default();
         if payloads.ends.len() != keys.ends.len() || payloads.ends.len() != kinds.len() {
             return Err(invalid_argument("as many keys and kinds as payloads are needed"));
         }
@@ -87,14 +93,20 @@ impl Records {
             }
         }
         if !invalid.is_empty() {
-            let (mut index, mut left_out) = (0.., invalid.iter().peekable());
-            views.retain(|_| {
-                let index = index.next();
-                left_out.next_if(|invalid| Some(invalid.index) == index).is_none()
-            });
+            remove_invalid(&mut sequences, &invalid);
+            remove_invalid(&mut views, &invalid);
         }
-        Ok((take(&views), invalid))
+        Ok((take(&views, sequences), invalid))
     }
+}
+
+/// Removes the items at the ascending indexes of `invalid`.
+fn remove_invalid<T>(items: &mut Vec<T>, invalid: &[InvalidRecord]) {
+    let (mut index, mut left_out) = (0.., invalid.iter().peekable());
+    items.retain(|_| {
+        let index = index.next();
+        left_out.next_if(|invalid| Some(invalid.index) == index).is_none()
+    });
 }
 
 fn record(&RecordView { key, payload, kind, .. }: &RecordView<'_>, extra: RecordExtra) -> Result<Record> {

@@ -176,3 +176,28 @@ test('records are appended without a producer, too', async () => {
     return true
   })
 })
+
+test('a named producer keeps the numbers of the records around an invalid one', async () => {
+  await client.createStream('named')
+  const first = await client.producer('named', { name: 'job' })
+  const results = await Promise.allSettled(['a', '\ud800', 'c'].map((text, sequence) => first.append(text, { sequence })))
+  assert.deepEqual(
+    results.map(({ status }) => status),
+    ['fulfilled', 'rejected', 'fulfilled'],
+  )
+  const second = await client.producer('named', { name: 'job' })
+  const ids = await second.appendMany(['c', 'd'], null, { sequences: [2, 3n], timeoutMs: 30_000 })
+  assert.deepEqual(
+    ids.map((id) => id.isDuplicate),
+    [true, false],
+  )
+  for (const sequence of [-1, 1.5, 2 ** 53, 2n ** 64n, '4', null]) {
+    await assert.rejects(second.append('x', { sequence }), /a sequence number is/)
+  }
+  await assert.rejects(second.appendMany(['x'], null, { sequences: [4, 5] }), /as many sequence numbers/)
+  const [numbered, unnumbered] = await Promise.allSettled([second.append('e', { sequence: 4 }), second.append('x')])
+  assert.equal(numbered.status, 'fulfilled')
+  assert.match(unnumbered.reason.message, /needs a sequence number/)
+  assert.deepEqual(await stored('named'), ['a', 'c', 'd', 'e'])
+  await Promise.all([first.close(), second.close()])
+})

@@ -8,6 +8,7 @@ import type {
   ClusterRates,
   ClusterStats,
   ConnectorInfo,
+  ConnectorTest,
   ConsumerInfo,
   Node,
   NodeStats,
@@ -15,7 +16,11 @@ import type {
   Row,
   Schema,
   ShardInfo,
+  SourceStream,
   StreamInfo,
+  StreamReplicas,
+  StreamRetention,
+  StreamStorage,
   SubscriptionDetails,
   SubscriptionInfo,
   SubscriptionLag,
@@ -72,6 +77,45 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   getStream(name: string, options?: CallOptions): Promise<StreamInfo> {
     return this.call('get_stream', { name }, options)
+  }
+
+  /**
+   * Changes the retention of a stream: by age with `backlogDurationSecs`, and by the size of the whole stream
+   * with `retentionBytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter time or a lower
+   * size deletes stored records immediately. The result says whether a longer time applies only to new records.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large; `UnimplementedError`
+   * on an upstream server or an earlier release; `OutcomeUnknownError`.
+   */
+  alterStream(
+    name: string,
+    options?: { backlogDurationSecs?: number | undefined; retentionBytes?: number | undefined } & CallOptions,
+  ): Promise<StreamRetention> {
+    return this.call('alter_stream', { name }, options)
+  }
+
+  /**
+   * Returns the size of a stream and its size limit.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an earlier
+   * release.
+   */
+  streamStorage(name: string, options?: CallOptions): Promise<StreamStorage> {
+    return this.call('stream_storage', { name }, options)
+  }
+
+  /**
+   * Adds replicas to `stream`, or to all streams, up to `replicationFactor` or the server's default. Returns
+   * the streams that got more replicas, which include those that the store keeps together with `stream`. The
+   * store copies the records in the background.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
+   * `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`.
+   */
+  raiseReplicas(
+    options?: { stream?: string | undefined; replicationFactor?: number | undefined } & CallOptions,
+  ): Promise<StreamReplicas[]> {
+    return this.call('raise_replicas', {}, options)
   }
 
   /** Returns whether a stream exists. */
@@ -453,6 +497,56 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
+   * Checks a configuration without creating anything. For a source, it also checks that the selected streams
+   * exist. The arguments and time limits are those of `createConnector`.
+   *
+   * Rejects with `InvalidArgumentError` if the kind is invalid; `FailedPreconditionError` if the configuration is
+   * rejected; `extra` has the reason; `UnimplementedError` if the server has no program for the target.
+   */
+  testConnectorConfig(
+    kind: 'source' | 'sink',
+    target: string,
+    config: string | Readonly<Row>,
+    options?: CallOptions,
+  ): Promise<ConnectorTest> {
+    return this.call('test_connector_config', { kind, target, config }, options)
+  }
+
+  /**
+   * Checks the stored configuration of a connector, without interrupting it.
+   *
+   * Rejects with `NotFoundError`; `FailedPreconditionError` if the configuration is rejected; `extra` has the reason;
+   * `UnimplementedError`.
+   */
+  testConnector(name: string, options?: CallOptions): Promise<ConnectorTest> {
+    return this.call('test_connector', { name }, options)
+  }
+
+  /**
+   * Lists the streams that a source offers with a configuration, with their columns and sync modes. It creates
+   * nothing.
+   *
+   * Rejects with `FailedPreconditionError` if the configuration is rejected; `extra` has the reason;
+   * `UnimplementedError` if the server has no program for the target.
+   */
+  discoverSourceStreams(
+    target: string,
+    config: string | Readonly<Row>,
+    options?: CallOptions,
+  ): Promise<SourceStream[]> {
+    return this.call('discover_source_streams', { target, config }, options)
+  }
+
+  /**
+   * Lists the streams that a source connector can read, and how it reads them. The list can be up to a day old.
+   *
+   * Rejects with `NotFoundError`; `FailedPreconditionError` if the connector is a sink; `UnimplementedError`.
+   */
+  listConnectorStreams(name: string, options?: CallOptions): Promise<SourceStream[]> {
+    return this.call('list_connector_streams', { name }, options)
+  }
+
+  /**
    * Lists all connectors, except deleted ones.
    *
    * Rejects with `UnimplementedError`.
@@ -516,6 +610,28 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   resumeConnector(name: string, options?: CallOptions): Promise<void> {
     return this.call('resume_connector', { name }, options)
+  }
+
+  /**
+   * Starts the next run of a connector now, without waiting for its interval or back-off. The result is false
+   * if a run is already in progress.
+   *
+   * Rejects with `NotFoundError`; `FailedPreconditionError` if the connector is paused; `UnimplementedError`;
+   * `OutcomeUnknownError`.
+   */
+  runConnector(name: string, options?: CallOptions): Promise<boolean> {
+    return this.call('run_connector', { name }, options)
+  }
+
+  /**
+   * Makes a source read one of its streams from the beginning. `stream` is its name in the source. The other
+   * streams keep their positions, and stored records stay. The connector restarts unless it is paused.
+   *
+   * Rejects with `NotFoundError`; `FailedPreconditionError` if the connector is a sink, has not read the stream, or has
+   * one position for all streams; `UnimplementedError`; `OutcomeUnknownError`.
+   */
+  resetConnectorStream(name: string, stream: string, options?: CallOptions): Promise<void> {
+    return this.call('reset_connector_stream', { name, stream }, options)
   }
 
   /**

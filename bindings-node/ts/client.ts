@@ -70,7 +70,7 @@ export interface ConnectOptions extends ClientOptions, CallOptions {
 }
 
 /** Options of `client.append` and `client.appendMany`. */
-export type DirectOptions = Omit<AppendOptions, keyof CallOptions> &
+export type DirectOptions = Omit<AppendOptions, keyof CallOptions | 'sequence'> &
   Pick<ProducerOptions, 'compression' | 'compressionLevel' | 'retryMaxAttempts'> &
   CallOptions
 

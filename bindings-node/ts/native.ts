@@ -38,6 +38,8 @@ export interface NativeRecords {
   /** 1 for an HRecord, 0 for a raw record. */
   kinds: Uint8Array
   extras: { index: number; isJson: boolean; attributes: string[][]; refusal: string | undefined }[]
+  /** For a named producer, the sequence number of each record. */
+  sequences: BigUint64Array | undefined
 }
 
 export interface InvalidRecord {

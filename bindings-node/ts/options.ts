@@ -127,6 +127,8 @@ export interface ProducerOptions {
   maxInflightPerShard?: number | undefined
   /** Maximum time from an append to its result, including retries. Unit: milliseconds. Default: 120000. */
   deliveryTimeoutMs?: number | undefined
+  /** Makes this a named producer, which skips the records that an earlier instance with this name has stored in the stream. Each record then needs an increasing sequence number. 1 to 128 bytes, no control characters. */
+  name?: string | undefined
   /** Retry a batch that may already be stored, even if the server cannot deduplicate batches. Records can then be stored twice. Default: false. */
   allowDuplicates?: boolean | undefined
   /** Timeout of one attempt to send a batch. Default: the client's setting. Unit: milliseconds. */

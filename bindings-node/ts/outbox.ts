@@ -34,6 +34,8 @@ export interface AppendOptions {
   key?: string | null | undefined
   /** The record's attributes, in order. They replace those of a received record. */
   attributes?: Attributes | undefined
+  /** The record's sequence number, which a producer with a `name` needs. It must be higher than the previous one. */
+  sequence?: number | bigint | undefined
   /**
    * Aborting withdraws the record if it is still waiting for buffer space. The promise rejects with `CancelledError`
    * either way, and `mayHaveBeenApplied` shows whether the record may be stored.
@@ -101,6 +103,7 @@ export class Outbox {
   #keys = new Column()
   #kinds = new Uint8Array(64)
   #extras: NativeRecords['extras'] = []
+  #sequences: bigint[] = []
   #length = 0
 
   get length(): number {
@@ -109,6 +112,11 @@ export class Outbox {
 
   get isFull(): boolean {
     return this.#length >= MAX_RECORDS || this.#payloads.length + this.#keys.length >= MAX_BYTES
+  }
+
+  /** Whether the record can join the others. Either all records of a native call have a sequence number, or none. */
+  takes(record: Ready): boolean {
+    return !this.isFull && this.#sequences.length === (record.sequence === undefined ? 0 : this.#length)
   }
 
   push(record: Ready): void {
@@ -125,13 +133,15 @@ export class Outbox {
     this.#kinds[this.#length] = hrecord ? 1 : 0
     this.#payloads.push(payload)
     this.#keys.push(record.key)
+    if (record.sequence !== undefined) this.#sequences.push(record.sequence)
     this.#length += 1
   }
 
   /** Returns the records and empties the outbox. */
   take(): NativeRecords {
     const kinds = this.#kinds.subarray(0, this.#length)
-    const records = { payloads: this.#payloads.take(), keys: this.#keys.take(), kinds, extras: this.#extras }
+    const sequences = this.#sequences.length === 0 ? undefined : BigUint64Array.from(this.#sequences.splice(0))
+    const records = { payloads: this.#payloads.take(), keys: this.#keys.take(), kinds, extras: this.#extras, sequences }
     this.#extras = []
     this.#length = 0
     return records
@@ -147,6 +157,7 @@ export interface Ready {
   attributes: string[][]
   /** Why the record cannot be stored. Only this record fails, with an `error` event, as if the core had rejected it. */
   refusal?: string
+  sequence?: bigint
 }
 
 const NO_ATTRIBUTES: string[][] = []
@@ -197,7 +208,7 @@ export function readyWith(encode: Encoder): typeof ready {
   }
 }
 
-const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs']
+const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs', 'sequence']
 
 /** Rejects unknown options. An ignored misspelling of `key` would affect the order of records. */
 export function checkOptions(options: AppendOptions | undefined): void {
@@ -227,4 +238,20 @@ export function readyMany(
     return list.map((payload) => readyOne(payload, keys))
   if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
   return list.map((payload, index) => readyOne(payload, keys[index] ?? null))
+}
+
+/** Validates a sequence number. */
+export function sequenceOf(given: number | bigint): bigint {
+  const sequence = Number.isSafeInteger(given) ? BigInt(given) : given
+  if (typeof sequence === 'bigint' && sequence === BigInt.asUintN(64, sequence)) return sequence
+  const shown = typeof given === 'number' || typeof given === 'bigint' ? given : describe(given)
+  throw refuse(`a sequence number is a safe integer or a bigint from 0 to 2^64 - 1, not ${shown}`)
+}
+
+/** Gives each record its sequence number. */
+export function addSequences(records: Ready[], sequences: ArrayLike<number | bigint>): void {
+  if (sequences?.length !== records.length) {
+    throw refuse(`${records.length} payloads need a list of as many sequence numbers`)
+  }
+  records.forEach((record, index) => (record.sequence = sequenceOf(sequences[index]!)))
 }

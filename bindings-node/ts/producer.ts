@@ -9,10 +9,12 @@ import type { Appended, InvalidRecord, NativeClient, NativeProducer } from './na
 import type { ProducerOptions } from './options.js'
 import {
   Outbox,
+  addSequences,
   checkOptions,
   ready,
   readyMany,
   readyWith,
+  sequenceOf,
   type AppendOptions,
   type Fields,
   type Payload,
@@ -98,6 +100,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     try {
       checkOptions(options)
       const record = this.#ready(payload as Payload, options?.key, options?.attributes)
+      if (options?.sequence !== undefined) record.sequence = sequenceOf(options.sequence)
       return this.#watched(this.#tracing === undefined ? this.#append(record, options) : this.#traced(record, options))
     } catch (error) {
       return this.#watched(Promise.reject(error))
@@ -126,14 +129,16 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * record.
    *
    * @param keys one key for all, or one per payload. If omitted, received records keep their keys.
+   * @param options for a producer with a `name`, `sequences` has one increasing number per payload.
    */
   appendMany(
     payloads: Iterable<T | ReceivedRecord>,
     keys?: string | null | readonly (string | null)[],
-    options?: CallOptions,
+    options?: CallOptions & { sequences?: ArrayLike<number | bigint> | undefined },
   ): Promise<RecordId[]> {
     const append = async () => {
       const records = readyMany(payloads as Iterable<Payload>, keys, this.#ready)
+      if (options?.sequences !== undefined) addSequences(records, options.sequences)
       if (records.length === 0) return []
       const isRevocable = options?.signal !== undefined || options?.timeoutMs !== undefined
       const push = async () =>
@@ -205,9 +210,9 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     return appended
   }
 
-  /** Adds a record to the outbox, after submitting the outbox if it is full. */
+  /** Adds a record to the outbox, after submitting the outbox if the record cannot join it. */
   #push(record: Ready): void {
-    if (this.#outbox.isFull) this.#handOver()
+    if (!this.#outbox.takes(record)) this.#handOver()
     this.#outbox.push(record)
     if (!this.#isScheduled) this.#schedule()
   }

@@ -21,6 +21,14 @@ export class RecordId {
     return new RecordId(BigInt(match[1]!), BigInt(match[2]!), Number(match[3]))
   }
 
+  /**
+   * Whether a named producer skipped the record, because an earlier instance had stored it. Only the shard of such an
+   * id is known.
+   */
+  get isDuplicate(): boolean {
+    return this.batchId === 0n && this.shardId !== 0n
+  }
+
   toString(): string {
     return `${this.shardId}-${this.batchId}-${this.batchIndex}`
   }

@@ -21,6 +21,38 @@ export interface StreamInfo {
   createdMs?: number
 }
 
+/** The limits of a stream after a change. */
+export interface StreamRetention {
+  /** Retention time in seconds. 0 keeps records indefinitely. */
+  backlogDurationSecs: number
+  /** Size limit in bytes. 0 is unlimited. */
+  retentionBytes: number
+  /** Whether stored records keep an earlier, shorter retention time. */
+  newRecordsOnly: boolean
+  /** An explanation for the user, if the change applies only to new records. */
+  notice?: string
+}
+
+/** The size of a stream. */
+export interface StreamStorage {
+  /** Size of the readable records as they were appended, after compression, for one replica. */
+  bytes: number
+  /** Number of readable records. */
+  records: number
+  /** Whether the size and the number of records are estimates. */
+  isEstimate: boolean
+  /** Size limit in bytes. 0 is unlimited. */
+  retentionBytes: number
+}
+
+/** The replica count of a stream. */
+export interface StreamReplicas {
+  /** Name of the stream. */
+  name: string
+  /** Number of replicas of each record. */
+  replicationFactor: number
+}
+
 /** A shard: one ordered log of a stream, for the keys whose hash lies in its range. */
 export interface ShardInfo {
   /** Shard id, unique in the cluster. */
@@ -99,6 +131,8 @@ export interface ShardLag {
   unackedRecords: number
   /** Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one. */
   oldestMs?: number
+  /** Whether the number and the time are estimates. */
+  isEstimate: boolean
 }
 
 /** The records of a subscription that are not acknowledged yet. */
@@ -109,6 +143,8 @@ export interface SubscriptionLag {
   unackedRecords: number
   /** Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one. */
   oldestMs?: number
+  /** Whether the number and the time are estimates. */
+  isEstimate: boolean
   /** The lag in each shard, in ascending order of shard id. */
   shards: ShardLag[]
 }
@@ -205,6 +241,40 @@ export interface ConnectorInfo {
   dockerStatus: string
   /** Image of the connector's container. */
   image: string
+}
+
+/** The outcome of a connector test that has passed. */
+export interface ConnectorTest {
+  /** Effects of the configuration that may be unexpected. */
+  warnings: string[]
+}
+
+/** A field that a source declares. */
+export interface SourceColumn {
+  /** The name of the field. */
+  name: string
+  /** Such as `string`, `integer` or `timestamp`. It is `any` if the source declares no single type. */
+  dataType: string
+}
+
+/** A stream that a source offers. */
+export interface SourceStream {
+  /** The name in the source, with its namespace if it has one. */
+  name: string
+  /** The top-level fields, by name. */
+  columns: SourceColumn[]
+  /** The supported modes: "full_refresh", "incremental" or both. */
+  syncModes: string[]
+  /** The mode in which the connector reads the stream, if its settings select it. */
+  syncMode?: string
+  /** The field that increases with each new or changed record, if there is one. */
+  cursor?: string
+  /** The fields that identify a record. */
+  primaryKey: string[]
+  /** The stream that receives the records, once a run has selected this stream. */
+  targetStream?: string
+  /** Whether the next run continues from a saved position. */
+  hasPosition: boolean
 }
 
 /** A node of the cluster. */

@@ -3,6 +3,9 @@
 
 pub const CLASSES: &[(&str, &str)] = &[
     ("StreamInfo", "Stream"),
+    ("StreamRetention", "StreamRetention"),
+    ("StreamStorage", "StreamStorage"),
+    ("StreamReplicas", "StreamReplicas"),
     ("ShardInfo", "Shard"),
     ("SubscriptionPolicy", "SubscriptionPolicy"),
     ("SubscriptionInfo", "Subscription"),
@@ -14,6 +17,9 @@ pub const CLASSES: &[(&str, &str)] = &[
     ("Column", "Column"),
     ("Schema", "Schema"),
     ("ConnectorInfo", "Connector"),
+    ("ConnectorTest", "ConnectorTest"),
+    ("SourceColumn", "SourceColumn"),
+    ("SourceStream", "SourceStream"),
     ("Node", "Node"),
     ("ClusterDescription", "Cluster"),
     ("StatRefusal", "StatRefusal"),

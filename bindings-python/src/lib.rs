@@ -52,6 +52,7 @@ mod row_values;
 mod rows;
 mod run;
 mod runtime;
+mod sequences;
 mod settlement;
 mod tables;
 mod tracer;

@@ -13,6 +13,7 @@ use crate::{
     listener::{Callback, Listener},
     receipt::{Convert, Receipt, all_ids, only_id},
     reports,
+    sequences::{Sequence, with_sequences},
     tracer::Append,
 };
 use hstreamdb::{
@@ -140,7 +141,8 @@ impl ProducerBase {
         done: Completion,
     ) -> PyResult<(RecordBatch, Completion)> {
         let Some(tracer) = self.caller.tracer() else { return Ok((batch, done)) };
-        let (batch, span) = tracer.start_send(py, &self.stream, &batch, append)?;
+        let (traced, span) = tracer.start_send(py, &self.stream, &batch, append)?;
+        let batch = traced.with_sequences(batch.sequences().iter().copied());
         let done = move |outcome| {
             span.end(Ok(&outcome));
             done(outcome);
@@ -219,15 +221,19 @@ impl Post for RecordBatch {
     }
 }
 
-impl Post for RecordView<'_> {
+/// A record and its sequence number.
+impl Post for (RecordView<'_>, Option<u64>) {
     const APPEND: Append = Append::Single;
 
     fn into_batch(self) -> RecordBatch {
-        std::iter::once(self).collect()
+        RecordBatch::from_iter([self.0]).with_sequences(self.1)
     }
 
     fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
-        post_views(producer, &[self], done)
+        match self {
+            (record, None) => post_views(producer, &[record], done),
+            sequenced => producer.post(sequenced.into_batch(), done),
+        }
     }
 }
 
@@ -294,7 +300,8 @@ impl ProducerBase {
     ///
     /// A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a mapping or
     /// pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them.
-    /// A producer with a codec encodes every other value with it.
+    /// A producer with a codec encodes every other value with it. A producer with a `name` needs an increasing
+    /// `sequence` number for each record.
     ///
     /// For throughput, call it many times before awaiting: records appended while others are in flight share a batch.
     ///
@@ -304,31 +311,34 @@ impl ProducerBase {
     /// Raises `InvalidArgumentError` (code 207) if the record is too large, `OverloadedError` if the buffer is full,
     /// `OutcomeUnknownError` if the record may or may not be stored, `NotFoundError` if the stream was deleted,
     /// `TimeoutError` after `delivery_timeout_ms`, or `ClosedError`.
-    #[pyo3(signature = (payload, key = None, attributes = None))]
+    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None))]
     fn append<'py>(
         &self,
         py: Python<'py>,
         payload: &Bound<'py, PyAny>,
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
+        sequence: Option<Sequence>,
     ) -> PyResult<Bound<'py, PyAny>> {
         arguments::with_single(self.codec.as_ref(), payload, key, attributes, |record| {
-            self.submit(py, record, only_id)
+            self.submit(py, (record, sequence.map(u64::from)), only_id)
         })
     }
 
     /// Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
     ///
     /// With `hstreamdb.sync` it returns a `Receipt` instead of waiting for the outcome.
-    #[pyo3(signature = (payload, key = None, attributes = None))]
+    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None))]
     fn append_nowait<'py>(
         &self,
         py: Python<'py>,
         payload: &Bound<'py, PyAny>,
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
+        sequence: Option<Sequence>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let batch = arguments::single(self.codec.as_ref(), payload, key, attributes)?;
+        let batch = batch.with_sequences(sequence.map(u64::from));
         let producer = self.core(py)?;
         let (answer, done) = self.answer(py, only_id)?;
         let (batch, done) = self.traced(py, batch, Append::Single, done)?;
@@ -349,19 +359,21 @@ impl ProducerBase {
     /// Appends records in order and returns their ids once all are stored. This is the fastest way to append.
     ///
     /// `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per payload, one for
-    /// all, or `None`.
+    /// all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer with a `name`.
     ///
     /// Raises the errors of `append`. If only some records fail, it raises the error of the first. Its `ids` has the id
     /// of each stored record and `None` for the others. Its `errors` is a list of `(start, end, error)`.
-    #[pyo3(signature = (payloads, keys = None, attributes = None))]
+    #[pyo3(signature = (payloads, keys = None, attributes = None, *, sequences = None))]
     fn append_many<'py>(
         &self,
         py: Python<'py>,
         payloads: &Bound<'py, PyAny>,
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
+        sequences: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.submit(py, arguments::batch(self.codec.as_ref(), payloads, keys, attributes)?, all_ids)
+        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes)?;
+        self.submit(py, with_sequences(batch, sequences)?, all_ids)
     }
 
     /// Sends all open batches and waits until every earlier record is stored or has failed.
@@ -395,7 +407,7 @@ impl ProducerBase {
     ///
     /// Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the flow-control
     /// limit. A failed call is partly appended only if its total size exceeds that limit; `on_batch` reports that part.
-    #[pyo3(signature = (payloads, keys = None, attributes = None, *, tag = 0))]
+    #[pyo3(signature = (payloads, keys = None, attributes = None, *, tag = 0, sequences = None))]
     fn post<'py>(
         &self,
         py: Python<'py>,
@@ -403,8 +415,10 @@ impl ProducerBase {
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         tag: u64,
+        sequences: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes)?.with_tag(tag);
+        let batch = with_sequences(batch, sequences)?;
         let producer = self.core(py)?;
         self.caller.check_loop(py)?;
         // Submit now, so that the order of calls counts and not the order of awaits.
@@ -458,37 +472,39 @@ impl ProducerBase {
 impl SyncProducer {
     /// Appends one record and returns a `Receipt`. Waits for buffer space but not for the outcome, so consecutive
     /// records share a batch.
-    #[pyo3(signature = (payload, key = None, attributes = None))]
+    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None))]
     fn submit<'py>(
         slf: Bound<'py, Self>,
         payload: &Bound<'py, PyAny>,
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
+        sequence: Option<Sequence>,
     ) -> PyResult<Receipt> {
         let (py, this) = (slf.py(), slf.as_super().get());
         arguments::with_single(this.codec.as_ref(), payload, key, attributes, |record| {
-            if this.caller.tracer().is_some() {
-                return this.submit_with_receipt(py, record, only_id);
+            if this.caller.tracer().is_some() || sequence.is_some() {
+                return this.submit_with_receipt(py, (record, sequence.map(u64::from)), only_id);
             }
             // This short call keeps the GIL. A record that must wait or is rejected takes the general path.
             match try_append_view(&this.core(py)?, &record) {
                 Ok(receipt) => Ok(Receipt::of_record(&this.caller, receipt)),
-                Err(_) => this.submit_with_receipt(py, record, only_id),
+                Err(_) => this.submit_with_receipt(py, (record, None), only_id),
             }
         })
     }
 
     /// Like `submit`, for many records. The receipt's result is the list of their ids.
-    #[pyo3(signature = (payloads, keys = None, attributes = None))]
+    #[pyo3(signature = (payloads, keys = None, attributes = None, *, sequences = None))]
     fn submit_many<'py>(
         slf: Bound<'py, Self>,
         payloads: &Bound<'py, PyAny>,
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
+        sequences: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let this = slf.as_super().get();
         let batch = arguments::batch(this.codec.as_ref(), payloads, keys, attributes)?;
-        this.submit_with_receipt(slf.py(), batch, all_ids)
+        this.submit_with_receipt(slf.py(), with_sequences(batch, sequences)?, all_ids)
     }
 }
 

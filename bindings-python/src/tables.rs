@@ -5,6 +5,7 @@ use crate::{
     producer::ProducerBase,
     reader::ReaderBase,
     rows::RowsBase,
+    sequences::Sequence,
 };
 use pyo3::{IntoPyObjectExt as _, prelude::*, types::PyCapsule};
 
@@ -89,19 +90,21 @@ impl ProducerBase {
     ///
     /// `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or DuckDB, or a
     /// reader. `key` names the partition key column, which stays in the record. Times, decimals, bytes and large
-    /// integers keep their types.
+    /// integers keep their types. A producer with a `name` numbers the rows from `first_sequence`.
     ///
     /// Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of `append`. The
     /// error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All other rows are stored.
-    #[pyo3(signature = (table, *, key = None))]
+    #[pyo3(signature = (table, *, key = None, first_sequence = None))]
     fn append_table<'py>(
         &self,
         py: Python<'py>,
         table: &Bound<'py, PyAny>,
         key: Option<String>,
+        first_sequence: Option<Sequence>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check_loop(py)?;
-        let append = TableAppend::new(py, self.core(py)?, &self.caller, &self.stream, key)?;
+        let first_sequence = first_sequence.map(u64::from);
+        let append = TableAppend::new(py, self.core(py)?, &self.caller, &self.stream, key, first_sequence)?;
         if self.caller.is_blocking() {
             return append.run(py, table)?.into_bound_py_any(py);
         }

@@ -1,4 +1,4 @@
-"""Runs the test of the order service in `examples/python`."""
+"""Runs the tests of the programs in `examples/python`."""
 
 import importlib.util
 import os
@@ -11,8 +11,9 @@ EXAMPLES = os.path.join(ROOT, "examples", "python")
 
 
 def load_tests(loader, tests, pattern):
+    sys.path.append(EXAMPLES)
+    tests.addTests(loader.loadTestsFromName("test_transform"))
     if importlib.util.find_spec("opentelemetry") is not None:
-        sys.path.append(EXAMPLES)
         tests.addTests(loader.loadTestsFromName("test_orders"))
     return tests
 

@@ -73,7 +73,7 @@ fn given(call: &'static CallSpec, arguments: &[String]) -> Result<Vec<(&'static 
 /// Parses an argument according to its type. A string argument is never interpreted.
 fn value(argument: &ArgumentSpec, text: &str) -> Result<Value> {
     match argument.kind {
-        ArgumentKind::Bool | ArgumentKind::Integer | ArgumentKind::Seconds => {
+        ArgumentKind::Bool | ArgumentKind::Integer | ArgumentKind::Count | ArgumentKind::Seconds => {
             let json: Json =
                 serde_json::from_str(text).with_context(|| format!("{}={text}", argument.name))?;
             Ok(json.into())

@@ -26,6 +26,7 @@ mod sql;
 mod stats;
 mod stdout;
 mod stream;
+mod stream_storage;
 mod subscribe;
 mod subscription;
 mod table;

@@ -3,11 +3,12 @@
 use crate::append::{self, Append};
 use crate::read;
 use crate::show::{Show, options};
+use crate::stream_storage;
 use crate::table::table;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use hstreamdb::{Client, Offset, ReadFrom, bindings::Value};
-use hstreamdb_proto::parse::duration;
+use hstreamdb_proto::parse::{duration, size};
 use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
@@ -18,7 +19,7 @@ pub(crate) enum Stream {
         #[arg(long)]
         prefix: Option<String>,
     },
-    /// Show a stream
+    /// Show the settings and the size of a stream
     Describe(Name),
     /// Create a stream
     Create {
@@ -33,6 +34,26 @@ pub(crate) enum Stream {
         /// Number of shards; records are ordered within a shard
         #[arg(long, short, default_value_t = 1)]
         shards: u32,
+    },
+    /// Change the retention of a stream; a lower limit deletes records immediately
+    #[command(group = clap::ArgGroup::new("limits").required(true).multiple(true))]
+    Alter {
+        #[command(flatten)]
+        stream: Name,
+        /// Retention period, such as 7d or a number of seconds; 0 is unlimited
+        #[arg(long, short, group = "limits", value_parser = duration::seconds)]
+        backlog_duration: Option<u32>,
+        /// Size of the stream above which its oldest records are deleted, such as 10GB; 0 is unlimited
+        #[arg(long, group = "limits", value_name = "SIZE", value_parser = size::parse)]
+        retention_bytes: Option<u64>,
+    },
+    /// Add replicas to existing streams
+    RaiseReplicas {
+        /// Name of the stream; streams that are stored with it get the replicas too [default: all streams]
+        name: Option<String>,
+        /// Replication factor [default: the server's setting]
+        #[arg(long, short)]
+        replication_factor: Option<u32>,
     },
     /// Delete a stream with its records
     Delete {
@@ -115,8 +136,12 @@ impl Stream {
             Stream::List { prefix } => {
                 show.call(client, "list_streams", [("prefix", prefix.clone().into())]).await
             }
-            Stream::Describe(Name { name }) => {
-                show.call(client, "get_stream", [("name", name.as_str().into())]).await
+            Stream::Describe(Name { name }) => stream_storage::describe(client, show, name).await,
+            Stream::Alter { stream, backlog_duration, retention_bytes } => {
+                stream_storage::alter(client, show, &stream.name, *backlog_duration, *retention_bytes).await
+            }
+            Stream::RaiseReplicas { name, replication_factor } => {
+                stream_storage::raise_replicas(client, show, name.as_deref(), *replication_factor).await
             }
             Stream::Create { stream, replication_factor, backlog_duration, shards } => {
                 let options = options([

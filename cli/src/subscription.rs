@@ -157,16 +157,24 @@ fn show_positions(next: &[RecordId], show: Show) -> Result<ExitCode> {
     show.either(next.iter().map(object).collect::<Json>(), || table(["Shard ID", "First Record"], rows))
 }
 
-/// Draws one row per shard, and one with the totals.
+/// Draws one row per shard, and one with the totals. A tilde marks estimates.
 fn lag_table(lag: &SubscriptionLag) -> String {
-    let row = |name: String, records: u64, unacked: u64, oldest_ms: Option<i64>| {
+    let row = |name: String, records: u64, unacked: u64, oldest_ms: Option<i64>, is_estimate: bool| {
+        let mark = if is_estimate { "~" } else { "" };
         let oldest = oldest_ms.and_then(DateTime::from_timestamp_millis);
-        let oldest = oldest.map(|time| time.to_rfc3339_opts(SecondsFormat::Secs, true));
-        [name, records.to_string(), unacked.to_string(), oldest.unwrap_or_default()]
+        let oldest = oldest.map(|time| format!("{mark}{}", time.to_rfc3339_opts(SecondsFormat::Secs, true)));
+        [name, format!("{mark}{records}"), unacked.to_string(), oldest.unwrap_or_default()]
     };
     let shards = lag.shards.iter();
-    let shards = shards
-        .map(|shard| row(shard.shard_id.to_string(), shard.records, shard.unacked_records, shard.oldest_ms));
-    let total = row("total".to_owned(), lag.records, lag.unacked_records, lag.oldest_ms);
+    let shards = shards.map(|shard| {
+        row(
+            shard.shard_id.to_string(),
+            shard.records,
+            shard.unacked_records,
+            shard.oldest_ms,
+            shard.is_estimate,
+        )
+    });
+    let total = row("total".to_owned(), lag.records, lag.unacked_records, lag.oldest_ms, lag.is_estimate);
     table(["Shard ID", "Records", "Unacked Records", "Oldest"], shards.chain([total]))
 }

@@ -148,3 +148,31 @@ fn a_pause_succeeds_although_the_program_takes_long_to_end() {
     let listed = cluster.printed(&["connector", "list"]);
     assert!(listed.contains("STOPPED"), "{listed}");
 }
+
+#[test]
+fn a_source_is_tested_and_listed_before_and_after_it_is_created() {
+    let programs = Programs::start(&[]);
+    let cluster = &programs.cluster;
+    let connector = |words: &[&str]| cluster.printed(&[&["connector"], words].concat());
+    assert_eq!(
+        connector(&["test", "--source", "people", "--streams", "users"]).trim(),
+        "The configuration works."
+    );
+    for (words, says) in [
+        (&["test", "--source", "people", "--streams", "user"][..], "similar names: users"),
+        (&["test", "--sink", "slow", "--view", "missing"], "missing"),
+        (&["test", "x", "--config", "{}"], "stored configuration"),
+    ] {
+        let (code, _, error) = cluster.run(&[&["connector"], words].concat());
+        assert!(code == Some(1) && error.contains(says), "{words:?}: {code:?} {error}");
+    }
+    let listed = connector(&["streams", "--source", "people"]);
+    assert!(listed.contains("users") && listed.contains("full_refresh"), "{listed}");
+
+    connector(&["create", "x", "--source", "people", "--config", r#"{"found": "one"}"#, "--interval", "1h"]);
+    assert!(connector(&["streams", "x"]).contains("x_users"));
+    assert_eq!(connector(&["reset", "x", "users"]).trim(), "Done.");
+    connector(&["pause", "x"]);
+    let (code, _, error) = cluster.run(&["connector", "run", "x"]);
+    assert!(code == Some(1) && error.contains("is paused"), "{error}");
+}

@@ -169,3 +169,27 @@ fn shells_complete_commands_and_every_command_has_a_manual_page() {
     let page = std::fs::read_to_string(dir.path().join("hstream-append.1")).unwrap();
     assert!(page.contains("key\\-from"), "{page}");
 }
+
+#[test]
+fn the_retention_of_a_stream_is_changed_and_its_size_is_shown() {
+    let cluster = Cluster::start(&[]);
+    cluster.printed(&["stream", "create", "s"]);
+    cluster.with_input(&["stream", "append", "s"], format!("{}\n", "x".repeat(2000)).as_bytes());
+    let altered = cluster.printed(&["stream", "alter", "s", "-b", "1h", "--retention-bytes", "2GiB"]);
+    assert!(altered.contains("| s           | 3600 seconds   | 2.0 GiB    |"), "{altered}");
+    let described = cluster.printed(&["stream", "describe", "s"]);
+    assert!(
+        described.contains("3600 seconds") && described.contains("| 1       | 2.0 GiB    |"),
+        "{described}"
+    );
+    let changed = cluster.printed(&["sql", "-e", "ALTER STREAM s SET (RETENTION_BYTES = '1MB')"]);
+    assert_eq!(changed, "Stream s changed.\n");
+    let described = json(&cluster, &["stream", "describe", "s"]);
+    assert_eq!(
+        (&described["name"], &described["storage"]["retention_bytes"]),
+        (&json!("s"), &json!(1_000_000))
+    );
+    assert!(described["storage"]["bytes"].as_u64() > Some(0), "{described}");
+    assert_eq!(cluster.run(&["stream", "alter", "s"]).0, Some(2));
+    assert_eq!(cluster.printed(&["stream", "raise-replicas"]), "No stream needs more replicas.\n");
+}

@@ -34,10 +34,11 @@ mod typed;
 mod value;
 
 pub use admin::{
-    AdminAnswer, ClusterDescription, ClusterRates, ClusterStats, Column, ConnectorInfo, ConnectorKind,
-    ConnectorState, ConsumerInfo, DeleteStreamOptions, NodeFailure, NodeStats, ParsedSql, QueryInfo,
-    QueryKind, ResourceKind, Row, Schema, ShardInfo, ShardLag, StartFrom, Stat, StatRefusal, StatSubject,
-    StatUnit, StatValues, StreamInfo, StreamOptions, StreamRate, SubscriptionInfo, SubscriptionLag,
+    AdminAnswer, AlterStreamOptions, ClusterDescription, ClusterRates, ClusterStats, Column, ConnectorInfo,
+    ConnectorKind, ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeFailure, NodeStats,
+    ParsedSql, QueryInfo, QueryKind, ResourceKind, Row, Schema, ShardInfo, ShardLag, SourceColumn,
+    SourceStream, StartFrom, Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamInfo, StreamOptions,
+    StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionInfo, SubscriptionLag,
     SubscriptionOptions, SubscriptionPolicy, TaskState, ViewInfo,
 };
 pub use client::{Client, ClientBuilder};

@@ -261,6 +261,8 @@ metrics! {
         append_failures;
         /// Retried batches that the server had already stored.
         append_repeats;
+        /// Records that named producers skipped, because an earlier instance had stored them.
+        append_duplicates;
         /// Batches received by consumers.
         consumer_batches;
         /// Records received by consumers.

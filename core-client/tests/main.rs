@@ -20,6 +20,7 @@ mod limits;
 mod liveness;
 mod logs;
 mod managing;
+mod named_producer;
 #[cfg(feature = "opentelemetry")]
 mod opentelemetry;
 mod other_cluster;

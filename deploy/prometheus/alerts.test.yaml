@@ -235,3 +235,86 @@ tests:
             exp_annotations:
               summary: "The last backup of CronJob never/hstream-backup failed"
               description: "Check the Job's log, or `kubectl describe job` if the Job has no pod."
+
+  - name: a sink that falls behind is an alert unless it is paused
+    interval: 1m
+    input_series:
+      - series: hstream_sink_lag_seconds{instance="a",connector="lake",stream="orders"}
+        values: "0+60x60"
+      - series: hstream_sink_lag_seconds{instance="a",connector="archive",stream="orders"}
+        values: "0+60x60"
+      - series: hstream_connector_state{instance="a",connector="lake",state="paused"}
+        values: "0x60"
+      - series: hstream_connector_state{instance="a",connector="archive",state="paused"}
+        values: "1x60"
+    alert_rule_test:
+      - alertname: HStreamSinkFallsBehind
+        eval_time: 25m
+        exp_alerts: []
+      - alertname: HStreamSinkFallsBehind
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, connector: lake, stream: orders }
+            exp_annotations:
+              summary: "Sink lake is lagging: its oldest unconfirmed record of orders is 40m 0s old"
+              description: "The destination is down, too slow or not confirming. `hstream connector list` shows the state of the sink."
+
+  - name: failures of the server are an alert, and mistakes of clients and failed probes are not
+    interval: 1m
+    input_series:
+      - series: hstream_calls_total{instance="a",method="Append",status="OK"}
+        values: "0+180x30"
+      - series: hstream_calls_total{instance="a",method="Append",status="UNAVAILABLE"}
+        values: "0+60x30"
+      - series: hstream_calls_total{instance="a",method="GetStream",status="NOT_FOUND"}
+        values: "0+60x30"
+      - series: hstream_http_requests_total{instance="a",method="GET",route="/v1/streams",status="503"}
+        values: "0+60x30"
+      - series: hstream_http_requests_total{instance="a",method="GET",route="/readyz",status="503"}
+        values: "0+60x30"
+    alert_rule_test:
+      - alertname: HStreamCallsFail
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, method: Append }
+            exp_annotations:
+              summary: "25% of the Append calls fail on node a"
+              description: "Check the clients' errors and the node's log for the cause."
+      - alertname: HStreamHttpRequestsFail
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, route: /v1/streams }
+            exp_annotations:
+              summary: "100% of the requests to /v1/streams fail on node a"
+              description: "Check the clients' errors and the node's log for the cause."
+
+  - name: a certificate is an alert near its end, relative to its lifetime
+    interval: 1m
+    input_series:
+      # Both end after 10 hours. One is valid for a year, and the other for a day.
+      - series: hstream_certificate_expiry_timestamp_seconds{instance="a",certificate="server"}
+        values: "36000x700"
+      - series: hstream_certificate_lifetime_seconds{instance="a",certificate="server"}
+        values: "31536000x700"
+      - series: hstream_certificate_expiry_timestamp_seconds{instance="a",certificate="store"}
+        values: "36000x100"
+      - series: hstream_certificate_lifetime_seconds{instance="a",certificate="store"}
+        values: "86400x100"
+    alert_rule_test:
+      - alertname: HStreamCertificateExpires
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, certificate: server }
+            exp_annotations:
+              summary: "The server certificate of node a expires soon"
+              description: "Renew it. The node's log has the time and the flag that names the file."
+      - alertname: HStreamCertificateExpired
+        eval_time: 9h
+        exp_alerts: []
+      - alertname: HStreamCertificateExpired
+        eval_time: 11h
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, certificate: server }
+            exp_annotations:
+              summary: "The server certificate of node a has expired"
+              description: "New connections fail until it is renewed."

@@ -47,6 +47,9 @@ pub mod extension {
     #[deprecated(note = "renamed to `MAX_BATCHES`")]
     pub const MOST_BATCHES: usize = MAX_BATCHES;
 
+    /// Path of the call that starts an instance of a named producer.
+    pub const OPEN_PRODUCER: &str = "/hstream.server.HStreamApi/OpenProducer";
+
     /// Path of the call that reads several shards.
     pub const READ_SHARDS: &str = "/hstream.server.HStreamApi/ReadShards";
     /// Maximum number of shards in one `ReadShards` call.
@@ -60,6 +63,17 @@ pub mod extension {
 
     /// Path of the call that reads the finite result of a `SELECT`.
     pub const SELECT: &str = "/hstream.server.HStreamApi/Select";
+
+    /// Path of the call that checks a connector's configuration.
+    pub const TEST_CONNECTOR: &str = "/hstream.server.HStreamApi/TestConnector";
+    /// Path of the call that lists the streams of a source.
+    pub const LIST_SOURCE_STREAMS: &str = "/hstream.server.HStreamApi/ListSourceStreams";
+    /// Path of the call that discards a source's position in one stream.
+    pub const RESET_CONNECTOR_STREAM: &str = "/hstream.server.HStreamApi/ResetConnectorStream";
+    /// Path of the call that starts a connector's next run now.
+    pub const RUN_CONNECTOR: &str = "/hstream.server.HStreamApi/RunConnector";
+    /// The serialised `FileDescriptorSet` of the messages of these four calls.
+    pub const CONNECTOR_DESCRIPTORS: &[u8] = include_bytes!("generated/connector_descriptors.bin");
 }
 
 /// The node-to-node service `hstream.internal.Node`.

@@ -38,6 +38,9 @@ pub const CAPABILITY_DELIVERY_REPORTS: &str = "delivery-reports";
 /// [`directives`](crate::directives).
 pub const CAPABILITY_WORK_QUEUES: &str = "work-queues";
 
+/// Capability: the server supports `OpenProducer`.
+pub const CAPABILITY_NAMED_PRODUCERS: &str = "named-producers";
+
 /// Capability: the server supports `AppendBatches`.
 pub const CAPABILITY_APPEND_BATCHES: &str = "append-batches";
 

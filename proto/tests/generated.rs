@@ -18,12 +18,15 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     ours().compile_fds(protox::compile(
         [
             "hstream/extension/append.proto",
+            "hstream/extension/connector.proto",
             "hstream/extension/push_query.proto",
             "hstream/extension/read.proto",
             "hstream/extension/select.proto",
         ],
         ["."],
     )?)?;
+    let connectors = protox::compile(["hstream/extension/connector.proto"], ["."])?;
+    std::fs::write(folder.join("connector_descriptors.bin"), connectors.encode_to_vec())?;
     for service in ["hstream.server.rs", "hstream.internal.rs"] {
         let file = folder.join(service);
         std::fs::write(&file, with_shared_unary_calls(&std::fs::read_to_string(&file)?))?;

@@ -2,7 +2,7 @@
 
 pub use hstream_connectors::{
     ConnectorCounters, ConnectorInfo, ConnectorKind, ConnectorStatus, Connectors, ConnectorsStart, Program,
-    Registry, registry, units,
+    Registry, SinkLag, registry, units,
 };
 
 #[doc(hidden)]

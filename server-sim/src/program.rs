@@ -1,6 +1,7 @@
 //! The `hstream-server` program: command line, logging and signals.
 
-use crate::config::Arguments;
+use crate::backup::Location;
+use crate::config::{Arguments, LogFormat};
 use crate::local_cluster::TestCluster;
 use crate::net::descriptors;
 use crate::node::{Node, NodeConfig};
@@ -63,17 +64,20 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     if is_supervised {
         test_server::end_with_supervisor();
     }
-    let mut settings = match arguments.settle() {
+    let backup_flags = arguments.backup;
+    let (mut settings, log_format) = match arguments.settle_with_log_format() {
         Ok(settings) => settings,
         Err(text) => return fail(&text),
     };
     settings.node.sql = engine;
-    let log = match log_output::start(&settings.log) {
+    let log = match log_output::start_as(&settings.log, log_format) {
         Ok(log) => log,
         Err(text) => return fail(&text),
     };
     if let Some((command, folder)) = settings.command {
-        let done = backup::run(command, &folder, settings.node.store);
+        let node = &settings.node;
+        let store = node.store.as_ref().map_or(Location::Directory(&node.data_dir), Location::Nats);
+        let done = backup::run_on(command, &folder, store, backup_flags);
         drop(log);
         return done.map_or_else(|text| fail(&text), |()| ExitCode::SUCCESS);
     }
@@ -83,11 +87,11 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     for warning in settings.warnings {
         tracing::warn!("{warning}");
     }
-    let has_log_file = settings.log.file.is_some();
+    let logs_error = settings.log.file.is_some() || log_format == LogFormat::Json;
     descriptors::raise_limit();
     let outcome = serve(settings.nodes, settings.node, is_supervised);
-    // Also log the error, or only stderr would have it.
-    if let (true, Err(text)) = (has_log_file, &outcome) {
+    // Also log the error, or it would only be plain text on stderr.
+    if let (true, Err(text)) = (logs_error, &outcome) {
         tracing::error!("{text}");
     }
     // Flush the log first, so that the error is the last line on stderr.

@@ -7,6 +7,10 @@ mod support;
 
 #[path = "upgrade/attempts.rs"]
 mod attempts;
+#[path = "upgrade/named_producers.rs"]
+mod named_producers;
+#[path = "upgrade/retention.rs"]
+mod retention;
 #[path = "upgrade/views.rs"]
 mod views;
 #[path = "upgrade/work_queues.rs"]

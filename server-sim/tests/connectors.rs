@@ -11,12 +11,17 @@ mod connectors {
     mod cluster;
     mod column_types;
     mod destinations;
+    mod inspection;
     mod io_node;
     mod kills;
+    mod lag;
     mod lifecycle;
     mod memory;
+    mod moving;
     mod notes;
     mod published;
+    mod reruns;
     mod secrets;
     mod sources;
+    mod view_sinks;
 }

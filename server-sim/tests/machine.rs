@@ -117,3 +117,36 @@ async fn a_log_without_room_says_that_appends_are_refused() {
     lines.read_to_string(&mut text).unwrap();
     assert_eq!(text.matches("APPENDS ARE REFUSED: the disk is full").count(), 1, "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_that_expires_soon_is_in_the_json_log_and_in_the_metrics() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+    let end = Duration::from_secs(hstream_server::store::now_ms() / 1000 + 3 * 86_400);
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + end;
+    std::fs::write(dir.path().join("key"), key.serialize_pem()).unwrap();
+    std::fs::write(dir.path().join("certificate"), params.self_signed(&key).unwrap().pem()).unwrap();
+    // Only the extra listener has TLS, so the HTTP port has none.
+    let flags = "--port 0 --http-port 0 --data-dir data --file-log-path log --log-format json \
+                 --tls-key-path key --tls-cert-path certificate \
+                 --advertised-listeners secure:hstream://localhost:0 --listeners-security-protocol-map secure:tls";
+    let _server = Killed(after("true", &flags.split(' ').collect::<Vec<_>>(), dir.path()).spawn().unwrap());
+    logged(&dir.path().join("log"), "Cluster is ready!").await;
+    let log = logged(&dir.path().join("log"), "--tls-cert-path expires at").await;
+    let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    let entries: Vec<serde_json::Value> = lines.map(|line| serde_json::from_str(line).expect(line)).collect();
+    let warning = entries.iter().find(|entry| entry["message"].as_str().unwrap().contains("expires at"));
+    assert_eq!(warning.unwrap()["level"], "WARNING");
+
+    let address = log.split_once("REST calls are at ").unwrap().1.split('"').next().unwrap();
+    let sample =
+        format!(r#"hstream_certificate_expiry_timestamp_seconds{{certificate="server"}} {}"#, end.as_secs());
+    poll("the metric", async || {
+        let output = Command::new("curl")
+            .args(["-s", &format!("{}/metrics", address.trim_end_matches('/'))])
+            .output()
+            .unwrap();
+        String::from_utf8_lossy(&output.stdout).lines().any(|line| line == sample)
+    })
+    .await;
+}

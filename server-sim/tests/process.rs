@@ -291,6 +291,7 @@ mod command_line {
             (vec!["--advertised-listeners", "k:hstream://a.test"], "\"k:hstream://a.test\" has no port"),
             (vec!["--config-path", "missing.yaml"], "cannot read the configuration file missing.yaml"),
             (vec!["--config-path", "wrong.yaml"], "at line 2"),
+            (vec!["--log-format", "xml"], "--log-format: \"xml\" is not a log format"),
             (vec!["--file-log-path", "file/log"], "--file-log-path file/log"),
         ] {
             let output = run(&flags, dir.path());

@@ -10,8 +10,8 @@ use hstream_server::auth::Tokens;
 use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, PUSH_QUERY, PushQueryRequest, READ_SHARDS, ReadShardsRequest,
-    SELECT, SelectRequest, ShardBatch,
+    APPEND_BATCHES, AppendBatchesRequest, OPEN_PRODUCER, OpenProducerRequest, PUSH_QUERY, PushQueryRequest,
+    READ_SHARDS, ReadShardsRequest, SELECT, SelectRequest, ShardBatch,
 };
 use prost::Message as _;
 use prost_reflect::{
@@ -220,6 +220,10 @@ async fn no_call_does_anything_with_a_stream_that_the_token_does_not_allow() {
     calls.push((PUSH_QUERY.into(), push.encode_to_vec().into()));
     let select = SelectRequest { sql: push.select, ..Default::default() };
     calls.push((SELECT.into(), select.encode_to_vec().into()));
+    let (stream_name, producer_name) = ("private-stream".into(), "job".into());
+    let open: Bytes = OpenProducerRequest { stream_name, producer_name, instance: 1 }.encode_to_vec().into();
+    assert_eq!(guest.call(OPEN_PRODUCER, open.clone()).await.unwrap_err().code(), Code::PermissionDenied);
+    calls.push((OPEN_PRODUCER.into(), open));
     let mut denied = 0;
     for (path, message) in calls {
         let refused = stranger.call(&path, message.clone()).await.unwrap_err();
@@ -250,6 +254,9 @@ async fn no_command_tells_or_does_anything_with_a_stream_that_the_token_does_not
         ("stream list", false),
         ("stream describe private-stream", true),
         ("stream create private-new", true),
+        ("stream alter private-stream --backlog-duration 1", true),
+        ("stream storage private-stream", true),
+        ("stream raise-replicas", true),
         ("stream delete --force private-stream", true),
         ("sub list", false),
         ("sub describe private-sub", true),
@@ -345,12 +352,17 @@ async fn no_path_does_anything_with_a_stream_that_the_token_does_not_allow() {
         "/console/streams",
         "/console/streams/{name}",
         "/console/streams/{name}/records",
+        "/console/streams/{name}/charts",
+        "/console/streams/{name}/trim-preview?before=latest",
+        "/console/subscriptions/{subscription}/charts",
+        "/console/subscriptions/{subscription}/seek-preview?to=earliest",
         "/console/records/{id}",
         "/console/subscriptions",
         "/console/subscriptions/{subscription}",
         "/console/connectors",
     ];
     requests.extend(console.map(|path| (Method::GET, path.to_owned(), String::new())));
+    requests.push((Method::POST, "/console/streams/{name}/search".to_owned(), "{}".to_owned()));
     for (method, path, body) in requests {
         let mut named = path.clone();
         while let Some((before, rest)) = named.split_once('{') {

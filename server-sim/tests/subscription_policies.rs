@@ -166,8 +166,9 @@ async fn operators_see_the_lag_and_move_a_subscription() {
     let lag = table(&mut client, "server sub lag sub").await;
     let tail = ids[2].batch_id.to_string();
     let start = (ids[0].batch_id - 1).to_string();
-    let [of, committed, delivered, newest, behind, unacked, records] = lag[0].clone().try_into().unwrap();
-    assert_eq!(records, "3");
+    let [of, committed, delivered, newest, behind, unacked, records, is_estimate] =
+        lag[0].clone().try_into().unwrap();
+    assert_eq!([records, is_estimate], ["3", "false"]);
     assert_eq!((of, newest, unacked), (shard.to_string(), tail.clone(), "0".into()));
     assert!(committed == delivered && committed.parse::<u64>().unwrap() < ids[0].batch_id, "{lag:?}");
     // If the LSNs have gaps, the batch count is an upper bound.

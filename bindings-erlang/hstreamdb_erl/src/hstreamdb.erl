@@ -21,12 +21,15 @@
     producer/2,
     producer/3,
     append/3,
+    append_with_sequence/4,
     append_async/2,
+    append_async/3,
     append_many/2,
     append_many/3,
     append_many/4,
     await/1,
     await/2,
+    is_duplicate/1,
     flush/1,
     flush_key/2,
     flush_shard/2,
@@ -291,7 +294,12 @@ producer(Client, Stream, Options) -> hstreamdb_appending:producer(handle(Client)
 
 %% @doc Appends one record and waits until it is stored.
 -spec append(producer(), key(), payload()) -> {ok, #record_id{}} | {error, error()}.
-append(Producer, Key, Payload) -> hstreamdb_appending:append(resolve(Producer), {Key, Payload}).
+append(Producer, Key, Payload) -> hstreamdb_appending:append(resolve(Producer), {Key, Payload}, []).
+
+%% @doc Like {@link append/3}, for a producer with a `name'. The number must be higher than the previous one.
+-spec append_with_sequence(producer(), key(), payload(), non_neg_integer()) -> {ok, #record_id{}} | {error, error()}.
+append_with_sequence(Producer, Key, Payload, Sequence) ->
+    hstreamdb_appending:append(resolve(Producer), {Key, Payload}, [Sequence]).
 
 %% @doc Submits records and returns a receipt for {@link await/1}. If the producer's buffer is full, the call waits or
 %% fails with `overloaded', according to the options `when_full' and `when_full_timeout_ms'.
@@ -304,18 +312,29 @@ append_async(Producer, Records) ->
             _ = append(Producer, Records),
             ok;
         false ->
-            hstreamdb_appending:append_async(resolve(Producer), Records)
+            hstreamdb_appending:append_async(resolve(Producer), Records, [])
     end.
+
+%% @doc Like {@link append_async/2}, for a producer with a `name'. Each record has one increasing number.
+-spec append_async(producer(), [record()], #{sequences := [non_neg_integer()]}) -> {ok, receipt()} | {error, error()}.
+append_async(Producer, Records, #{sequences := Sequences} = Options) when map_size(Options) =:= 1 ->
+    hstreamdb_appending:append_async(resolve(Producer), Records, Sequences).
 
 %% @doc Appends records in order and waits until all are stored. On failure it returns the first error, whose
 %% `may_have_been_applied' shows whether a retry could duplicate a record. An invalid record or key raises an error
 %% before anything is sent.
 -spec append_many(producer(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Producer, Records) -> hstreamdb_appending:append_many(resolve(Producer), Records).
+append_many(Producer, Records) -> hstreamdb_appending:append_many(resolve(Producer), Records, []).
 
 %% @doc Appends records to a stream without a producer. Use it for occasional records; the client keeps an internal
 %% producer for them.
--spec append_many(client(), text(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
+%%
+%% With a producer that has a `name', it is like {@link append_many/2}, and each record has one increasing number.
+-spec append_many
+    (client(), text(), [record()]) -> {ok, [#record_id{}]} | {error, error()};
+    (producer(), [record()], #{sequences := [non_neg_integer()]}) -> {ok, [#record_id{}]} | {error, error()}.
+append_many(Producer, Records, #{sequences := Sequences} = Options) when map_size(Options) =:= 1 ->
+    hstreamdb_appending:append_many(resolve(Producer), Records, Sequences);
 append_many(Client, Stream, Records) -> append_many(Client, Stream, Records, #{}).
 
 %% @doc Like {@link append_many/3}, with the options `codec', `compression', `compression_level' and
@@ -330,6 +349,11 @@ await(Receipt) -> await(Receipt, infinity).
 %% @doc Waits for the ids of records submitted with {@link append_async/2}. Can be called again after `timeout'.
 -spec await(receipt(), timeout()) -> {ok, [#record_id{}]} | {error, error()}.
 await(Receipt, TimeoutMs) -> hstreamdb_reply:await(Receipt, TimeoutMs).
+
+%% @doc Returns whether a named producer skipped the record, because an earlier instance had stored it. Only the shard
+%% of such an id is known.
+-spec is_duplicate(#record_id{}) -> boolean().
+is_duplicate(#record_id{shard_id = Shard, batch_id = Batch}) -> Batch =:= 0 andalso Shard =/= 0.
 
 %% @doc Waits until all earlier records are stored or have failed. Returns the first error since the last flush.
 %%
@@ -683,7 +707,7 @@ to_record(Key, json, Payload) -> {Key, #{header => #{flag => 0, key => Key}, pay
 append(Producer, Records) ->
     case is_list(Records) orelse hstreamdb_published:is_producer(Producer) of
         true -> hstreamdb_published:append(Producer, Records);
-        false -> hstreamdb_appending:append(resolve(Producer), Records)
+        false -> hstreamdb_appending:append(resolve(Producer), Records, [])
     end.
 
 -spec append(hstreamdb_names:name(), key(), raw | json, iodata()) -> ok | {error, term()}.

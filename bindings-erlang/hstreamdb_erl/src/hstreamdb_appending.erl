@@ -3,8 +3,11 @@
 
 -include("hstreamdb.hrl").
 
--export([producer/3, append/2, append_many/2, append_many/4, append_async/2, submit/2]).
+-export([producer/3, append/3, append_many/3, append_many/4, append_async/3, submit/2]).
 -export_type([producer/0]).
+
+%% The numbers of a named producer's records. The list is empty for other producers.
+-type sequences() :: [non_neg_integer()].
 
 %% A producer without a codec and without tracing is just its handle.
 -type producer() :: reference() | #{handle := reference(), codec := hstreamdb_codec:t() | undefined, tracing := boolean()}.
@@ -36,15 +39,15 @@ open(Client, Stream, Options) ->
         )
     ).
 
--spec append(producer(), hstreamdb:record()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
-append(Producer, Record) ->
-    case append_many(Producer, [Record]) of
+-spec append(producer(), hstreamdb:record(), sequences()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
+append(Producer, Record, Sequences) ->
+    case append_many(Producer, [Record], Sequences) of
         {ok, [Id]} -> {ok, Id};
         {error, _} = Error -> Error
     end.
 
--spec append_many(producer(), [hstreamdb:record()]) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
-append_many(Producer, Records) -> send(Producer, Records, stored).
+-spec append_many(producer(), [hstreamdb:record()], sequences()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
+append_many(Producer, Records, Sequences) -> send(Producer, Records, Sequences, stored).
 
 %% @doc Appends records without a producer.
 -spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options()) ->
@@ -58,17 +61,18 @@ append_many(Client, Stream, Records, Options) ->
     end.
 
 %% @doc Submits records, and waits until the producer has accepted them.
--spec append_async(producer(), [hstreamdb:record()] | hstreamdb:record()) -> {ok, reference()} | {error, hstreamdb:error()}.
-append_async(Producer, Records) when is_list(Records) -> send(Producer, Records, accepted);
-append_async(Producer, Record) -> send(Producer, [Record], accepted).
+-spec append_async(producer(), [hstreamdb:record()] | hstreamdb:record(), sequences()) ->
+    {ok, reference()} | {error, hstreamdb:error()}.
+append_async(Producer, Records, Sequences) when is_list(Records) -> send(Producer, Records, Sequences, accepted);
+append_async(Producer, Record, Sequences) -> send(Producer, [Record], Sequences, accepted).
 
-send(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Until) ->
+send(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Sequences, Until) ->
     Stream = fun() -> hstreamdb_nif:producer_stream(Handle) end,
-    prepare(Records, Codec, Tracing, Stream, fun(Prepared) -> submit_and_wait(Handle, Prepared, Until) end);
-send(Handle, Records, Until) ->
+    prepare(Records, Codec, Tracing, Stream, fun(Prepared) -> submit_and_wait(Handle, Prepared, Sequences, Until) end);
+send(Handle, Records, Sequences, Until) ->
     case erlang:module_loaded(telemetry) of
-        false -> submit_and_wait(Handle, Records, Until);
-        true -> send(#{handle => Handle, codec => undefined, tracing => false}, Records, Until)
+        false -> submit_and_wait(Handle, Records, Sequences, Until);
+        true -> send(#{handle => Handle, codec => undefined, tracing => false}, Records, Sequences, Until)
     end.
 
 %% Encodes the values, adds the trace context, and calls `Append' with the result.
@@ -96,13 +100,13 @@ encode(Codec, [Received | Records], Encoded) ->
 encode(_Codec, [], Encoded) ->
     {ok, lists:reverse(Encoded)}.
 
-submit_and_wait(Producer, Records, stored) ->
-    case submit(Producer, Records) of
+submit_and_wait(Producer, Records, Sequences, stored) ->
+    case submit(Producer, Records, Sequences, false) of
         {ok, Reference} -> hstreamdb_reply:await(Reference, infinity);
         {error, _} = Error -> Error
     end;
-submit_and_wait(Producer, Records, accepted) ->
-    case submit(Producer, Records, true) of
+submit_and_wait(Producer, Records, Sequences, accepted) ->
+    case submit(Producer, Records, Sequences, true) of
         {wait, Admitted, Reference} ->
             %% The producer's options limit this wait.
             case hstreamdb_reply:await(Admitted, infinity) of
@@ -115,20 +119,22 @@ submit_and_wait(Producer, Records, accepted) ->
 
 %% @doc Submits records without waiting for capacity. The reply to the reference has their ids.
 -spec submit(reference(), [hstreamdb:record()]) -> {ok, reference()} | {error, hstreamdb:error()}.
-submit(Producer, Records) -> submit(Producer, Records, false).
+submit(Producer, Records) -> submit(Producer, Records, [], false).
 
 %% Plain records go to the NIF unchanged. Other records are converted first, which raises an error for an invalid one.
-submit(Producer, Records, Asks) ->
+submit(Producer, Records, [], Asks) ->
     case submit_plain(Producer, Records, Asks) of
         not_plain ->
             Converted = lists:map(fun hstreamdb_term:record/1, Records),
             case submit_plain(Producer, Converted, Asks) of
-                not_plain -> hstreamdb_nif:append_converted(Producer, Converted, Asks);
+                not_plain -> hstreamdb_nif:append_converted(Producer, Converted, [], Asks);
                 Submitted -> Submitted
             end;
         Submitted ->
             Submitted
-    end.
+    end;
+submit(Producer, Records, Sequences, Asks) ->
+    hstreamdb_nif:append_converted(Producer, lists:map(fun hstreamdb_term:record/1, Records), Sequences, Asks).
 
 submit_plain(Producer, Records, Asks) ->
     case hstreamdb_nif:append(Producer, Records, Asks) of

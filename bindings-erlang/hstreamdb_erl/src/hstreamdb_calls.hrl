@@ -8,6 +8,12 @@
     delete_stream/3,
     get_stream/2,
     get_stream/3,
+    alter_stream/2,
+    alter_stream/3,
+    stream_storage/2,
+    stream_storage/3,
+    raise_replicas/1,
+    raise_replicas/2,
     stream_exists/2,
     stream_exists/3,
     list_streams/1,
@@ -84,6 +90,14 @@
     unregister_schema/3,
     create_connector/5,
     create_connector/6,
+    test_connector_config/4,
+    test_connector_config/5,
+    test_connector/2,
+    test_connector/3,
+    discover_source_streams/3,
+    discover_source_streams/4,
+    list_connector_streams/2,
+    list_connector_streams/3,
     list_connectors/1,
     list_connectors/2,
     get_connector/2,
@@ -98,6 +112,10 @@
     pause_connector/3,
     resume_connector/2,
     resume_connector/3,
+    run_connector/2,
+    run_connector/3,
+    reset_connector_stream/3,
+    reset_connector_stream/4,
     delete_connector/2,
     delete_connector/3,
     echo/2,
@@ -137,6 +155,7 @@
     cluster_stats/0,
     column/0,
     connector_info/0,
+    connector_test/0,
     consumer_info/0,
     node_info/0,
     node_failure/0,
@@ -145,8 +164,13 @@
     schema/0,
     shard_info/0,
     shard_lag/0,
+    source_column/0,
+    source_stream/0,
     stat_refusal/0,
     stream_info/0,
+    stream_replicas/0,
+    stream_retention/0,
+    stream_storage/0,
     subscription_details/0,
     subscription_info/0,
     subscription_lag/0,
@@ -234,6 +258,14 @@
 %% <li>`node': The node that runs the connector, as the server reports it.</li>
 %% <li>`docker_status': State of the connector's container.</li>
 %% <li>`image': Image of the connector's container.</li>
+%% </ul>
+
+-type connector_test() :: #{
+    warnings := [binary()]
+}.
+%% The outcome of a connector test that has passed.
+%% <ul>
+%% <li>`warnings': Effects of the configuration that may be unexpected.</li>
 %% </ul>
 
 -type consumer_info() :: #{
@@ -338,7 +370,8 @@
     shard_id := non_neg_integer(),
     records := integer(),
     unacked_records := integer(),
-    oldest_ms := integer() | undefined
+    oldest_ms := integer() | undefined,
+    is_estimate := boolean()
 }.
 %% The lag of a subscription in one shard.
 %% <ul>
@@ -347,6 +380,40 @@
 %% <li>`unacked_records': Number of those records that have been delivered.</li>
 %% <li>`oldest_ms': Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports
 %% one.</li>
+%% <li>`is_estimate': Whether the number and the time are estimates.</li>
+%% </ul>
+
+-type source_column() :: #{
+    name := binary(),
+    data_type := binary()
+}.
+%% A field that a source declares.
+%% <ul>
+%% <li>`name': The name of the field.</li>
+%% <li>`data_type': Such as `string', `integer' or `timestamp'. It is `any' if the source declares no single
+%% type.</li>
+%% </ul>
+
+-type source_stream() :: #{
+    name := binary(),
+    columns := [source_column()],
+    sync_modes := [binary()],
+    sync_mode := binary() | undefined,
+    cursor := binary() | undefined,
+    primary_key := [binary()],
+    target_stream := binary() | undefined,
+    has_position := boolean()
+}.
+%% A stream that a source offers.
+%% <ul>
+%% <li>`name': The name in the source, with its namespace if it has one.</li>
+%% <li>`columns': The top-level fields, by name.</li>
+%% <li>`sync_modes': The supported modes: "full_refresh", "incremental" or both.</li>
+%% <li>`sync_mode': The mode in which the connector reads the stream, if its settings select it.</li>
+%% <li>`cursor': The field that increases with each new or changed record, if there is one.</li>
+%% <li>`primary_key': The fields that identify a record.</li>
+%% <li>`target_stream': The stream that receives the records, once a run has selected this stream.</li>
+%% <li>`has_position': Whether the next run continues from a saved position.</li>
 %% </ul>
 
 -type stat_refusal() :: #{
@@ -375,6 +442,44 @@
 %% <li>`backlog_duration_secs': Retention time in seconds. 0 keeps records indefinitely.</li>
 %% <li>`shard_count': Number of shards.</li>
 %% <li>`created_ms': Creation time in milliseconds since the Unix epoch, if the server reports it.</li>
+%% </ul>
+
+-type stream_replicas() :: #{
+    name := binary(),
+    replication_factor := integer()
+}.
+%% The replica count of a stream.
+%% <ul>
+%% <li>`name': Name of the stream.</li>
+%% <li>`replication_factor': Number of replicas of each record.</li>
+%% </ul>
+
+-type stream_retention() :: #{
+    backlog_duration_secs := integer(),
+    retention_bytes := integer(),
+    new_records_only := boolean(),
+    notice := binary() | undefined
+}.
+%% The limits of a stream after a change.
+%% <ul>
+%% <li>`backlog_duration_secs': Retention time in seconds. 0 keeps records indefinitely.</li>
+%% <li>`retention_bytes': Size limit in bytes. 0 is unlimited.</li>
+%% <li>`new_records_only': Whether stored records keep an earlier, shorter retention time.</li>
+%% <li>`notice': An explanation for the user, if the change applies only to new records.</li>
+%% </ul>
+
+-type stream_storage() :: #{
+    bytes := integer(),
+    records := integer(),
+    is_estimate := boolean(),
+    retention_bytes := integer()
+}.
+%% The size of a stream.
+%% <ul>
+%% <li>`bytes': Size of the readable records as they were appended, after compression, for one replica.</li>
+%% <li>`records': Number of readable records.</li>
+%% <li>`is_estimate': Whether the size and the number of records are estimates.</li>
+%% <li>`retention_bytes': Size limit in bytes. 0 is unlimited.</li>
 %% </ul>
 
 -type subscription_details() :: #{
@@ -423,6 +528,7 @@
     records := integer(),
     unacked_records := integer(),
     oldest_ms := integer() | undefined,
+    is_estimate := boolean(),
     shards := [shard_lag()]
 }.
 %% The records of a subscription that are not acknowledged yet.
@@ -431,6 +537,7 @@
 %% <li>`unacked_records': Number of those records that have been delivered.</li>
 %% <li>`oldest_ms': Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports
 %% one.</li>
+%% <li>`is_estimate': Whether the number and the time are estimates.</li>
 %% <li>`shards': The lag in each shard, in ascending order of shard id.</li>
 %% </ul>
 
@@ -515,6 +622,49 @@ get_stream(Client, Name) -> get_stream(Client, Name, #{}).
 -spec get_stream(client(), text(), options()) -> {ok, stream_info()} | {error, error()}.
 get_stream(Client, Name, Options) ->
     manage(Client, get_stream, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv alter_stream(Client, Name, #{})
+-spec alter_stream(client(), text()) -> {ok, stream_retention()} | {error, error()}.
+alter_stream(Client, Name) -> alter_stream(Client, Name, #{}).
+
+%% @doc Changes the retention of a stream: by age with `backlog_duration_secs', and by the size of the whole stream
+%% with `retention_bytes'. 0 removes a limit, and an omitted limit stays unchanged. A shorter time or a lower size
+%% deletes stored records immediately. The result says whether a longer time applies only to new records.
+%%
+%% Options: `backlog_duration_secs', `retention_bytes'.
+%%
+%% Errors: `not_found'; `invalid_argument' if no limit is given or one is too large; `unimplemented' on an upstream
+%% server or an earlier release; `outcome_unknown'.
+-spec alter_stream(client(), text(), options()) -> {ok, stream_retention()} | {error, error()}.
+alter_stream(Client, Name, Options) ->
+    manage(Client, alter_stream, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv stream_storage(Client, Name, #{})
+-spec stream_storage(client(), text()) -> {ok, stream_storage()} | {error, error()}.
+stream_storage(Client, Name) -> stream_storage(Client, Name, #{}).
+
+%% @doc Returns the size of a stream and its size limit.
+%%
+%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or an earlier release.
+-spec stream_storage(client(), text(), options()) -> {ok, stream_storage()} | {error, error()}.
+stream_storage(Client, Name, Options) ->
+    manage(Client, stream_storage, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv raise_replicas(Client, #{})
+-spec raise_replicas(client()) -> {ok, [stream_replicas()]} | {error, error()}.
+raise_replicas(Client) -> raise_replicas(Client, #{}).
+
+%% @doc Adds replicas to `stream', or to all streams, up to `replication_factor' or the server's default. Returns the
+%% streams that got more replicas, which include those that the store keeps together with `stream'. The store copies
+%% the records in the background.
+%%
+%% Options: `stream', `replication_factor'.
+%%
+%% Errors: `not_found'; `invalid_argument' if the store cannot keep that many replicas; `unimplemented' on an upstream
+%% server or an earlier release; `outcome_unknown'.
+-spec raise_replicas(client(), options()) -> {ok, [stream_replicas()]} | {error, error()}.
+raise_replicas(Client, Options) ->
+    manage(Client, raise_replicas, [], named, Options).
 
 %% @equiv stream_exists(Client, Name, #{})
 -spec stream_exists(client(), text()) -> {ok, boolean()} | {error, error()}.
@@ -1090,6 +1240,76 @@ create_connector(Client, Name, Kind, Target, Config, Options) ->
         Options
     ).
 
+%% @equiv test_connector_config(Client, Kind, Target, Config, #{})
+-spec test_connector_config(client(), text(), text(), text() | map()) -> {ok, connector_test()} | {error, error()}.
+test_connector_config(Client, Kind, Target, Config) -> test_connector_config(Client, Kind, Target, Config, #{}).
+
+%% @doc Checks a configuration without creating anything. For a source, it also checks that the selected streams
+%% exist. The arguments and time limits are those of `create_connector'.
+%%
+%% Errors: `invalid_argument' if the kind is invalid; `failed_precondition' if the configuration is rejected; `extra'
+%% has the reason; `unimplemented' if the server has no program for the target.
+-spec test_connector_config(client(), text(), text(), text() | map(), options()) ->
+    {ok, connector_test()} | {error, error()}.
+test_connector_config(Client, Kind, Target, Config, Options) ->
+    manage(
+        Client,
+        test_connector_config,
+        [
+            {kind, hstreamdb_term:text(Kind)},
+            {target, hstreamdb_term:text(Target)},
+            {config, hstreamdb_term:json(Config)}
+        ],
+        named,
+        Options
+    ).
+
+%% @equiv test_connector(Client, Name, #{})
+-spec test_connector(client(), text()) -> {ok, connector_test()} | {error, error()}.
+test_connector(Client, Name) -> test_connector(Client, Name, #{}).
+
+%% @doc Checks the stored configuration of a connector, without interrupting it.
+%%
+%% Errors: `not_found'; `failed_precondition' if the configuration is rejected; `extra' has the reason;
+%% `unimplemented'.
+-spec test_connector(client(), text(), options()) -> {ok, connector_test()} | {error, error()}.
+test_connector(Client, Name, Options) ->
+    manage(Client, test_connector, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv discover_source_streams(Client, Target, Config, #{})
+-spec discover_source_streams(client(), text(), text() | map()) -> {ok, [source_stream()]} | {error, error()}.
+discover_source_streams(Client, Target, Config) -> discover_source_streams(Client, Target, Config, #{}).
+
+%% @doc Lists the streams that a source offers with a configuration, with their columns and sync modes. It creates
+%% nothing.
+%%
+%% Errors: `failed_precondition' if the configuration is rejected; `extra' has the reason; `unimplemented' if the
+%% server has no program for the target.
+-spec discover_source_streams(client(), text(), text() | map(), options()) ->
+    {ok, [source_stream()]} | {error, error()}.
+discover_source_streams(Client, Target, Config, Options) ->
+    manage(
+        Client,
+        discover_source_streams,
+        [
+            {target, hstreamdb_term:text(Target)},
+            {config, hstreamdb_term:json(Config)}
+        ],
+        named,
+        Options
+    ).
+
+%% @equiv list_connector_streams(Client, Name, #{})
+-spec list_connector_streams(client(), text()) -> {ok, [source_stream()]} | {error, error()}.
+list_connector_streams(Client, Name) -> list_connector_streams(Client, Name, #{}).
+
+%% @doc Lists the streams that a source connector can read, and how it reads them. The list can be up to a day old.
+%%
+%% Errors: `not_found'; `failed_precondition' if the connector is a sink; `unimplemented'.
+-spec list_connector_streams(client(), text(), options()) -> {ok, [source_stream()]} | {error, error()}.
+list_connector_streams(Client, Name, Options) ->
+    manage(Client, list_connector_streams, [{name, hstreamdb_term:text(Name)}], named, Options).
+
 %% @equiv list_connectors(Client, #{})
 -spec list_connectors(client()) -> {ok, [connector_info()]} | {error, error()}.
 list_connectors(Client) -> list_connectors(Client, #{}).
@@ -1198,6 +1418,40 @@ resume_connector(Client, Name) -> resume_connector(Client, Name, #{}).
 -spec resume_connector(client(), text(), options()) -> ok | {error, error()}.
 resume_connector(Client, Name, Options) ->
     manage(Client, resume_connector, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv run_connector(Client, Name, #{})
+-spec run_connector(client(), text()) -> {ok, boolean()} | {error, error()}.
+run_connector(Client, Name) -> run_connector(Client, Name, #{}).
+
+%% @doc Starts the next run of a connector now, without waiting for its interval or back-off. The result is false if a
+%% run is already in progress.
+%%
+%% Errors: `not_found'; `failed_precondition' if the connector is paused; `unimplemented'; `outcome_unknown'.
+-spec run_connector(client(), text(), options()) -> {ok, boolean()} | {error, error()}.
+run_connector(Client, Name, Options) ->
+    manage(Client, run_connector, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv reset_connector_stream(Client, Name, Stream, #{})
+-spec reset_connector_stream(client(), text(), text()) -> ok | {error, error()}.
+reset_connector_stream(Client, Name, Stream) -> reset_connector_stream(Client, Name, Stream, #{}).
+
+%% @doc Makes a source read one of its streams from the beginning. `stream' is its name in the source. The other
+%% streams keep their positions, and stored records stay. The connector restarts unless it is paused.
+%%
+%% Errors: `not_found'; `failed_precondition' if the connector is a sink, has not read the stream, or has one position
+%% for all streams; `unimplemented'; `outcome_unknown'.
+-spec reset_connector_stream(client(), text(), text(), options()) -> ok | {error, error()}.
+reset_connector_stream(Client, Name, Stream, Options) ->
+    manage(
+        Client,
+        reset_connector_stream,
+        [
+            {name, hstreamdb_term:text(Name)},
+            {stream, hstreamdb_term:text(Stream)}
+        ],
+        named,
+        Options
+    ).
 
 %% @equiv delete_connector(Client, Name, #{})
 -spec delete_connector(client(), text()) -> ok | {error, error()}.

@@ -16,7 +16,7 @@
     producer/5,
     append/3,
     append_large/3,
-    append_converted/3,
+    append_converted/4,
     append_no_reply/2,
     append_no_reply_small/2,
     append_batch/4,
@@ -93,7 +93,7 @@
     producer/5,
     append/3,
     append_large/3,
-    append_converted/3,
+    append_converted/4,
     append_no_reply/2,
     append_no_reply_small/2,
     append_batch/4,
@@ -213,8 +213,8 @@ append(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
 -spec append_large(reference(), [hstreamdb:record()], boolean()) -> handed() | not_plain.
 append_large(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
 
--spec append_converted(reference(), [tuple()], boolean()) -> handed().
-append_converted(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
+-spec append_converted(reference(), [tuple()], [non_neg_integer()], boolean()) -> handed().
+append_converted(_Producer, _Records, _Sequences, _Asks) -> erlang:nif_error(not_loaded).
 
 -spec append_no_reply(reference(), [tuple()]) -> ok | failed().
 append_no_reply(_Producer, _Records) -> erlang:nif_error(not_loaded).

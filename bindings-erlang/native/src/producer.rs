@@ -137,15 +137,17 @@ fn append_large<'a>(
     posted.unwrap_or_else(|_| atoms::not_plain().encode(env))
 }
 
-/// Like `append_large`, for any record that `hstreamdb_term:record/1` returns.
+/// Like `append_large`, for any record that `hstreamdb_term:record/1` returns. `sequences` has the sequence numbers for
+/// a named producer, and is empty otherwise.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_converted<'a>(
     env: Env<'a>,
     producer: ResourceArc<ProducerResource>,
     records: Term<'a>,
+    sequences: Vec<u64>,
     asks: bool,
 ) -> Term<'a> {
-    match batch_from(records) {
+    match batch_from(records).map(|batch| batch.with_sequences(sequences)) {
         Ok(batch) => producer.post_large(|| post(env, asks, |done| producer.producer.post(batch, done))),
         Err(error) => error_term(env, &error),
     }

@@ -58,6 +58,53 @@ class ClientCalls:
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
+    def alter_stream(
+        self,
+        name: str,
+        *,
+        backlog_duration_secs: Optional[int] = None,
+        retention_bytes: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[resources.StreamRetention]:
+        """Changes the retention of a stream: by age with `backlog_duration_secs`, and by the size of the whole
+        stream with `retention_bytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter
+        time or a lower size deletes stored records immediately. The result says whether a longer time
+        applies only to new records.
+
+        Result: `StreamRetention`.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
+        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def stream_storage(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[resources.StreamStorage]:
+        """Returns the size of a stream and its size limit.
+
+        Result: `StreamStorage`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an
+        earlier release; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def raise_replicas(
+        self,
+        *,
+        stream: Optional[str] = None,
+        replication_factor: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[List[resources.StreamReplicas]]:
+        """Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default.
+        Returns the streams that got more replicas, which include those that the store keeps together with
+        `stream`. The store copies the records in the background.
+
+        Result: `List[StreamReplicas]`.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
+        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[bool]:
         """Returns whether a stream exists.
 
@@ -547,6 +594,70 @@ class ClientCalls:
         every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
+    def test_connector_config(
+        self,
+        kind: str,
+        target: str,
+        config: Union[str, Mapping[str, Any]],
+        *,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[resources.ConnectorTest]:
+        """Checks a configuration without creating anything. For a source, it also checks that the selected
+        streams exist. The arguments and time limits are those of `create_connector`.
+
+        `kind`: `"source"`, `"sink"`; `config`: JSON text or a `dict`.
+
+        Result: `ConnectorTest`.
+
+        Raises `InvalidArgumentError` if the kind is invalid; `FailedPreconditionError` if the configuration
+        is rejected; `extra` has the reason; `UnimplementedError` if the server has no program for the
+        target; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def test_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[resources.ConnectorTest]:
+        """Checks the stored configuration of a connector, without interrupting it.
+
+        Result: `ConnectorTest`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the configuration is rejected; `extra` has the
+        reason; `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def discover_source_streams(
+        self,
+        target: str,
+        config: Union[str, Mapping[str, Any]],
+        *,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[List[resources.SourceStream]]:
+        """Lists the streams that a source offers with a configuration, with their columns and sync modes. It
+        creates nothing.
+
+        `config`: JSON text or a `dict`.
+
+        Result: `List[SourceStream]`.
+
+        Raises `FailedPreconditionError` if the configuration is rejected; `extra` has the reason;
+        `UnimplementedError` if the server has no program for the target; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_connector_streams(
+        self,
+        name: str,
+        *,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[List[resources.SourceStream]]:
+        """Lists the streams that a source connector can read, and how it reads them. The list can be up to a
+        day old.
+
+        Result: `List[SourceStream]`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the connector is a sink; `UnimplementedError`;
+        or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def list_connectors(self, *, timeout: Optional[float] = None) -> Awaitable[List[resources.Connector]]:
         """Lists all connectors, except deleted ones.
 
@@ -623,6 +734,26 @@ class ClientCalls:
 
         Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def run_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[bool]:
+        """Starts the next run of a connector now, without waiting for its interval or back-off. The result is
+        false if a run is already in progress.
+
+        Result: `bool`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the connector is paused; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def reset_connector_stream(self, name: str, stream: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
+        """Makes a source read one of its streams from the beginning. `stream` is its name in the source. The
+        other streams keep their positions, and stored records stay. The connector restarts unless it is
+        paused.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the connector is a sink, has not read the
+        stream, or has one position for all streams; `UnimplementedError`; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def delete_connector(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[None]:
@@ -867,6 +998,53 @@ class SyncClientCalls:
         Result: `Stream`.
 
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def alter_stream(
+        self,
+        name: str,
+        *,
+        backlog_duration_secs: Optional[int] = None,
+        retention_bytes: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> resources.StreamRetention:
+        """Changes the retention of a stream: by age with `backlog_duration_secs`, and by the size of the whole
+        stream with `retention_bytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter
+        time or a lower size deletes stored records immediately. The result says whether a longer time
+        applies only to new records.
+
+        Result: `StreamRetention`.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
+        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def stream_storage(self, name: str, *, timeout: Optional[float] = None) -> resources.StreamStorage:
+        """Returns the size of a stream and its size limit.
+
+        Result: `StreamStorage`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an
+        earlier release; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def raise_replicas(
+        self,
+        *,
+        stream: Optional[str] = None,
+        replication_factor: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> List[resources.StreamReplicas]:
+        """Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default.
+        Returns the streams that got more replicas, which include those that the store keeps together with
+        `stream`. The store copies the records in the background.
+
+        Result: `List[StreamReplicas]`.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
+        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> bool:
@@ -1324,6 +1502,65 @@ class SyncClientCalls:
         every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
+    def test_connector_config(
+        self,
+        kind: str,
+        target: str,
+        config: Union[str, Mapping[str, Any]],
+        *,
+        timeout: Optional[float] = None,
+    ) -> resources.ConnectorTest:
+        """Checks a configuration without creating anything. For a source, it also checks that the selected
+        streams exist. The arguments and time limits are those of `create_connector`.
+
+        `kind`: `"source"`, `"sink"`; `config`: JSON text or a `dict`.
+
+        Result: `ConnectorTest`.
+
+        Raises `InvalidArgumentError` if the kind is invalid; `FailedPreconditionError` if the configuration
+        is rejected; `extra` has the reason; `UnimplementedError` if the server has no program for the
+        target; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def test_connector(self, name: str, *, timeout: Optional[float] = None) -> resources.ConnectorTest:
+        """Checks the stored configuration of a connector, without interrupting it.
+
+        Result: `ConnectorTest`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the configuration is rejected; `extra` has the
+        reason; `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def discover_source_streams(
+        self,
+        target: str,
+        config: Union[str, Mapping[str, Any]],
+        *,
+        timeout: Optional[float] = None,
+    ) -> List[resources.SourceStream]:
+        """Lists the streams that a source offers with a configuration, with their columns and sync modes. It
+        creates nothing.
+
+        `config`: JSON text or a `dict`.
+
+        Result: `List[SourceStream]`.
+
+        Raises `FailedPreconditionError` if the configuration is rejected; `extra` has the reason;
+        `UnimplementedError` if the server has no program for the target; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_connector_streams(self, name: str, *, timeout: Optional[float] = None) -> List[resources.SourceStream]:
+        """Lists the streams that a source connector can read, and how it reads them. The list can be up to a
+        day old.
+
+        Result: `List[SourceStream]`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the connector is a sink; `UnimplementedError`;
+        or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
     def list_connectors(self, *, timeout: Optional[float] = None) -> List[resources.Connector]:
         """Lists all connectors, except deleted ones.
 
@@ -1393,6 +1630,26 @@ class SyncClientCalls:
 
         Raises `NotFoundError`; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def run_connector(self, name: str, *, timeout: Optional[float] = None) -> bool:
+        """Starts the next run of a connector now, without waiting for its interval or back-off. The result is
+        false if a run is already in progress.
+
+        Result: `bool`.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the connector is paused; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def reset_connector_stream(self, name: str, stream: str, *, timeout: Optional[float] = None) -> None:
+        """Makes a source read one of its streams from the beginning. `stream` is its name in the source. The
+        other streams keep their positions, and stored records stay. The connector restarts unless it is
+        paused.
+
+        Raises `NotFoundError`; `FailedPreconditionError` if the connector is a sink, has not read the
+        stream, or has one position for all streams; `UnimplementedError`; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def delete_connector(self, name: str, *, timeout: Optional[float] = None) -> None:

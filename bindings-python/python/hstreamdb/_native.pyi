@@ -839,12 +839,15 @@ class Producer(Generic[_P]):
         payload: Union[_P, ReceivedRecord[Any]],
         key: Optional[str] = None,
         attributes: Attributes = None,
+        *,
+        sequence: Optional[int] = None,
     ) -> Awaitable[RecordId]:
         """Appends one record and returns its id once it is stored.
 
         A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
         mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
-        unless you override them. A producer with a codec encodes every other value with it.
+        unless you override them. A producer with a codec encodes every other value with it. A producer with
+        a `name` needs an increasing `sequence` number for each record.
 
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
@@ -862,6 +865,8 @@ class Producer(Generic[_P]):
         payload: Union[_P, ReceivedRecord[Any]],
         key: Optional[str] = None,
         attributes: Attributes = None,
+        *,
+        sequence: Optional[int] = None,
     ) -> Awaitable[RecordId]:
         """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
 
@@ -873,12 +878,15 @@ class Producer(Generic[_P]):
         payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
+        *,
+        sequences: Optional[Iterable[int]] = None,
     ) -> Awaitable[List[RecordId]]:
         """Appends records in order and returns their ids once all are stored. This is the fastest way to
         append.
 
         `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per
-        payload, one for all, or `None`.
+        payload, one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a
+        producer with a `name`.
 
         Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
         `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
@@ -892,6 +900,7 @@ class Producer(Generic[_P]):
         attributes: ManyAttributes = None,
         *,
         tag: int = 0,
+        sequences: Optional[Iterable[int]] = None,
     ) -> Awaitable[None]:
         """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
 
@@ -903,13 +912,16 @@ class Producer(Generic[_P]):
         `on_batch` reports that part.
         """
 
-    def append_table(self, table: _ArrowStream, *, key: Optional[str] = None) -> Awaitable[int]:
+    def append_table(
+        self, table: _ArrowStream, *, key: Optional[str] = None, first_sequence: Optional[int] = None
+    ) -> Awaitable[int]:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
 
         `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or
         DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
-        decimals, bytes and large integers keep their types.
+        decimals, bytes and large integers keep their types. A producer with a `name` numbers the rows from
+        `first_sequence`.
 
         Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
         `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
@@ -964,13 +976,19 @@ class SyncProducer(Generic[_P]):
         """
 
     def append(
-        self, payload: Union[_P, ReceivedRecord[Any]], key: Optional[str] = None, attributes: Attributes = None
+        self,
+        payload: Union[_P, ReceivedRecord[Any]],
+        key: Optional[str] = None,
+        attributes: Attributes = None,
+        *,
+        sequence: Optional[int] = None,
     ) -> RecordId:
         """Appends one record and returns its id once it is stored.
 
         A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
         mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
-        unless you override them. A producer with a codec encodes every other value with it.
+        unless you override them. A producer with a codec encodes every other value with it. A producer with
+        a `name` needs an increasing `sequence` number for each record.
 
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
@@ -984,7 +1002,12 @@ class SyncProducer(Generic[_P]):
         """
 
     def append_nowait(
-        self, payload: Union[_P, ReceivedRecord[Any]], key: Optional[str] = None, attributes: Attributes = None
+        self,
+        payload: Union[_P, ReceivedRecord[Any]],
+        key: Optional[str] = None,
+        attributes: Attributes = None,
+        *,
+        sequence: Optional[int] = None,
     ) -> Receipt:
         """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
 
@@ -996,12 +1019,15 @@ class SyncProducer(Generic[_P]):
         payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
+        *,
+        sequences: Optional[Iterable[int]] = None,
     ) -> List[RecordId]:
         """Appends records in order and returns their ids once all are stored. This is the fastest way to
         append.
 
         `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per
-        payload, one for all, or `None`.
+        payload, one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a
+        producer with a `name`.
 
         Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
         `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
@@ -1015,6 +1041,7 @@ class SyncProducer(Generic[_P]):
         attributes: ManyAttributes = None,
         *,
         tag: int = 0,
+        sequences: Optional[Iterable[int]] = None,
     ) -> None:
         """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
 
@@ -1026,13 +1053,16 @@ class SyncProducer(Generic[_P]):
         `on_batch` reports that part.
         """
 
-    def append_table(self, table: _ArrowStream, *, key: Optional[str] = None) -> int:
+    def append_table(
+        self, table: _ArrowStream, *, key: Optional[str] = None, first_sequence: Optional[int] = None
+    ) -> int:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
 
         `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or
         DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
-        decimals, bytes and large integers keep their types.
+        decimals, bytes and large integers keep their types. A producer with a `name` numbers the rows from
+        `first_sequence`.
 
         Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
         `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
@@ -1065,7 +1095,12 @@ class SyncProducer(Generic[_P]):
         """
 
     def submit(
-        self, payload: Union[_P, ReceivedRecord[Any]], key: Optional[str] = None, attributes: Attributes = None
+        self,
+        payload: Union[_P, ReceivedRecord[Any]],
+        key: Optional[str] = None,
+        attributes: Attributes = None,
+        *,
+        sequence: Optional[int] = None,
     ) -> Receipt:
         """Appends one record and returns a `Receipt`. Waits for buffer space but not for the outcome, so
         consecutive records share a batch.
@@ -1076,6 +1111,8 @@ class SyncProducer(Generic[_P]):
         payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
+        *,
+        sequences: Optional[Iterable[int]] = None,
     ) -> Receipt:
         """Like `submit`, for many records. The receipt's result is the list of their ids."""
 

@@ -6,6 +6,41 @@ from typing import Any, Dict, List, NamedTuple, Optional
 from .errors import HStreamError
 
 
+class StreamRetention(NamedTuple):
+    """The limits of a stream after a change."""
+
+    #: Retention time in seconds. 0 keeps records indefinitely.
+    backlog_duration_secs: int
+    #: Size limit in bytes. 0 is unlimited.
+    retention_bytes: int
+    #: Whether stored records keep an earlier, shorter retention time.
+    new_records_only: bool
+    #: An explanation for the user, if the change applies only to new records.
+    notice: Optional[str]
+
+
+class StreamStorage(NamedTuple):
+    """The size of a stream."""
+
+    #: Size of the readable records as they were appended, after compression, for one replica.
+    bytes: int
+    #: Number of readable records.
+    records: int
+    #: Whether the size and the number of records are estimates.
+    is_estimate: bool
+    #: Size limit in bytes. 0 is unlimited.
+    retention_bytes: int
+
+
+class StreamReplicas(NamedTuple):
+    """The replica count of a stream."""
+
+    #: Name of the stream.
+    name: str
+    #: Number of replicas of each record.
+    replication_factor: int
+
+
 class SubscriptionPolicy(NamedTuple):
     """The settings of a subscription that control redelivery. Each field is the option of the same name."""
 
@@ -34,6 +69,8 @@ class ShardLag(NamedTuple):
     unacked_records: int
     #: Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one.
     oldest_ms: Optional[int]
+    #: Whether the number and the time are estimates.
+    is_estimate: bool
 
 
 class SubscriptionLag(NamedTuple):
@@ -45,6 +82,8 @@ class SubscriptionLag(NamedTuple):
     unacked_records: int
     #: Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one.
     oldest_ms: Optional[int]
+    #: Whether the number and the time are estimates.
+    is_estimate: bool
     #: The lag in each shard, in ascending order of shard id.
     shards: List[ShardLag]
 
@@ -155,6 +194,43 @@ class Connector(NamedTuple):
         return "Connector(name=%r, kind=%r, target=%r, state=%r)" % (self.name, self.kind, self.target, self.state)
 
 
+class ConnectorTest(NamedTuple):
+    """The outcome of a connector test that has passed."""
+
+    #: Effects of the configuration that may be unexpected.
+    warnings: List[str]
+
+
+class SourceColumn(NamedTuple):
+    """A field that a source declares."""
+
+    #: The name of the field.
+    name: str
+    #: Such as `string`, `integer` or `timestamp`. It is `any` if the source declares no single type.
+    data_type: str
+
+
+class SourceStream(NamedTuple):
+    """A stream that a source offers."""
+
+    #: The name in the source, with its namespace if it has one.
+    name: str
+    #: The top-level fields, by name.
+    columns: List[SourceColumn]
+    #: The supported modes: "full_refresh", "incremental" or both.
+    sync_modes: List[str]
+    #: The mode in which the connector reads the stream, if its settings select it.
+    sync_mode: Optional[str]
+    #: The field that increases with each new or changed record, if there is one.
+    cursor: Optional[str]
+    #: The fields that identify a record.
+    primary_key: List[str]
+    #: The stream that receives the records, once a run has selected this stream.
+    target_stream: Optional[str]
+    #: Whether the next run continues from a saved position.
+    has_position: bool
+
+
 class Node(NamedTuple):
     """A node of the cluster."""
 
@@ -247,6 +323,7 @@ __all__ = [
     "ClusterStats",
     "Column",
     "Connector",
+    "ConnectorTest",
     "ConsumerInfo",
     "Node",
     "NodeFailure",
@@ -254,7 +331,12 @@ __all__ = [
     "Query",
     "Schema",
     "ShardLag",
+    "SourceColumn",
+    "SourceStream",
     "StatRefusal",
+    "StreamReplicas",
+    "StreamRetention",
+    "StreamStorage",
     "SubscriptionLag",
     "SubscriptionPolicy",
     "View",

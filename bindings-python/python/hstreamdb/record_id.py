@@ -29,6 +29,14 @@ class RecordId(NamedTuple):
         """
         return RecordId(*_parse_record_id(text))
 
+    @property
+    def is_duplicate(self) -> bool:
+        """Whether a named producer skipped the record, because an earlier instance had stored it.
+
+        Only the shard of such an id is known.
+        """
+        return self.batch_id == 0 and self.shard_id != 0
+
     def __str__(self) -> str:
         return "%d-%d-%d" % self
 

@@ -20,6 +20,8 @@ pub struct TableAppend {
     caller: Caller,
     stream: String,
     key: Option<String>,
+    /// For a named producer, the sequence number of the first row.
+    first_sequence: Option<u64>,
     cancel: CancelToken,
     /// With the option `tracing`: the span of the call, and its context for each record.
     span: ForkGuard<Mutex<Option<SendSpan>>>,
@@ -50,8 +52,11 @@ impl Window {
         self.bytes >= MAX_WINDOW_BYTES || self.rows - oldest >= MAX_WINDOW_RECORDS
     }
 
-    fn post(&mut self, producer: &Producer, records: RecordBatch) {
+    fn post(&mut self, producer: &Producer, mut records: RecordBatch, first_sequence: Option<u64>) {
         let (rows, bytes) = (self.rows..self.rows + records.len(), records.flow_bytes());
+        if let Some(first) = first_sequence {
+            records = records.with_sequences(rows.clone().map_while(|row| first.checked_add(row as u64)));
+        }
         let (sender, outcome) = oneshot::channel();
         let posted = producer.post(records, Box::new(|resolved| drop(sender.send(resolved))));
         (self.rows, self.bytes) = (rows.end, self.bytes + bytes);
@@ -84,6 +89,7 @@ impl TableAppend {
         caller: &Caller,
         stream: &str,
         key: Option<String>,
+        first_sequence: Option<u64>,
     ) -> PyResult<Self> {
         let (attributes, span) =
             caller.tracer().map(|tracer| tracer.start_table(py, stream)).transpose()?.unzip();
@@ -92,6 +98,7 @@ impl TableAppend {
             caller: caller.clone(),
             stream: stream.to_owned(),
             key,
+            first_sequence,
             cancel: CancelToken::new(),
             span: ForkGuard::new(Mutex::new(span)),
             attributes: attributes.unwrap_or_default(),
@@ -144,7 +151,7 @@ impl TableAppend {
                     let mut records = RecordBatch::default();
                     let filled = rows.fill(&mut records);
                     if !records.is_empty() {
-                        window.post(&self.producer, records);
+                        window.post(&self.producer, records, self.first_sequence);
                     }
                     filled
                 });

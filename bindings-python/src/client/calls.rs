@@ -63,6 +63,64 @@ impl ClientBase {
         self.call(py, "get_stream", timeout, named_values![name])
     }
 
+    /// Changes the retention of a stream: by age with `backlog_duration_secs`, and by the size of the whole
+    /// stream with `retention_bytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter
+    /// time or a lower size deletes stored records immediately. The result says whether a longer time
+    /// applies only to new records.
+    ///
+    /// Result: `StreamRetention`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
+    /// `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, *, backlog_duration_secs = None, retention_bytes = None, timeout = None))]
+    fn alter_stream<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        backlog_duration_secs: Option<u32>,
+        retention_bytes: Option<u64>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "alter_stream", timeout, named_values![name, backlog_duration_secs, retention_bytes])
+    }
+
+    /// Returns the size of a stream and its size limit.
+    ///
+    /// Result: `StreamStorage`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an
+    /// earlier release; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, *, timeout = None))]
+    fn stream_storage<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "stream_storage", timeout, named_values![name])
+    }
+
+    /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default.
+    /// Returns the streams that got more replicas, which include those that the store keeps together with
+    /// `stream`. The store copies the records in the background.
+    ///
+    /// Result: `List[StreamReplicas]`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
+    /// `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (*, stream = None, replication_factor = None, timeout = None))]
+    fn raise_replicas<'py>(
+        &self,
+        py: Python<'py>,
+        stream: Option<String>,
+        replication_factor: Option<u32>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "raise_replicas", timeout, named_values![stream, replication_factor])
+    }
+
     /// Returns whether a stream exists.
     ///
     /// Result: `bool`.
@@ -723,6 +781,83 @@ impl ClientBase {
         self.call(py, "create_connector", timeout, named_values![name, kind, target, config])
     }
 
+    /// Checks a configuration without creating anything. For a source, it also checks that the selected
+    /// streams exist. The arguments and time limits are those of `create_connector`.
+    ///
+    /// `kind`: `"source"`, `"sink"`; `config`: JSON text or a `dict`.
+    ///
+    /// Result: `ConnectorTest`.
+    ///
+    /// Raises `InvalidArgumentError` if the kind is invalid; `FailedPreconditionError` if the configuration
+    /// is rejected; `extra` has the reason; `UnimplementedError` if the server has no program for the
+    /// target; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (kind, target, config, *, timeout = None))]
+    fn test_connector_config<'py>(
+        &self,
+        py: Python<'py>,
+        kind: String,
+        target: String,
+        config: Json,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "test_connector_config", timeout, named_values![kind, target, config])
+    }
+
+    /// Checks the stored configuration of a connector, without interrupting it.
+    ///
+    /// Result: `ConnectorTest`.
+    ///
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the configuration is rejected; `extra` has the
+    /// reason; `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
+    #[pyo3(signature = (name, *, timeout = None))]
+    fn test_connector<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "test_connector", timeout, named_values![name])
+    }
+
+    /// Lists the streams that a source offers with a configuration, with their columns and sync modes. It
+    /// creates nothing.
+    ///
+    /// `config`: JSON text or a `dict`.
+    ///
+    /// Result: `List[SourceStream]`.
+    ///
+    /// Raises `FailedPreconditionError` if the configuration is rejected; `extra` has the reason;
+    /// `UnimplementedError` if the server has no program for the target; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (target, config, *, timeout = None))]
+    fn discover_source_streams<'py>(
+        &self,
+        py: Python<'py>,
+        target: String,
+        config: Json,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "discover_source_streams", timeout, named_values![target, config])
+    }
+
+    /// Lists the streams that a source connector can read, and how it reads them. The list can be up to a
+    /// day old.
+    ///
+    /// Result: `List[SourceStream]`.
+    ///
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the connector is a sink; `UnimplementedError`;
+    /// or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, *, timeout = None))]
+    fn list_connector_streams<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "list_connector_streams", timeout, named_values![name])
+    }
+
     /// Lists all connectors, except deleted ones.
     ///
     /// Result: `List[Connector]`.
@@ -834,6 +969,41 @@ impl ClientBase {
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "resume_connector", timeout, named_values![name])
+    }
+
+    /// Starts the next run of a connector now, without waiting for its interval or back-off. The result is
+    /// false if a run is already in progress.
+    ///
+    /// Result: `bool`.
+    ///
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the connector is paused; `UnimplementedError`;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, *, timeout = None))]
+    fn run_connector<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "run_connector", timeout, named_values![name])
+    }
+
+    /// Makes a source read one of its streams from the beginning. `stream` is its name in the source. The
+    /// other streams keep their positions, and stored records stay. The connector restarts unless it is
+    /// paused.
+    ///
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the connector is a sink, has not read the
+    /// stream, or has one position for all streams; `UnimplementedError`; `OutcomeUnknownError`; or, like
+    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, stream, *, timeout = None))]
+    fn reset_connector_stream<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        stream: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "reset_connector_stream", timeout, named_values![name, stream])
     }
 
     /// Stops and deletes a connector. The data that it has written is kept.

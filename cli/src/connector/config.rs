@@ -26,7 +26,8 @@ const SOURCE_SETTINGS: [(&str, &str); 9] = [
     ("error_stream", "--set error_stream=failures"),
 ];
 /// Server settings for sinks. Without these flags, the configuration may contain `stream` itself, as with upstream servers.
-const SINK_SETTINGS: [(&str, &str); 7] = [
+const SINK_SETTINGS: [(&str, &str); 8] = [
+    ("view", "--view totals"),
     ("streams", "--streams users,orders"),
     ("from", "--set from=latest"),
     ("schema", "--set schema=single_column"),
@@ -92,6 +93,9 @@ pub(crate) struct Settings {
     /// For a source, the external system's streams to read [default: all]; for a sink, the stream to export
     #[arg(long, visible_alias = "stream", value_name = "NAME,...", value_delimiter = ',')]
     streams: Vec<String>,
+    /// For a sink, the view to export as upserts by its key
+    #[arg(long, value_name = "NAME", conflicts_with = "streams")]
+    view: Option<String>,
     /// Prefix for the names of the streams that a source writes to
     #[arg(long)]
     prefix: Option<String>,
@@ -166,7 +170,7 @@ impl Settings {
         if !self.streams.is_empty() {
             given.insert("streams".into(), self.streams.iter().map(|name| name.trim()).collect());
         }
-        for (name, value) in [("prefix", &self.prefix), ("interval", &self.interval)] {
+        for (name, value) in [("view", &self.view), ("prefix", &self.prefix), ("interval", &self.interval)] {
             if let Some(value) = value {
                 given.insert(name.into(), Value::String(value.clone()));
             }
@@ -220,6 +224,7 @@ mod tests {
     fn settings(streams: &[&str], interval: Option<&str>, others: &[&str]) -> Settings {
         Settings {
             streams: streams.iter().map(|name| (*name).to_owned()).collect(),
+            view: None,
             prefix: None,
             interval: interval.map(str::to_owned),
             others: others.iter().map(|text| setting(text).unwrap()).collect(),

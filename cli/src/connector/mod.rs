@@ -1,7 +1,9 @@
 //! `hstream connector`: manages connectors.
 
 mod config;
+mod inspection;
 mod logs;
+mod program;
 mod progress;
 mod spec;
 
@@ -9,15 +11,14 @@ use crate::show::Show;
 use crate::stdout::print_line;
 use crate::table::table;
 use crate::text::plain;
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand, ValueEnum};
 use config::{Configuration, Settings};
-use hstreamdb::{Client, ConnectorInfo, ConnectorKind, Error, ErrorKind, bindings::Value};
+use hstreamdb::{Client, ConnectorInfo, ConnectorKind, ErrorKind, bindings::Value};
+use inspection::Subject;
+use program::{check_fields, refusal};
 use serde_json::Value as Json;
 use std::process::ExitCode;
-
-/// The server's error code when a program rejects its configuration.
-const CHECK_FAILED: i32 = 604;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Connector {
@@ -30,6 +31,16 @@ pub(crate) enum Connector {
         /// Print a table instead of JSON
         #[arg(long)]
         table: bool,
+    },
+    /// Check a configuration, or that of a connector, without creating or changing anything
+    Test(Subject),
+    /// List the streams of a source with their columns and sync modes
+    Streams {
+        #[command(flatten)]
+        subject: Subject,
+        /// List the columns of the selected streams with their types
+        #[arg(long)]
+        columns: bool,
     },
     /// Create a connector and start it
     Create(Create),
@@ -48,6 +59,15 @@ pub(crate) enum Connector {
     Pause(ConnectorName),
     /// Restart a connector from its saved position
     Resume(ConnectorName),
+    /// Start the next run now, without waiting for the interval or the back-off
+    Run(ConnectorName),
+    /// Make a source read one of its streams from the beginning; stored records are kept
+    Reset {
+        #[command(flatten)]
+        connector: ConnectorName,
+        /// Name of the stream in the source, such as users or public.users
+        stream: String,
+    },
     /// Change a connector's configuration and settings; given fields replace existing ones, and null removes a field
     AlterConfig {
         #[command(flatten)]
@@ -129,6 +149,16 @@ impl Connector {
                 print_line(text)?;
                 return Ok(ExitCode::SUCCESS);
             }
+            Connector::Test(subject) => return subject.test(client, show).await,
+            Connector::Streams { subject, columns } => return subject.streams(client, show, *columns).await,
+            Connector::Run(ConnectorName { name }) => {
+                let started = client.run_connector(name).await?;
+                let text = if started { "Started." } else { "A run is already in progress." };
+                return show.either(Value::from(started), || text.to_owned());
+            }
+            Connector::Reset { connector, stream } => {
+                client.reset_connector_stream(&connector.name, stream).await?
+            }
             Connector::Create(create) => return create.run(client, show).await,
             Connector::List => {
                 let connectors = client.list_connectors().await?;
@@ -197,33 +227,6 @@ impl Create {
             let message = format!("{}; {advice}", error.message());
             error.with_message(message).into()
         })
-    }
-}
-
-/// Rejects server settings inside the program's configuration. The schema is fetched only if there are candidates.
-async fn check_fields(
-    client: &Client,
-    kind: &ConnectorKind,
-    target: &str,
-    settings: &Settings,
-    config: Option<&str>,
-) -> Result<()> {
-    let misplaced = settings.misplaced(kind, config.unwrap_or("{}"))?;
-    if misplaced.is_empty() {
-        return Ok(());
-    }
-    config::check_fields(&misplaced, &client.connector_spec(kind.clone(), target).await?)
-}
-
-/// Presents a program's rejection of its configuration as the error message.
-fn refusal(error: Error) -> anyhow::Error {
-    let said = error
-        .extra()
-        .filter(|_| error.code() == Some(CHECK_FAILED))
-        .and_then(|said| said.get("message")?.as_str());
-    match said {
-        Some(said) => anyhow!("{}", plain(said)),
-        None => error.into(),
     }
 }
 

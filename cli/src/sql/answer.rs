@@ -41,6 +41,10 @@ fn message(label: &str, value: &Json, statement: &Statement) -> String {
             Some(name) => format!("Stream {name} created."),
             None => "Stream created.".to_owned(),
         },
+        ("altered_stream", Json::Object(stream)) => match stream.get("streamName").and_then(Json::as_str) {
+            Some(name) => format!("Stream {name} changed."),
+            None => "Stream changed.".to_owned(),
+        },
         ("stream_query_id", Json::String(id)) => match target() {
             Some(stream) => format!("Query {id} writes into stream {stream}."),
             None => format!("Query {id} runs."),

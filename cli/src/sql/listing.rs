@@ -28,7 +28,8 @@ enum Form {
 }
 
 /// The fields that describe the progress of a query.
-const PROGRESS: [&str; 6] = ["rowsRead", "rowsDropped", "rowsBehind", "lagMs", "trouble", "notice"];
+const PROGRESS: [&str; 7] =
+    ["rowsRead", "rowsDropped", "rowsBehind", "lagMs", "lagIsEstimate", "trouble", "notice"];
 
 /// A column's title, field name and format.
 type Column = (&'static str, &'static str, Form);
@@ -111,8 +112,11 @@ pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
     };
     let columns: Vec<&Column> = columns.iter().filter(is_shown).collect();
     let rows = things.iter().map(|thing| {
-        let cells =
-            columns.iter().map(|(_, field, form)| cell(thing.get(field).unwrap_or(&Json::Null), *form));
+        let is_estimate = thing.get("lagIsEstimate") == Some(&Json::Bool(true));
+        let cells = columns.iter().map(|(_, field, form)| {
+            let mark = if is_estimate && ["rowsBehind", "lagMs"].contains(field) { "~" } else { "" };
+            format!("{mark}{}", cell(thing.get(field).unwrap_or(&Json::Null), *form))
+        });
         cells.collect::<Vec<_>>()
     });
     let drawn = table(columns.iter().map(|(title, ..)| *title).collect::<Vec<_>>(), rows);
@@ -229,6 +233,16 @@ mod tests {
         ];
         let drawn = table_of("queries", &queries).unwrap();
         assert!(drawn.ends_with("+\nq2: c may not read\\u{1b} orders"), "{drawn}");
+    }
+
+    #[test]
+    fn an_estimated_lag_has_a_tilde() {
+        let query =
+            json!({"id": "q", "rowsRead": 9, "rowsBehind": 12, "lagMs": 2_000, "lagIsEstimate": true});
+        let mut views = [json!({"viewId": "v", "queryName": "q"})];
+        add_progress(&mut views, std::slice::from_ref(&query));
+        assert_eq!(cells("queries", query)[2..5], ["9", "~12", "~2s"]);
+        assert_eq!(cells("views", views[0].clone())[2..5], ["9", "~12", "~2s"]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ pub(super) const STATEMENT_KEYWORDS: &[&str] = &[
     "SHOW",
     "CREATE",
     "INSERT",
+    "ALTER",
     "DROP",
     "DESCRIBE",
     "EXPLAIN",
@@ -19,6 +20,7 @@ pub(super) const STATEMENT_KEYWORDS: &[&str] = &[
 pub(super) const NEXT_KEYWORDS: &[(&str, &[&str])] = &[
     ("SHOW", &["STREAMS", "QUERIES", "VIEWS", "CONNECTORS", "FUNCTIONS"]),
     ("CREATE", &["STREAM", "VIEW", "MATERIALIZED", "TABLE", "SOURCE", "SINK", "OR"]),
+    ("ALTER", &["STREAM"]),
     ("MATERIALIZED", &["VIEW"]),
     ("DROP", &["STREAM", "VIEW", "QUERY", "CONNECTOR"]),
     ("EXPLAIN", &["SELECT", "CREATE", "WITH"]),

@@ -25,6 +25,8 @@ described! {
         pub unacked_records: u64 as Count,
         /// Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one.
         pub oldest_ms: Option<i64>,
+        /// Whether the number and the time are estimates.
+        pub is_estimate: bool,
         /// The lag in each shard, in ascending order of shard id.
         pub shards: Vec<ShardLag>,
     }
@@ -43,6 +45,8 @@ described! {
         pub unacked_records: u64 as Count,
         /// Append time of the oldest of them in milliseconds since the Unix epoch, if the server reports one.
         pub oldest_ms: Option<i64>,
+        /// Whether the number and the time are estimates.
+        pub is_estimate: bool,
     }
 }
 
@@ -53,6 +57,7 @@ impl ShardLag {
             records: row.get("Records Behind")?,
             unacked_records: row.get("Unacked Records")?,
             oldest_ms: row.optional("Oldest Ms")?,
+            is_estimate: row.optional("Estimate")?.unwrap_or(true),
         })
     }
 }
@@ -60,7 +65,7 @@ impl ShardLag {
 impl Client {
     /// Returns the number and the age of the records that a subscription has not acknowledged yet.
     ///
-    /// Nodes of the previous release do not report `oldest_ms`.
+    /// Nodes of the previous release do not report `oldest_ms`, and their lag counts as an estimate.
     ///
     /// # Errors
     /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server.
@@ -79,6 +84,7 @@ impl Client {
             records: sum(|shard| shard.records),
             unacked_records: sum(|shard| shard.unacked_records),
             oldest_ms: shards.iter().filter_map(|shard| shard.oldest_ms).min(),
+            is_estimate: shards.iter().any(|shard| shard.is_estimate),
             shards,
         })
     }

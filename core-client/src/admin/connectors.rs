@@ -13,6 +13,10 @@ use crate::{
     value::{IntoValue, Shape, Value, described},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
+use hstreamdb_proto::extension::{
+    RESET_CONNECTOR_STREAM, RUN_CONNECTOR, ResetConnectorStreamRequest, RunConnectorRequest,
+    RunConnectorResponse,
+};
 use std::{fmt, time::Duration};
 
 /// Timeout for calls that wait for a connector program to describe itself, validate its configuration or shut down.
@@ -20,7 +24,7 @@ use std::{fmt, time::Duration};
 /// The server limits the program's time (`answer-within`) and then responds, so this is only a fallback. A shorter
 /// timeout could expire first and lose the reason for a rejection. A broken connection still ends the call
 /// immediately.
-const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_hours(1);
+pub(super) const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The direction in which a connector moves records.
 #[non_exhaustive]
@@ -189,11 +193,11 @@ impl From<api::Connector> for ConnectorInfo {
     }
 }
 
-fn check(operation: &'static str, name: &str) -> Result<()> {
+pub(super) fn check(operation: &'static str, name: &str) -> Result<()> {
     names::check(operation, ErrorCode::ConnectorInvalidObjectIdentifier, name)
 }
 
-fn owner(name: &str) -> Target<'_> {
+pub(super) fn owner(name: &str) -> Target<'_> {
     Target::Named(ResourceType::ResConnector, name)
 }
 
@@ -330,6 +334,34 @@ impl Client {
         let request = api::ResumeConnectorRequest { name: name.to_owned() };
         let operation = Operation::once("resume connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         unary!(self.cluster, resume_connector(request), operation, Some(name), owner(name)).await
+    }
+
+    /// Starts the next run of a connector now, without waiting for its interval or back-off. Returns `false` if a run
+    /// is already in progress. It does not wait for the run to end.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if the connector is paused, and the errors of [`pause_connector`](Self::pause_connector).
+    pub async fn run_connector(&self, name: &str) -> Result<bool> {
+        check("run connector", name)?;
+        let request = RunConnectorRequest { name: name.to_owned() };
+        let operation = Operation::once("run connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
+        let RunConnectorResponse { started } =
+            self.cluster.call_extension(operation, name, owner(name), RUN_CONNECTOR, request).await?;
+        Ok(started)
+    }
+
+    /// Makes a source read one of its streams from the beginning. `stream` is its name in the source.
+    ///
+    /// The other streams keep their positions, and stored records stay. The connector restarts unless it is paused.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if the connector is a sink, has not read that stream, or has one position for all its
+    /// streams. Also the errors of [`pause_connector`](Self::pause_connector).
+    pub async fn reset_connector_stream(&self, name: &str, stream: &str) -> Result<()> {
+        check("reset connector stream", name)?;
+        let request = ResetConnectorStreamRequest { name: name.to_owned(), stream: stream.to_owned() };
+        let operation = Operation::once("reset connector stream").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
+        self.cluster.call_extension(operation, name, owner(name), RESET_CONNECTOR_STREAM, request).await
     }
 
     /// Stops and deletes a connector. The data that it has written is kept.

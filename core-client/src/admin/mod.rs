@@ -3,6 +3,7 @@
 mod answer;
 mod backlog;
 mod cluster;
+mod connector_inspection;
 mod connectors;
 mod lookups;
 mod names;
@@ -12,6 +13,7 @@ mod readers;
 mod row;
 mod schemas;
 mod stats;
+mod stream_changes;
 mod streams;
 mod sub_command;
 pub(crate) mod subscription_results;
@@ -22,6 +24,7 @@ mod views;
 pub use answer::AdminAnswer;
 pub use backlog::{ShardLag, SubscriptionLag};
 pub use cluster::ClusterDescription;
+pub use connector_inspection::{ConnectorTest, SourceColumn, SourceStream};
 pub use connectors::{ConnectorInfo, ConnectorKind, ConnectorState};
 pub use lookups::ResourceKind;
 pub use policy::SubscriptionPolicy;
@@ -32,6 +35,7 @@ pub use stats::{
     ClusterRates, ClusterStats, NodeFailure, NodeStats, Stat, StatRefusal, StatSubject, StatUnit, StatValues,
     StreamRate,
 };
+pub use stream_changes::{AlterStreamOptions, StreamReplicas, StreamRetention, StreamStorage};
 pub use streams::{DeleteStreamOptions, ShardInfo, StreamInfo, StreamOptions};
 pub use subscriptions::{ConsumerInfo, StartFrom, SubscriptionInfo, SubscriptionOptions};
 pub use views::ViewInfo;

@@ -1,4 +1,4 @@
-//! Runs the `sub` admin commands that upstream servers lack, and reads their tables.
+//! Runs the `sub` and `stream` admin commands that upstream servers lack, and reads their tables.
 
 use super::{AdminAnswer, cluster::is_usage_error};
 use crate::{
@@ -50,6 +50,19 @@ impl Client {
         target: Target<'_>,
         (command, name, flags): (&str, Option<&str>, &str),
     ) -> Result<Vec<CommandRow>> {
+        self.table_command(operation, target, (&format!("sub {command}"), name, flags)).await
+    }
+
+    /// Runs `server COMMAND NAME FLAGS`, where the command includes its group.
+    ///
+    /// # Errors
+    /// As [`sub_command`](Self::sub_command).
+    pub(super) async fn table_command(
+        &self,
+        operation: Operation,
+        target: Target<'_>,
+        (command, name, flags): (&str, Option<&str>, &str),
+    ) -> Result<Vec<CommandRow>> {
         // A valid name needs no quotes, and cannot be taken for a flag.
         if let Some(name) = name
             && let Err(bad) = name::check(name)
@@ -57,19 +70,19 @@ impl Client {
             let error = Error::new(ErrorKind::InvalidArgument, operation.name).with_resource(name);
             return Err(error.with_message(bad.to_string()));
         }
-        let line = format!("server sub {command} {} {flags}", name.unwrap_or_default());
+        let line = format!("server {command} {} {flags}", name.unwrap_or_default());
         let request = AdminCommandRequest { command: line.trim_end().to_owned() };
         let response = unary!(self.cluster, send_admin_command(request), operation, name, target).await;
         let response = response.map_err(|error| match is_usage_error(&error) {
             true => error
                 .with_kind(ErrorKind::Unimplemented)
                 .with_may_have_been_applied(false)
-                .with_message(format!("the server lacks the admin command `sub {command}`")),
+                .with_message(format!("the server lacks the admin command `{command}`")),
             false => error,
         })?;
         let AdminAnswer::Table { headers, rows } = response.result.parse()? else {
             let error = Error::new(ErrorKind::Codec, operation.name);
-            return Err(error.with_message(format!("the response to `sub {command}` is not a table")));
+            return Err(error.with_message(format!("the response to `{command}` is not a table")));
         };
         let row = |cells| CommandRow {
             operation: operation.name,

@@ -10,7 +10,7 @@ use crate::{
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
     spelling::typed,
-    value::{Described as _, StructSpec, Value},
+    value::{Count, Described as _, StructSpec, Value},
 };
 use std::{str::FromStr, time::Duration};
 
@@ -44,6 +44,8 @@ pub enum ArgumentKind {
     Options(OptionScope),
     /// The fields of a struct.
     Struct(&'static StructSpec),
+    /// An unsigned 64-bit quantity, such as a size in bytes.
+    Count,
 }
 
 /// A type that an argument can have.
@@ -144,6 +146,14 @@ impl Argument for u64 {
         };
         let number = number.ok_or_else(|| name.expected("a whole number", &value))?;
         number.try_into().map_err(|_| name.refuse(&format!("{number} is outside 0 to {}", u64::MAX)))
+    }
+}
+
+impl Argument for Count {
+    const KIND: ArgumentKind = ArgumentKind::Count;
+
+    fn from_value(value: Value, name: Name) -> Result<Self> {
+        u64::from_value(value, name).map(Count::from)
     }
 }
 

@@ -15,9 +15,10 @@ pub use argument::ArgumentKind;
 
 use crate::{
     admin::{
-        ClusterDescription, ClusterRates, ClusterStats, ConnectorInfo, ConnectorKind, ConsumerInfo,
-        DeleteStreamOptions, NodeStats, ParsedSql, QueryInfo, ResourceKind, Row, Schema, ShardInfo, Stat,
-        StreamInfo, StreamOptions, StreamRate, SubscriptionLag, SubscriptionOptions, ViewInfo,
+        AlterStreamOptions, ClusterDescription, ClusterRates, ClusterStats, ConnectorInfo, ConnectorKind,
+        ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeStats, ParsedSql, QueryInfo, ResourceKind, Row,
+        Schema, ShardInfo, SourceStream, Stat, StreamInfo, StreamOptions, StreamRate, StreamReplicas,
+        StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -249,6 +250,34 @@ calls! {
         get_stream(name: String) -> StreamInfo,
         [NotFound],
         |client| client.get_stream(&name);
+
+        /// Changes the retention of a stream: by age with `backlog_duration_secs`, and by the size of the whole stream
+        /// with `retention_bytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter time or a lower
+        /// size deletes stored records immediately. The result says whether a longer time applies only to new records.
+        alter_stream(name: String; backlog_duration_secs: Option<u32>, retention_bytes: Option<Count>) -> StreamRetention,
+        [
+            NotFound, InvalidArgument "if no limit is given or one is too large",
+            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+        ],
+        |client| client.alter_stream(
+            &name,
+            AlterStreamOptions { backlog_duration_secs, retention_bytes: retention_bytes.map(u64::from) },
+        );
+
+        /// Returns the size of a stream and its size limit.
+        stream_storage(name: String) -> StreamStorage,
+        [NotFound, InvalidArgument, Unimplemented "on an upstream server or an earlier release"],
+        |client| client.stream_storage(&name);
+
+        /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default. Returns
+        /// the streams that got more replicas, which include those that the store keeps together with `stream`. The
+        /// store copies the records in the background.
+        raise_replicas(; stream: Option<String>, replication_factor: Option<u32>) -> Vec<StreamReplicas>,
+        [
+            NotFound, InvalidArgument "if the store cannot keep that many replicas",
+            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+        ],
+        |client| client.raise_replicas(stream.as_deref(), replication_factor);
 
         /// Returns whether a stream exists.
         stream_exists(name: String) -> bool,
@@ -507,6 +536,35 @@ calls! {
         ],
         |client| client.create_connector(&name, kind, &target, &config.0);
 
+        /// Checks a configuration without creating anything. For a source, it also checks that the selected streams
+        /// exist. The arguments and time limits are those of `create_connector`.
+        test_connector_config(kind: ConnectorKind, target: String, config: JsonText) -> ConnectorTest,
+        [
+            InvalidArgument "if the kind is invalid",
+            FailedPrecondition "if the configuration is rejected; `extra` has the reason",
+            Unimplemented "if the server has no program for the target"
+        ],
+        |client| client.test_connector_config(kind, &target, &config.0);
+
+        /// Checks the stored configuration of a connector, without interrupting it.
+        test_connector(name: String) -> ConnectorTest,
+        [NotFound, FailedPrecondition "if the configuration is rejected; `extra` has the reason", Unimplemented],
+        |client| client.test_connector(&name);
+
+        /// Lists the streams that a source offers with a configuration, with their columns and sync modes. It creates
+        /// nothing.
+        discover_source_streams(target: String, config: JsonText) -> Vec<SourceStream>,
+        [
+            FailedPrecondition "if the configuration is rejected; `extra` has the reason",
+            Unimplemented "if the server has no program for the target"
+        ],
+        |client| client.discover_source_streams(&target, &config.0);
+
+        /// Lists the streams that a source connector can read, and how it reads them. The list can be up to a day old.
+        list_connector_streams(name: String) -> Vec<SourceStream>,
+        [NotFound, FailedPrecondition "if the connector is a sink", Unimplemented],
+        |client| client.list_connector_streams(&name);
+
         /// Lists all connectors, except deleted ones.
         list_connectors() -> Vec<ConnectorInfo>,
         [Unimplemented],
@@ -543,6 +601,22 @@ calls! {
         resume_connector(name: String) -> (),
         [NotFound, Unimplemented, OutcomeUnknown],
         |client| client.resume_connector(&name);
+
+        /// Starts the next run of a connector now, without waiting for its interval or back-off. The result is false
+        /// if a run is already in progress.
+        run_connector(name: String) -> bool,
+        [NotFound, FailedPrecondition "if the connector is paused", Unimplemented, OutcomeUnknown],
+        |client| client.run_connector(&name);
+
+        /// Makes a source read one of its streams from the beginning. `stream` is its name in the source. The other
+        /// streams keep their positions, and stored records stay. The connector restarts unless it is paused.
+        reset_connector_stream(name: String, stream: String) -> (),
+        [
+            NotFound,
+            FailedPrecondition "if the connector is a sink, has not read the stream, or has one position for all streams",
+            Unimplemented, OutcomeUnknown
+        ],
+        |client| client.reset_connector_stream(&name, &stream);
 
         /// Stops and deletes a connector. The data that it has written is kept.
         delete_connector(name: String) -> (),

@@ -12,6 +12,8 @@ use crate::{
 use parking_lot::Mutex;
 use std::{pin::Pin, time::Duration};
 use tokio::time::Instant;
+use tonic::{client::Grpc, codegen::http::uri::PathAndQuery};
+use tonic_prost::ProstCodec;
 use tracing::{Instrument as _, Span, field};
 
 /// One attempt. The response type is erased, so that the retry loop is compiled only once.
@@ -123,6 +125,38 @@ impl Cluster {
         };
         let node = self.answering_node(operation, resource, target, &try_it).await?;
         Ok((node, answer.into_inner().expect("a try that went well has left its answer")))
+    }
+
+    /// Like [`call`](Self::call), for the extension RPC with this path.
+    pub(crate) async fn call_extension<Q, T>(
+        &self,
+        operation: Operation,
+        resource: &str,
+        target: Target<'_>,
+        path: &'static str,
+        request: Q,
+    ) -> Result<T>
+    where
+        Q: prost::Message + Clone + 'static,
+        T: prost::Message + Default + 'static,
+    {
+        let max_bytes = self.settings().connection.max_receive_bytes;
+        let call = |node_client: &NodeClient| {
+            let mut calls = Grpc::new(node_client.channel.clone()).max_decoding_message_size(max_bytes);
+            let request = tonic::Request::new(request.clone());
+            async move {
+                calls.ready().await.map_err(tonic::Status::from_error)?;
+                calls.unary(request, PathAndQuery::from_static(path), ProstCodec::<Q, T>::default()).await
+            }
+        };
+        match self.call_contact(operation, Some(resource), target, call).await {
+            Ok((_, response)) => Ok(response.into_inner()),
+            // An error with a code comes from a server that has the call.
+            Err(error) if error.kind() == ErrorKind::Unimplemented && error.code().is_none() => {
+                Err(error.with_message("the node is an upstream server, or runs an earlier release"))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Runs the call with tracing and metrics, and returns the node that responded.

@@ -228,6 +228,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Producer, "when_full_timeout_ms", integer(0, MAX_MS), "milliseconds", "0", "Maximum time that an append waits for capacity before it fails with an overloaded error. 0: no limit."),
     spec(Producer, "max_inflight_per_shard", integer(1, 64), "batches", "5", "Maximum number of in-flight batches per shard. The client uses 1 if the server cannot keep batches in order."),
     spec(Producer, "delivery_timeout_ms", integer(1, MAX_MS), "milliseconds", "120000", "Maximum time from an append to its result, including retries."),
+    spec(Producer, "name", Text, "", "", "Makes this a named producer, which skips the records that an earlier instance with this name has stored in the stream. Each record then needs an increasing sequence number. 1 to 128 bytes, no control characters."),
     spec(Producer, "allow_duplicates", Bool, "", "false", "Retry a batch that may already be stored, even if the server cannot deduplicate batches. Records can then be stored twice."),
     spec(Producer, "request_timeout_ms", integer(1, MAX_MS), "milliseconds", "", "Timeout of one attempt to send a batch. Default: the client's setting."),
     spec(Producer, "retry_max_attempts", integer(1, 1000), "", "", "Attempts per batch, including the first. 1: no retries. Default: no limit within delivery_timeout_ms, except that the client's setting applies to errors that the server reports."),

@@ -24,6 +24,8 @@ pub(super) struct Batch {
     pub records: usize,
     /// Content length in bytes. After packing, the length that is sent.
     pub bytes: usize,
+    /// For a named producer, the sequence number of the last record.
+    pub last_sequence: u64,
     /// When the first record was added.
     pub opened: Instant,
     pub waiters: Waiters,
@@ -48,6 +50,7 @@ impl Batch {
             encoder,
             records: 0,
             bytes: 0,
+            last_sequence: 0,
             opened: Instant::now(),
             waiters,
             permit,

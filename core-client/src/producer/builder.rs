@@ -4,6 +4,7 @@ use super::{
     Compression, Producer, WhenFull,
     cluster_transport::ClusterTransport,
     observer::BatchReport,
+    opening,
     settings::{OnBatch, ProducerSettings},
     shared::{Identity, ProducerShared},
 };
@@ -66,6 +67,17 @@ impl ProducerBuilder {
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         self.settings.set(name, value.into())?;
         Ok(self)
+    }
+
+    /// Names the producer, so that a restarted program can append the same records again without duplicates.
+    ///
+    /// Each record then needs an increasing sequence number: see [`Producer::append_with_sequence`] and
+    /// [`RecordBatch::with_sequences`](crate::RecordBatch::with_sequences). The producer skips the records that an
+    /// earlier instance has stored, and their ids are marked as [duplicates](crate::RecordId::is_duplicate). Building
+    /// it fences the earlier instances. After a valid record fails, the producer refuses all further records.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.settings.name = Some(name.into());
+        self
     }
 
     /// Sets the maximum number of records in a batch. At least 1; default 5,000.
@@ -179,7 +191,8 @@ impl ProducerBuilder {
     ///
     /// # Errors
     /// `InvalidArgument` if an option is invalid, `NotFound` if the stream does not exist, `Unavailable` or
-    /// `Closed`.
+    /// `Closed`. With a name, `Unimplemented` if a node does not support names, or `FailedPrecondition` if the name has
+    /// expired.
     pub async fn build(self) -> Result<Producer> {
         self.building().await
     }
@@ -196,8 +209,16 @@ impl ProducerBuilder {
         let transport =
             ClusterTransport { cluster: cluster.clone(), stream: stream.clone(), request_timeout };
         let (node, map) = transport.list_shards().await?;
-        let stamps = cluster.capabilities(&node).await?.producer_sequence;
-        let identity = Identity { producer_id: cluster.random_u128().max(1), stamps };
+        let identity = match &settings.name {
+            Some(name) => {
+                let (producer_id, instance) = opening::open(&cluster, &stream, &map, name).await?;
+                Identity { producer_id, stamps: true, instance: Some(Arc::new(instance)) }
+            }
+            None => {
+                let stamps = cluster.capabilities(&node).await?.producer_sequence;
+                Identity { producer_id: cluster.random_u128().max(1), stamps, instance: None }
+            }
+        };
         let retry = cluster.settings().retry;
         let shared =
             ProducerShared::new(stream, identity, settings, retry, Arc::new(transport), map, runtime);

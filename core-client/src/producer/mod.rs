@@ -14,6 +14,7 @@ mod flow;
 mod lookup;
 mod null_transport;
 mod observer;
+mod opening;
 mod outcome;
 mod pipeline;
 mod post_worker;
@@ -21,6 +22,7 @@ mod posted;
 mod posting;
 mod receipt;
 mod report;
+mod sequencing;
 mod settings;
 mod shared;
 mod transport;
@@ -137,18 +139,32 @@ impl Producer {
     }
 
     async fn append_one(&self, record: &Record) -> Result<Receipt> {
+        self.append_numbered(record, None).await
+    }
+
+    async fn append_numbered(&self, record: &Record, sequence: Option<u64>) -> Result<Receipt> {
         let view = record.view();
         let layout = self.measure(&view)?;
         let (slot, mut permit) = self.enter(1, view.flow_bytes()).await?;
-        match self.hand_over_one(&view, layout, &mut permit) {
+        match self.hand_over_one(&view, layout, sequence, &mut permit) {
             Err(error) if error.kind() == ErrorKind::Routing => {
                 // Block later appends until the shard lookup has finished.
                 let _slot = self.keep(slot);
                 self.find_shards(error).await?;
-                self.hand_over_one(&view, layout, &mut permit)
+                self.hand_over_one(&view, layout, sequence, &mut permit)
             }
             handed_over => handed_over,
         }
+    }
+
+    /// Queues a record of a [named producer](ProducerBuilder::name) with its sequence number.
+    ///
+    /// # Errors
+    /// As for [`append`](Self::append). `InvalidArgument` if the producer has no name, or the number is not higher than
+    /// the previous one. `FailedPrecondition` after an earlier record has failed.
+    pub async fn append_with_sequence(&self, mut record: Record, sequence: u64) -> Result<Receipt> {
+        let span = self.tracing().send(self.stream(), &mut record);
+        receipt::ending(span, self.append_numbered(&record, Some(sequence)).await)
     }
 
     /// Queues a record if capacity is available now. Never waits.
@@ -165,7 +181,7 @@ impl Producer {
         let layout = self.measure(view)?;
         let mut permit =
             self.shared().flow.try_acquire(1, view.flow_bytes()).map_err(|error| self.named(error))?;
-        let handed_over = self.hand_over_one(view, layout, &mut permit);
+        let handed_over = self.hand_over_one(view, layout, None, &mut permit);
         if handed_over.as_ref().is_err_and(|error| error.kind() == ErrorKind::Routing) {
             self.shared().refresh_shards_later();
         }
@@ -374,6 +390,7 @@ impl Producer {
         &self,
         view: &RecordView<'_>,
         layout: RecordLayout,
+        sequence: Option<u64>,
         permit: &mut Permit,
     ) -> Result<Receipt> {
         let mut queue_indexes = Vec::new();
@@ -382,7 +399,8 @@ impl Producer {
             if intake.is_closed() {
                 Err(closed())
             } else {
-                intake.push(view, layout, permit, &mut queue_indexes)
+                let accepted = intake.accept_sequence(sequence);
+                accepted.and_then(|()| intake.push(view, layout, permit, &mut queue_indexes))
             }
         };
         pipeline::start(self.shared(), queue_indexes);
@@ -402,6 +420,9 @@ impl Producer {
         let intake = self.shared().intake();
         if intake.is_closed() {
             return Err((self.named(closed()), done));
+        }
+        if let Err(error) = sequencing::check_counts(self.shared().instance.as_deref(), records) {
+            return Err((self.named(error), done));
         }
         let call = Call::until(end, records.count(), records.tag(), done);
         self.push(intake, records, 0, permit, call);

@@ -58,7 +58,7 @@ impl ProducerBuilder {
         }))?;
         let retry = cluster.settings().retry;
         let transport = Arc::new(NullTransport { cluster, map: map.clone() });
-        let identity = Identity { producer_id: 1, stamps: true };
+        let identity = Identity { producer_id: 1, stamps: true, instance: None };
         Ok(Producer::new(ProducerShared::new(stream, identity, settings, retry, transport, map, runtime)))
     }
 }

@@ -11,9 +11,15 @@ use super::{
     shared::ProducerShared,
     transport::{AppendAck, SequenceStamp, Transport},
 };
-use crate::error::{Error, ErrorKind};
+use crate::{
+    error::{Error, ErrorKind},
+    record::RecordId,
+};
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use hstreamdb_proto::api::{AppendRequest, BatchedRecord};
+use hstreamdb_proto::{
+    api::{AppendRequest, BatchedRecord},
+    metadata::producer_error,
+};
 use std::{
     collections::VecDeque,
     sync::{
@@ -94,6 +100,8 @@ struct Pipeline {
     tries: FuturesUnordered<BoxFuture<'static, (u64, Delivered)>>,
     progress: watch::Sender<u64>,
     stamps: Arc<AtomicBool>,
+    /// For a named producer, the error of all batches after the first one that failed.
+    stopped: Option<Error>,
     ended: bool,
 }
 
@@ -112,6 +120,7 @@ impl Pipeline {
             tries: FuturesUnordered::new(),
             progress: watch::Sender::new(0),
             stamps,
+            stopped: None,
             ended: false,
         }
     }
@@ -180,7 +189,7 @@ impl Pipeline {
             };
             match next {
                 Next::Batch(batch) => {
-                    if let Some(ready_batch) = self.pack(batch) {
+                    if let Some(ready_batch) = self.needs_sending(batch).and_then(|batch| self.pack(batch)) {
                         self.launch(ready_batch);
                     }
                 }
@@ -190,7 +199,21 @@ impl Pipeline {
         Next::Idle
     }
 
-    fn pack(&self, mut batch: Batch) -> Option<ReadyBatch> {
+    /// Resolves a batch of a named producer that is a duplicate or follows a failure. Returns any other batch.
+    fn needs_sending(&mut self, batch: Batch) -> Option<Batch> {
+        let Some(instance) = &self.shared.instance else { return Some(batch) };
+        if instance.is_duplicate(self.shard_id, batch.last_sequence) {
+            self.shared.count_duplicates(batch.records);
+            let ids = vec![RecordId::duplicate(self.shard_id); batch.records];
+            batch.resolve(Ok(&ids));
+            return None;
+        }
+        let Some(error) = self.stopped.clone() else { return Some(batch) };
+        self.fail(batch, error);
+        None
+    }
+
+    fn pack(&mut self, mut batch: Batch) -> Option<ReadyBatch> {
         let settings = &self.shared.settings;
         let encoder = std::mem::take(&mut batch.encoder);
         match encoder.finish(settings.compression.to_wire(), settings.compression_level) {
@@ -208,7 +231,8 @@ impl Pipeline {
     fn launch(&mut self, ready_batch: ReadyBatch) {
         let shared = &self.shared;
         let stamp = self.stamps.load(Ordering::Acquire).then(|| SequenceStamp {
-            producer: shared.producer_id,
+            // The id of a named producer ends with the batch's last sequence number.
+            producer: shared.producer_id | u128::from(ready_batch.batch.last_sequence),
             epoch: self.epoch,
             sequence: self.next_sequence,
         });
@@ -274,6 +298,10 @@ impl Pipeline {
             self.progress.send_modify(|settled| *settled += 1);
             match outcome {
                 Delivered::Stored(answer) => self.stored(ready_batch, &answer),
+                Delivered::Forgotten(error) if self.shared.instance.is_some() => {
+                    self.fail(ready_batch.batch, mark_not_applied(error));
+                    self.abandon_or_keep(false);
+                }
                 Delivered::Forgotten(error) => {
                     self.new_epoch();
                     if ready_batch.restarts < MAX_RESTARTS {
@@ -328,7 +356,10 @@ impl Pipeline {
                 .with_may_have_been_applied(true);
             self.fail(batch, error);
         }
-        if self.stamps.swap(answer.honours_stamps, Ordering::AcqRel) != answer.honours_stamps {
+        // A named producer never sends a batch without its stamp.
+        if self.shared.instance.is_none()
+            && self.stamps.swap(answer.honours_stamps, Ordering::AcqRel) != answer.honours_stamps
+        {
             tracing::debug!(
                 shard = self.shard_id,
                 honoured = answer.honours_stamps,
@@ -366,6 +397,11 @@ impl Pipeline {
         keep.append(&mut self.to_resend);
         self.to_resend = keep;
         self.new_epoch();
+        if let Some(error) = self.stopped.clone() {
+            for ready_batch in std::mem::take(&mut self.to_resend) {
+                self.fail(ready_batch.batch, error.clone());
+            }
+        }
     }
 
     /// Starts a new epoch, which fences the batches still in flight under the old one.
@@ -380,7 +416,15 @@ impl Pipeline {
         self.next_sequence = 0;
     }
 
-    fn fail(&self, batch: Batch, error: Error) {
+    fn fail(&mut self, batch: Batch, mut error: Error) {
+        if let Some(instance) = &self.shared.instance {
+            if error.message() == producer_error::FENCED {
+                let name = &instance.name;
+                error =
+                    error.with_message(format!("fenced: a newer instance of producer {name:?} was opened"));
+            }
+            self.stopped = Some(instance.stop(&error));
+        }
         self.shared.count_failed(batch.records);
         batch.resolve(Err(&self.shared.describe(error, self.shard_id)));
     }

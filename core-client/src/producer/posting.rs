@@ -5,6 +5,7 @@ use super::{
     outcome::{Call, closed, ending},
     post_worker::PostWorker,
     posted::Posted,
+    sequencing,
     waiting_post::{Part, Refusal},
 };
 use crate::{
@@ -59,10 +60,13 @@ impl Producer {
     /// Queues records that were rejected with `error`, if they can be accepted later.
     fn post_later(&self, error: Error, batch: RecordBatch, done: Completion) -> Posted {
         let shared = self.shared();
+        let counts = sequencing::check_counts(shared.instance.as_deref(), &batch);
+        let (is_valid, error) =
+            (counts.is_ok(), counts.map_or_else(|invalid| self.named(invalid), |()| error));
         let telling = shared.intake().telling();
         let call = Call::new(batch.len(), batch.tag(), done);
         let (parts, mut refused) = match error.kind() {
-            ErrorKind::InvalidArgument => self.split(&batch, &call),
+            ErrorKind::InvalidArgument if is_valid => self.split(&batch, &call),
             ErrorKind::Overloaded => (vec![Part { batch, offset: 0, call }], Vec::new()),
             _ => (Vec::new(), vec![Refusal::new(Part { batch, offset: 0, call }, &error)]),
         };
@@ -86,6 +90,7 @@ impl Producer {
                 }
                 Err((error, parts)) => {
                     let error = self.named(error);
+                    shared.stop_if_named(&error);
                     refused.extend(parts.into_iter().map(|part| Refusal::new(part, &error)));
                     Posted::known(Err(error))
                 }
@@ -125,7 +130,7 @@ impl Producer {
     fn split(&self, batch: &RecordBatch, call: &Arc<Call>) -> (Vec<Part>, Vec<Refusal>) {
         let flow = &self.shared().flow;
         let (mut parts, mut refused, mut offset) = (Vec::new(), Vec::new(), 0);
-        let mut views = batch.views().peekable();
+        let (mut views, mut sequences) = (batch.views().peekable(), batch.sequences().iter().copied());
         while views.peek().is_some() {
             let (mut records, mut bytes) = (0, 0);
             let next = || {
@@ -136,6 +141,8 @@ impl Producer {
                 })
             };
             let batch: RecordBatch = iter::from_fn(next).collect();
+            let sequences = sequences.by_ref().take(batch.len());
+            let batch = batch.with_sequences(sequences);
             let (end, admitted) = (offset + batch.len(), flow.check(batch.len(), batch.flow_bytes()));
             let part = Part { batch, offset, call: call.clone() };
             match admitted {

@@ -72,6 +72,7 @@ impl fmt::Debug for OnBatch {
 /// The settings of a producer. Timeout and retry settings that are `None` default to the client's.
 #[derive(Debug, Clone)]
 pub(super) struct ProducerSettings {
+    pub name: Option<String>,
     pub batch_max_records: u32,
     pub batch_max_bytes: usize,
     /// With `None`, a batch collects records only while its shard has a batch in flight.
@@ -95,6 +96,7 @@ pub(super) struct ProducerSettings {
 impl Default for ProducerSettings {
     fn default() -> Self {
         ProducerSettings {
+            name: None,
             batch_max_records: 5_000,
             batch_max_bytes: 512 * 1024,
             batch_max_age: None,
@@ -121,6 +123,7 @@ impl ProducerSettings {
     pub fn set(&mut self, name: &str, value: OptionValue) -> Result<()> {
         let setting = Setting::new(OptionScope::Producer, name, value)?;
         match setting.name() {
+            "name" => self.name = Some(setting.text()?),
             "batch_max_records" => self.batch_max_records = setting.integer()?,
             "batch_max_bytes" => self.batch_max_bytes = setting.integer()?,
             "batch_max_age_ms" => self.batch_max_age = Some(setting.millis()?),
@@ -173,6 +176,10 @@ impl ProducerSettings {
         ];
         if let Some((name, _)) = at_least_one.into_iter().find(|(_, zero)| *zero) {
             return refuse(name, "it must be at least 1".into());
+        }
+        if self.name.is_some() && self.when_full != WhenFull::Wait {
+            let reason = "a named producer waits without a timeout, because it must not leave out a record";
+            return refuse("when_full", reason.into());
         }
         let window = hstreamdb_proto::metadata::PRODUCER_WINDOW as usize;
         if !(1..=window).contains(&self.max_inflight_per_shard) {

@@ -10,6 +10,7 @@ use super::{
     lookup::ShardLookup,
     observer::{BatchPart, BatchReport},
     report::{CloseReport, Unresolved},
+    sequencing::NamedInstance,
     settings::ProducerSettings,
     transport::Transport,
     waiting_post::{Part, Refusal, Ticket},
@@ -46,12 +47,14 @@ pub(super) struct Totals {
 }
 
 /// The identity that the producer presents to servers.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Identity {
-    /// Random, never 0.
+    /// Never 0. The server assigns it to a named producer, and it is random otherwise.
     pub producer_id: u128,
     /// Whether the cluster honours stamps.
     pub stamps: bool,
+    /// Set for a named producer.
+    pub instance: Option<Arc<NamedInstance>>,
 }
 
 pub(super) struct ProducerShared {
@@ -59,6 +62,8 @@ pub(super) struct ProducerShared {
     pub producer_id: u128,
     /// Whether the cluster honoured stamps when the producer was built.
     pub stamps: bool,
+    /// Set for a named producer.
+    pub instance: Option<Arc<NamedInstance>>,
     pub settings: Arc<ProducerSettings>,
     pub retry: RetryPolicy,
     pub transport: Arc<dyn Transport>,
@@ -97,6 +102,7 @@ impl ProducerShared {
         runtime: Handle,
     ) -> Arc<Self> {
         let settings = Arc::new(settings);
+        let intake = Intake::new(settings.clone(), settings.observer(&stream), map);
         Arc::new_cyclic(|me| ProducerShared {
             producer_id: identity.producer_id,
             stamps: identity.stamps,
@@ -108,7 +114,8 @@ impl ProducerShared {
             last_failure: LastFailure::default(),
             abort: CancellationToken::new(),
             runtime,
-            intake: parking_lot::Mutex::new(Intake::new(settings.clone(), settings.observer(&stream), map)),
+            intake: parking_lot::Mutex::new(intake.of_instance(identity.instance.clone())),
+            instance: identity.instance,
             epochs: AtomicU32::new(0),
             refreshing: AtomicBool::new(false),
             stream,
@@ -122,9 +129,19 @@ impl ProducerShared {
         self.intake.lock()
     }
 
-    /// Returns an epoch higher than any that this producer has used.
+    /// Returns an epoch higher than any that this producer has used. A named producer has only one.
     pub fn next_epoch(&self) -> u32 {
-        self.epochs.fetch_add(1, Ordering::Relaxed)
+        match &self.instance {
+            Some(instance) => instance.epoch,
+            None => self.epochs.fetch_add(1, Ordering::Relaxed),
+        }
+    }
+
+    /// Stops a named producer because a valid record was not stored.
+    pub fn stop_if_named(&self, cause: &Error) {
+        if let Some(instance) = &self.instance {
+            instance.stop(cause);
+        }
     }
 
     /// Reports records that never entered a batch to `on_batch`, so that each tagged record is reported
@@ -156,6 +173,7 @@ impl ProducerShared {
     pub fn take_back(self: &Arc<Self>, ticket: &Ticket) {
         let error = Error::new(ErrorKind::Cancelled, "append")
             .with_message("the append was cancelled while it waited for flow-control capacity");
+        self.stop_if_named(&error);
         let telling = self.intake().telling();
         self.refuse_later(self.flow.take_back(ticket.numbers.clone(), &self.named(error)), telling);
     }
@@ -164,6 +182,7 @@ impl ProducerShared {
     fn give_up_posts(self: &Arc<Self>) {
         let error = Error::new(ErrorKind::Closed, "append")
             .with_message("the producer was closed while the record waited for flow-control capacity");
+        self.stop_if_named(&error);
         let telling = self.intake().telling();
         let refused = self.flow.take_back(0..u64::MAX, &self.named(error));
         for Refusal { part, .. } in &refused {
@@ -227,6 +246,8 @@ impl ProducerShared {
 
     /// Updates the routing after a shard was removed, and returns the error for that shard's records.
     pub fn shard_is_gone(&self, shard_id: u64, error: Error, gone: Gone) -> Error {
+        // A named producer must not move on to the shards of a recreated stream.
+        self.stop_if_named(&error);
         let (left, error) = match gone {
             Gone::Shards(shards) => {
                 let error = error.with_kind(ErrorKind::Routing).with_retryable(true).with_message(
@@ -302,6 +323,11 @@ impl ProducerShared {
         self.transport.metrics().append_batches.add(1);
         self.transport.metrics().append_records.add(records as u64);
         self.transport.metrics().append_bytes.add(bytes as u64);
+    }
+
+    pub fn count_duplicates(&self, records: usize) {
+        self.totals.acknowledged.fetch_add(records as u64, Ordering::AcqRel);
+        self.transport.metrics().append_duplicates.add(records as u64);
     }
 
     pub fn count_failed(&self, records: usize) {

@@ -41,6 +41,9 @@ pub(crate) trait Records {
     /// The tag that identifies the records in batch reports.
     fn tag(&self) -> u64;
 
+    /// The sequence numbers of the records. Empty if they have none.
+    fn sequences(&self) -> &[u64];
+
     /// Iterates over the records in order.
     fn views(&self) -> impl Iterator<Item = RecordView<'_>>;
 }
@@ -56,6 +59,10 @@ impl Records for RecordBatch {
 
     fn tag(&self) -> u64 {
         self.tag
+    }
+
+    fn sequences(&self) -> &[u64] {
+        &self.sequences
     }
 
     fn views(&self) -> impl Iterator<Item = RecordView<'_>> {
@@ -74,6 +81,10 @@ impl Records for [RecordView<'_>] {
 
     fn tag(&self) -> u64 {
         0
+    }
+
+    fn sequences(&self) -> &[u64] {
+        &[]
     }
 
     fn views(&self) -> impl Iterator<Item = RecordView<'_>> {
@@ -114,6 +125,7 @@ pub struct RecordBatch {
     attributes: Vec<(usize, Vec<(String, String)>)>,
     attribute_bytes: usize,
     tag: u64,
+    sequences: Vec<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -143,6 +155,20 @@ impl RecordBatch {
     /// Returns the tag set by [`with_tag`](Self::with_tag).
     pub fn tag(&self) -> u64 {
         self.tag
+    }
+
+    /// Sets the sequence numbers that a [named producer](crate::ProducerBuilder::name) needs, one for each record.
+    ///
+    /// Call it after adding the records. It takes at most one number more than there are records, so pass a range of
+    /// the right length: an append fails unless the counts match.
+    pub fn with_sequences(mut self, sequences: impl IntoIterator<Item = u64>) -> Self {
+        self.sequences = sequences.into_iter().take(self.len() + 1).collect();
+        self
+    }
+
+    /// Returns the numbers set by [`with_sequences`](Self::with_sequences).
+    pub fn sequences(&self) -> &[u64] {
+        &self.sequences
     }
 
     /// Adds a record with an opaque payload. The key may be empty.

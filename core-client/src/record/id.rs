@@ -28,6 +28,17 @@ pub struct RecordId {
 }
 
 impl RecordId {
+    /// Returns whether a [named producer](crate::ProducerBuilder::name) skipped the record, because an earlier instance
+    /// had stored it. Only the shard of such an id is known; its batch id is 0.
+    pub fn is_duplicate(&self) -> bool {
+        self.batch_id == 0 && self.shard_id != 0
+    }
+
+    /// The result for a record that an earlier instance of a named producer has stored.
+    pub(crate) fn duplicate(shard_id: u64) -> Self {
+        RecordId { shard_id, batch_id: 0, batch_index: 0 }
+    }
+
     /// The wire form.
     pub(crate) fn to_wire(self) -> api::RecordId {
         api::RecordId { shard_id: self.shard_id, batch_id: self.batch_id, batch_index: self.batch_index }

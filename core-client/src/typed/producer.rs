@@ -63,6 +63,19 @@ impl<T: 'static> TypedProducer<T> {
         self.producer.append(self.encode(value)?.with_key(key)).await
     }
 
+    /// Like [`append`](Self::append), for a [named producer](ProducerBuilder::name).
+    ///
+    /// # Errors
+    /// Those of [`encode`](Self::encode) and [`Producer::append_with_sequence`].
+    pub async fn append_with_sequence(
+        &self,
+        key: impl Into<String>,
+        value: &T,
+        sequence: u64,
+    ) -> Result<Receipt> {
+        self.producer.append_with_sequence(self.encode(value)?.with_key(key), sequence).await
+    }
+
     /// Encodes pairs of a key and a value, and queues them in order.
     ///
     /// # Errors

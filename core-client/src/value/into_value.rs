@@ -23,6 +23,12 @@ impl From<u64> for Count {
     }
 }
 
+impl From<Count> for u64 {
+    fn from(count: Count) -> Self {
+        count.0
+    }
+}
+
 macro_rules! answers {
     ($($type:ty => $shape:expr, |$value:ident| $into:expr;)*) => {
         $(impl IntoValue for $type {

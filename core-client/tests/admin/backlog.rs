@@ -16,7 +16,7 @@ async fn the_lag_has_every_shard_and_the_age_of_the_oldest_record() {
     node.subscription("sub", "s").await;
     let client = node.client().await;
     let empty = soon(client.subscription_lag("sub")).await.unwrap();
-    assert_eq!((empty.records, empty.oldest_ms, empty.shards.len()), (0, None, 2));
+    assert_eq!((empty.records, empty.oldest_ms, empty.is_estimate, empty.shards.len()), (0, None, false, 2));
 
     let before = chrono::Utc::now().timestamp_millis();
     let ids = node.append_batches("s", shards[0], 3, 4).await;

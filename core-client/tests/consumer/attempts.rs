@@ -218,7 +218,8 @@ async fn an_application_that_collects_records_waits_for_one_last_attempt_only() 
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Runs on one thread, so that the server's receipt cannot arrive during the first poll of the call.
+#[tokio::test]
 async fn a_suspect_does_not_count_if_the_call_for_it_was_dropped() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(2)).await;
     let ids = queue.append(1, 2).await;

@@ -96,6 +96,17 @@ groups:
           summary: "Connector {{ $labels.connector }} is not running: its state is {{ $labels.state }}"
           description: "`hstream connector list` shows the cause and the time of the next retry."
 
+      - alert: HStreamSinkFallsBehind
+        # Paused sinks are excluded.
+        expr: |
+          hstream_sink_lag_seconds > 900 and deriv(hstream_sink_lag_seconds[15m]) > 0
+            unless ignoring (state, stream) hstream_connector_state{state="paused"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Sink {{ $labels.connector }} is lagging: its oldest unconfirmed record of {{ $labels.stream }} is {{ $value | humanizeDuration }} old"
+          description: "The destination is down, too slow or not confirming. `hstream connector list` shows the state of the sink."
+
       - alert: HStreamQueryAborted
         expr: max by (query) (hstream_query_state{state="aborted"}) == 1
         for: 1m
@@ -122,6 +133,44 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is refusing requests: {{ $labels.limit }} is at its limit"
           description: "Look for clients that open too many connections or consumers, or add nodes."
+
+      - alert: HStreamCallsFail
+        # Statuses that report a mistake of the client are excluded.
+        expr: |
+          sum by (instance, method) (rate(hstream_calls_total{status=~"UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS|DEADLINE_EXCEEDED"}[5m]))
+            / sum by (instance, method) (rate(hstream_calls_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.method }} calls fail on node {{ $labels.instance }}"
+          description: "Check the clients' errors and the node's log for the cause."
+
+      - alert: HStreamHttpRequestsFail
+        # Probes fail by design while a node starts or stops.
+        expr: |
+          sum by (instance, route) (rate(hstream_http_requests_total{route=~"/v1/.*", status=~"5.."}[5m]))
+            / sum by (instance, route) (rate(hstream_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.route }} fail on node {{ $labels.instance }}"
+          description: "Check the clients' errors and the node's log for the cause."
+
+      - alert: HStreamCertificateExpires
+        # In the last 14 days, but only in the last fifth of the lifetime: automatic renewal is usually due when a third remains.
+        expr: hstream_certificate_expiry_timestamp_seconds - time() < clamp_max(hstream_certificate_lifetime_seconds / 5, 14 * 86400)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of node {{ $labels.instance }} expires soon"
+          description: "Renew it. The node's log has the time and the flag that names the file."
+
+      - alert: HStreamCertificateExpired
+        expr: hstream_certificate_expiry_timestamp_seconds - time() < 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of node {{ $labels.instance }} has expired"
+          description: "New connections fail until it is renewed."
 
   # Needs kube-state-metrics. The chart's CronJob has a name that ends with -backup.
   - name: hstream-backup

@@ -127,6 +127,9 @@ outside:
 # Public host names under which browsers reach port 6572, such as those of an Ingress. With tokens or TLS any name works.
 httpHosts: []
 
+# The log format of the nodes: text, or json for one object per line. Nodes of earlier releases support only text.
+logFormat: text
+
 # Restricts the internal ports to the release's pods: 6571 on the nodes, and 4222, 6222 and 8222 on NATS. It has no effect unless
 # the network plugin enforces NetworkPolicy.
 networkPolicy:

@@ -208,7 +208,7 @@ fn converted(kind: ArgumentKind, variable: &str) -> String {
 fn argument_type(kind: ArgumentKind) -> &'static str {
     match kind {
         ArgumentKind::Bool => "boolean()",
-        ArgumentKind::Integer | ArgumentKind::Id => "non_neg_integer()",
+        ArgumentKind::Integer | ArgumentKind::Id | ArgumentKind::Count => "non_neg_integer()",
         ArgumentKind::Text | ArgumentKind::Word(_) | ArgumentKind::Node => "text()",
         ArgumentKind::TextList => "[text()]",
         ArgumentKind::Offset => "offset()",

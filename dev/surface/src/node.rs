@@ -216,7 +216,7 @@ fn union(words: &[&str]) -> String {
 fn taken(kind: ArgumentKind) -> String {
     match kind {
         ArgumentKind::Bool => "boolean".into(),
-        ArgumentKind::Integer => "number".into(),
+        ArgumentKind::Integer | ArgumentKind::Count => "number".into(),
         ArgumentKind::Id => "bigint | string".into(),
         ArgumentKind::Text | ArgumentKind::Node => "string".into(),
         ArgumentKind::TextList => "readonly string[]".into(),

@@ -271,7 +271,7 @@ fn parameter(kind: ArgumentKind) -> &'static str {
     match kind {
         ArgumentKind::Bool => "bool",
         ArgumentKind::Integer => "u32",
-        ArgumentKind::Id => "u64",
+        ArgumentKind::Id | ArgumentKind::Count => "u64",
         ArgumentKind::Text | ArgumentKind::Word(_) => "String",
         ArgumentKind::TextList => "Vec<String>",
         ArgumentKind::Offset => "Offset",
@@ -323,7 +323,7 @@ fn stubs(waited_for: impl Fn(&str) -> String) -> String {
 fn argument_type(kind: ArgumentKind) -> String {
     match kind {
         ArgumentKind::Bool => "bool",
-        ArgumentKind::Integer | ArgumentKind::Id => "int",
+        ArgumentKind::Integer | ArgumentKind::Id | ArgumentKind::Count => "int",
         ArgumentKind::Text | ArgumentKind::Word(_) => "str",
         ArgumentKind::TextList => "Sequence[str]",
         ArgumentKind::Offset => "Offset",

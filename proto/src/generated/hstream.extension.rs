@@ -46,6 +46,121 @@ pub struct AppendOutcome {
     #[prost(bool, tag = "6")]
     pub is_repeat: bool,
 }
+/// The request of `OpenProducer`, which starts an instance of a named producer and fences all earlier ones.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenProducerRequest {
+    #[prost(string, tag = "1")]
+    pub stream_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub producer_name: ::prost::alloc::string::String,
+    /// Random. A retry with the same value gets the same epoch.
+    #[prost(fixed64, tag = "3")]
+    pub instance: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OpenProducerResponse {
+    /// The first 8 bytes of the producer id in each stamp. The last 8 are the sequence number of the batch's last record.
+    #[prost(fixed64, tag = "1")]
+    pub id_prefix: u64,
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+    /// All shards of the stream.
+    #[prost(message, repeated, tag = "3")]
+    pub shards: ::prost::alloc::vec::Vec<ShardSequence>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardSequence {
+    #[prost(uint64, tag = "1")]
+    pub shard_id: u64,
+    /// The highest record sequence number that the shard has stored for the name, if any.
+    #[prost(uint64, optional, tag = "2")]
+    pub sequence: ::core::option::Option<u64>,
+}
+/// The subject of `TestConnector` and `ListSourceStreams`: an existing connector, or a configuration that is not stored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InspectConnectorRequest {
+    /// The name of an existing connector. If it is set, the other fields are ignored.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `SOURCE` or `SINK`.
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+    /// The name of the program in the registry.
+    #[prost(string, tag = "3")]
+    pub target: ::prost::alloc::string::String,
+    /// The configuration as JSON, as for `CreateConnector`.
+    #[prost(string, tag = "4")]
+    pub config: ::prost::alloc::string::String,
+}
+/// The program and the server have accepted the configuration.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestConnectorResponse {
+    /// Sentences about effects that the user may not expect.
+    #[prost(string, repeated, tag = "1")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSourceStreamsResponse {
+    /// In the order of the source.
+    #[prost(message, repeated, tag = "1")]
+    pub streams: ::prost::alloc::vec::Vec<SourceStream>,
+}
+/// A stream that a source offers.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SourceStream {
+    /// The name in the source, with its namespace if it has one: `public.users`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The top-level fields that the source declares.
+    #[prost(message, repeated, tag = "2")]
+    pub columns: ::prost::alloc::vec::Vec<SourceColumn>,
+    /// The supported modes: `full_refresh`, `incremental` or both.
+    #[prost(string, repeated, tag = "3")]
+    pub sync_modes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The mode in which the connector reads the stream. Not set if its settings do not select the stream.
+    #[prost(string, optional, tag = "4")]
+    pub sync_mode: ::core::option::Option<::prost::alloc::string::String>,
+    /// The cursor field, if the source or the settings name one. Dots separate nested fields.
+    #[prost(string, optional, tag = "5")]
+    pub cursor: ::core::option::Option<::prost::alloc::string::String>,
+    /// The fields that identify a record.
+    #[prost(string, repeated, tag = "6")]
+    pub primary_key: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The stream that receives the records. Not set before the connector has read the stream.
+    #[prost(string, optional, tag = "7")]
+    pub target_stream: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the next run continues from a saved position.
+    #[prost(bool, tag = "8")]
+    pub has_position: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceColumn {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Such as `integer` or `timestamp`. docs/connectors.md lists the names.
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResetConnectorStreamRequest {
+    /// The name of a source connector.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The name of the stream in the source.
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunConnectorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunConnectorResponse {
+    /// False if a run was already in progress, or was waiting for a free slot.
+    #[prost(bool, tag = "1")]
+    pub started: bool,
+}
 /// A message from the client in a call of `Select`, which reads the finite result of a SELECT.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SelectRequest {

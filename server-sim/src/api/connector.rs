@@ -15,13 +15,14 @@ use crate::store::now_ms;
 use crate::stream::check_name;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
+use hstreamdb_proto::extension::{ResetConnectorStreamRequest, RunConnectorRequest, RunConnectorResponse};
 use tonic::{Code, Request, Response, Status};
 
 /// Maximum bytes of log text in one response.
 const MAX_LOG_BYTES: usize = 1 << 20;
 
 /// Rejects invalid names, and connectors that another node serves.
-async fn to_change(node: &Access, name: &str) -> Result<()> {
+pub(super) async fn to_change(node: &Access, name: &str) -> Result<()> {
     check_name(Class::InvalidConnectorName, name)?;
     node.connector(name).await?;
     placement::here(node, Kind::Connector, name).await
@@ -174,6 +175,22 @@ pub(super) async fn resume(node: &Access, request: wire::ResumeConnectorRequest)
     to_change(node, &request.name).await?;
     run_detached(node, async move |node| {
         node.connector(&request.name).await?.connectors.resume(&request.name).await
+    })
+    .await
+}
+
+pub(super) async fn run(node: &Access, request: RunConnectorRequest) -> Result<RunConnectorResponse> {
+    to_change(node, &request.name).await?;
+    let started = run_detached(node, async move |node| {
+        node.connector(&request.name).await?.connectors.run_now(&request.name).await
+    });
+    Ok(RunConnectorResponse { started: started.await? })
+}
+
+pub(super) async fn reset_stream(node: &Access, request: ResetConnectorStreamRequest) -> Result<()> {
+    to_change(node, &request.name).await?;
+    run_detached(node, async move |node| {
+        node.connector(&request.name).await?.connectors.reset_stream(&request.name, &request.stream).await
     })
     .await
 }

@@ -2,6 +2,7 @@
 
 use super::fetch::fetch_forwarded;
 use super::forwarded_identity::verify_identity;
+use super::process_usage::ProcessUsage;
 use super::{connector, node_stats};
 use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node::access::Access;
@@ -10,7 +11,8 @@ use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::internal::{Figures, FiguresRequest};
 use std::sync::Arc;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Request, Response, Status, Streaming};
 
 /// The service for forwarded calls. Each call runs as the caller that the forwarding node identifies.
 #[derive(Debug)]
@@ -68,6 +70,10 @@ impl CallsForOthers for ForwardedCalls {
     async fn get_figures(&self, request: Request<FiguresRequest>) -> Result<Response<Figures>, Status> {
         let node = self.check(&request)?;
         let statistics = node_stats::for_peer(&node, &request.into_inner()).await;
-        statistics.map(Response::new).map_err(status)
+        let (statistics, estimated) = statistics.map_err(status)?;
+        let mut metadata = MetadataMap::new();
+        estimated.attach(&statistics, &mut metadata);
+        ProcessUsage::attach(&mut metadata);
+        Ok(Response::from_parts(metadata, statistics, Extensions::new()))
     }
 }

@@ -1,5 +1,6 @@
 //! Collects this node's statistics for the console's cluster-wide views.
 
+use super::estimated_lags::EstimatedLags;
 use super::stats::series;
 use crate::auth::Right;
 use crate::error::Result;
@@ -28,15 +29,19 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Any error from looking up the requested subscription.
-pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Result<Figures> {
+pub(crate) async fn of_node(
+    node: &NodeContext,
+    request: &FiguresRequest,
+) -> Result<(Figures, EstimatedLags)> {
     if !request.subscription.is_empty() {
-        let subscriptions = vec![subscription(node, &request.subscription).await?];
-        return Ok(Figures { subscriptions, ..Figures::default() });
+        let (subscription, is_estimate) = subscription(node, &request.subscription).await?;
+        let estimated = EstimatedLags(is_estimate.then(|| subscription.id.clone()).into_iter().collect());
+        return Ok((Figures { subscriptions: vec![subscription], ..Figures::default() }, estimated));
     }
     let up_ms = u64::try_from(node.stats.age().as_millis()).unwrap_or(u64::MAX);
-    let (subscriptions, connectors) = tokio::join!(subscriptions(node), connectors(node));
+    let ((subscriptions, estimated), connectors) = tokio::join!(subscriptions(node), connectors(node));
     let log = node.as_server().log.figures();
-    Ok(Figures {
+    let figures = Figures {
         streams: streams(node),
         subscriptions,
         connectors,
@@ -44,7 +49,8 @@ pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Res
         is_read_only: !log.is_writable,
         log_bytes: log.bytes,
         free_bytes: log.free_bytes,
-    })
+    };
+    Ok((figures, estimated))
 }
 
 /// Like [`of_node`], for another node, which filters the result by each user's rights.
@@ -52,7 +58,7 @@ pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Res
 /// # Errors
 /// Those of [`of_node`]. [`Class::PermissionDenied`](crate::error::Class::PermissionDenied) for callers with
 /// fewer rights; earlier releases forward the user's own token.
-pub(super) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<Figures> {
+pub(super) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<(Figures, EstimatedLags)> {
     node.everything(Right::Describe)?;
     of_node(node, request).await
 }
@@ -80,11 +86,12 @@ fn streams(node: &NodeContext) -> Vec<StreamFigures> {
         .collect()
 }
 
-async fn subscriptions(node: &NodeContext) -> Vec<SubscriptionFigures> {
+async fn subscriptions(node: &NodeContext) -> (Vec<SubscriptionFigures>, EstimatedLags) {
     let stats: HashMap<String, Arc<SubscriptionStats>> =
         node.as_server().subscriptions.stats().into_iter().collect();
-    let lags = node.as_server().subscriptions.lags().await.into_iter();
-    lags.map(|behind| traffic(behind, &stats)).collect()
+    let lags = node.as_server().subscriptions.measured_lags().await;
+    let estimated = lags.iter().filter(|lag| lag.is_estimate).map(|lag| lag.value.id.clone()).collect();
+    (lags.into_iter().map(|lag| traffic(lag.value, &stats)).collect(), EstimatedLags(estimated))
 }
 
 fn traffic(behind: SubscriptionLag, stats: &HashMap<String, Arc<SubscriptionStats>>) -> SubscriptionFigures {
@@ -107,8 +114,11 @@ fn traffic(behind: SubscriptionLag, stats: &HashMap<String, Arc<SubscriptionStat
     }
 }
 
-async fn subscription(node: &NodeContext, id: &str) -> Result<SubscriptionFigures> {
-    let shards = node.as_server().subscriptions.lag(id).await?;
+/// Returns the statistics of one subscription, and whether the lag of any shard is an estimate.
+async fn subscription(node: &NodeContext, id: &str) -> Result<(SubscriptionFigures, bool)> {
+    let shards = node.as_server().subscriptions.measured_lag(id).await?;
+    let is_estimate = shards.iter().any(|shard| shard.is_estimate);
+    let shards: Vec<_> = shards.into_iter().map(|shard| shard.value).collect();
     let lag = shards.iter().map(|shard| shard.lag).sum();
     let stats = node.as_server().subscriptions.stats().into_iter().filter(|(of, _)| of == id).collect();
     let shards = shards.iter().map(|shard| ShardFigures {
@@ -119,7 +129,7 @@ async fn subscription(node: &NodeContext, id: &str) -> Result<SubscriptionFigure
     });
     let consumers = node.as_server().subscriptions.consumers(id)?;
     let behind = SubscriptionLag { id: id.to_owned(), lag, consumers: consumers.len() };
-    Ok(SubscriptionFigures { shards: shards.collect(), consumers, ..traffic(behind, &stats) })
+    Ok((SubscriptionFigures { shards: shards.collect(), consumers, ..traffic(behind, &stats) }, is_estimate))
 }
 
 /// Returns the connectors that run on this node, or none if the store does not respond in time.

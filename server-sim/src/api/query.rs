@@ -118,7 +118,7 @@ pub(super) async fn create_named(node: &Access, mut new: NewQuery) -> Result<Que
 }
 
 /// Terminates and deletes a query on its owner. Termination fails if the query is already terminated.
-async fn delete_leftover(node: &Access, id: &str) -> Result<(), Status> {
+pub(super) async fn delete_leftover(node: &Access, id: &str) -> Result<(), Status> {
     let terminated = wire::TerminateQueryRequest { query_id: id.to_owned() };
     let deleted = wire::DeleteQueryRequest { id: id.to_owned() };
     let Some(to) = owner_elsewhere(node, id).await.map_err(status)? else {
@@ -227,6 +227,7 @@ pub(super) fn to_json(shown: &QueryDetails) -> Value {
         "rowsDropped": dropped.collect::<Vec<_>>(),
         "trouble": report.trouble(),
         "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),
+        "lagIsEstimate": shown.is_estimate,
         "heldBytes": report.held_bytes,
         "dialect": shown.definition.dialect().0,
         "notice": shown.definition.notice,

@@ -18,8 +18,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Request;
 
-/// Maximum wait for the answer of an owner.
-const OWNER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum wait for the answer of an owner, which may wait a second for its store.
+const OWNER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The progress of one query on its owner.
 #[derive(Serialize, Deserialize)]
@@ -27,6 +27,7 @@ struct Progress {
     report: Report,
     rows_behind: u64,
     oldest_ms: Option<u64>,
+    is_estimate: bool,
 }
 
 /// Progress by the id of each query's state, which tells a recreated query from its predecessor.
@@ -57,10 +58,10 @@ pub(super) async fn of_this_node(node: &Access, id: Option<&str>) -> Result<Stri
         None => node.visible_queries().await,
     };
     let own = queries.into_iter().filter(|query| query.node == Some(node.me()));
-    let progress = own.map(|QueryDetails { definition, report, behind, .. }| {
+    let progress = own.map(|QueryDetails { definition, report, behind, is_estimate, .. }| {
         (
             definition.task.clone(),
-            Progress { report, rows_behind: behind.records, oldest_ms: behind.oldest_ms },
+            Progress { report, rows_behind: behind.records, oldest_ms: behind.oldest_ms, is_estimate },
         )
     });
     Ok(serde_json::json!(progress.collect::<ProgressByTask>()).to_string())
@@ -70,14 +71,19 @@ async fn update(node: &Access, queries: &mut [QueryDetails], command: &str) {
     let running = queries.iter().filter(|query| query.definition.intent.wanted == DesiredState::Running);
     let owners: BTreeSet<NodeId> =
         running.filter_map(|query| query.node).filter(|id| *id != node.me()).collect();
-    let answers = join_all(owners.into_iter().map(|owner| ask(node, owner, command))).await;
+    let answers = join_all(owners.iter().map(|owner| ask(node, *owner, command))).await;
     let mut all: ProgressByTask = answers.into_iter().flatten().flatten().collect();
     for query in queries {
         // The owner may already run a revision that this node's catalog does not have yet.
         let is_same_revision = |one: &Progress| one.report.task.revision <= query.definition.intent.revision;
         if let Some(progress) = all.remove(&query.definition.task).filter(is_same_revision) {
             query.behind = Lag { records: progress.rows_behind, oldest_ms: progress.oldest_ms };
-            query.report = progress.report;
+            (query.report, query.is_estimate) = (progress.report, progress.is_estimate);
+        } else if query.node.is_some_and(|owner| owners.contains(&owner))
+            && query.definition.intent.wanted == DesiredState::Running
+        {
+            // The query may have read on since its report was stored.
+            query.is_estimate |= query.behind.records > 0;
         }
     }
 }

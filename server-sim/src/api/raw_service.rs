@@ -4,16 +4,20 @@
 use super::append;
 use super::append_batches::append_batches;
 use super::encoded_rows::{EXECUTE_IN_NAMESPACE, EXECUTE_QUERY, EXECUTE_VIEW_QUERY};
+use super::open_producer::open_producer;
 use super::push_query::push_query;
 use super::select::select;
 use super::service::Api;
-use super::{statement, streaming_read, view};
+use super::{connector, connector_inspection, statement, streaming_read, view};
 use crate::node::access::Access;
 use futures::future::{BoxFuture, Either};
 use futures::stream::Stream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
-use hstreamdb_proto::extension::{APPEND_BATCHES, PUSH_QUERY, READ_SHARDS, SELECT};
+use hstreamdb_proto::extension::{
+    APPEND_BATCHES, LIST_SOURCE_STREAMS, OPEN_PRODUCER, PUSH_QUERY, READ_SHARDS, RESET_CONNECTOR_STREAM,
+    RUN_CONNECTOR, SELECT, TEST_CONNECTOR,
+};
 use prost::Message;
 use std::convert::Infallible;
 use std::task::{Context, Poll};
@@ -116,6 +120,9 @@ impl Service<http::Request<Body>> for RawService {
             APPEND_BATCHES => self.server_streaming(request, |node, request| async move {
                 append_batches(&node, request).map_err(status)
             }),
+            OPEN_PRODUCER => self.unary(request, |node, request| async move {
+                open_producer(&node, request).await.map_err(status)
+            }),
             READ_SHARDS => self.server_streaming(request, |node, request| async move {
                 streaming_read::shards(&node, request).await.map_err(status)
             }),
@@ -125,6 +132,14 @@ impl Service<http::Request<Body>> for RawService {
             SELECT => {
                 self.bidirectional(request, |node, request| async move { select(&node, request).await })
             }
+            TEST_CONNECTOR => self.unary(request, connector_inspection::test),
+            LIST_SOURCE_STREAMS => self.unary(request, connector_inspection::source_streams),
+            RESET_CONNECTOR_STREAM => self.unary(request, |node, request| async move {
+                connector::reset_stream(&node, request.into_inner()).await.map(Response::new).map_err(status)
+            }),
+            RUN_CONNECTOR => self.unary(request, |node, request| async move {
+                connector::run(&node, request.into_inner()).await.map(Response::new).map_err(status)
+            }),
             EXECUTE_QUERY => self.unary(request, |node, request| async move {
                 statement::execute_encoded(&node, request).await
             }),

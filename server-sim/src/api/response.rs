@@ -33,7 +33,7 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(2);
 const STORE_MARGIN_DIVISOR: u32 = 10;
 const STORE_MARGIN: Duration = Duration::from_millis(500);
 /// Calls that last as long as the client wants, or that wait for records or programs rather than the store.
-const LONG_RUNNING_CALLS: [&str; 14] = [
+const LONG_RUNNING_CALLS: [&str; 18] = [
     "Select",
     "PushQuery",
     "ReadShard",
@@ -48,6 +48,10 @@ const LONG_RUNNING_CALLS: [&str; 14] = [
     "PauseConnector",
     "ResumeConnector",
     "DeleteConnector",
+    "TestConnector",
+    "ListSourceStreams",
+    "ResetConnectorStream",
+    "RunConnector",
 ];
 
 /// Applies the deadline and the error message encoding to every call.

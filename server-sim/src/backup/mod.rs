@@ -1,22 +1,64 @@
 //! Implements `hstream-server backup FOLDER` and `hstream-server restore FOLDER`.
 
+mod catalog;
 mod command;
+mod directory;
 mod nats;
+mod output;
 
 pub use command::Command;
+pub(crate) use command::{BackupFlags, with_help_of};
 
 use crate::store::jetstream::JetStreamOptions;
+use crate::store::jetstream::backup::Restore;
 use std::path::Path;
+use std::time::Duration;
 
-/// Runs a backup or restore of `store`.
+/// The store that a command works on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Location<'a> {
+    Directory(&'a Path),
+    Nats(&'a JetStreamOptions),
+}
+
+/// Runs a backup or restore of the NATS store `store`.
 ///
 /// # Errors
 /// A one-sentence message with the cause and the remedy.
 pub fn run(command: Command, folder: &Path, store: Option<JetStreamOptions>) -> Result<(), String> {
-    let Some(store) = store else {
-        return Err("there is no --store: a server that keeps its data in --data-dir is backed up by a snapshot of its \
-                    volume, or by a copy while it is stopped; see \"Backup\" in docs/operating.md"
-            .to_owned());
+    let store = store.ok_or("there is no --store; see \"Backup\" in docs/operating.md")?;
+    run_on(command, folder, Location::Nats(&store), BackupFlags::default())
+}
+
+/// Runs a command on either kind of store.
+pub(crate) fn run_on(
+    command: Command,
+    folder: &Path,
+    store: Location<'_>,
+    flags: BackupFlags,
+) -> Result<(), String> {
+    flags.check(command)?;
+    if flags.verify {
+        output::print_contents("done: all files are intact; the backup has", &check(folder)?, "");
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
+    let done = match (command, store) {
+        (Command::Backup, Location::Directory(path)) => directory::back_up(&runtime, path, folder),
+        (Command::Restore, Location::Directory(path)) => directory::restore(&check(folder)?, path),
+        (Command::Backup, Location::Nats(store)) => {
+            runtime.block_on(nats::back_up(store, folder, flags.skip_unreachable))
+        }
+        (Command::Restore, Location::Nats(store)) => {
+            runtime.block_on(nats::restore(store, folder.to_owned()))
+        }
     };
-    nats::run(command, folder, &store)
+    runtime.shutdown_timeout(Duration::from_secs(1));
+    done
+}
+
+fn check(folder: &Path) -> Result<Restore, String> {
+    output::print_line(&format!("checking {}", folder.display()));
+    Restore::check(folder).map_err(|error| error.to_string())
 }

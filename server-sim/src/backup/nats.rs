@@ -1,15 +1,18 @@
 //! Backs up and restores a NATS store, and prints progress.
 
-use super::command::Command;
+use super::catalog::{adapt_to_nats, streams_with};
+use super::output::{
+    PROGRESS_INTERVAL, print_contents, print_line, print_losses, print_progress, print_written, unfinished,
+};
 use crate::query::{QuiesceRequest, journals};
 use crate::signals::Signals;
 use crate::store::Backoff;
 use crate::store::jetstream::JetStreamOptions;
 use crate::store::jetstream::backup::{
-    Backup, BackupError, Progress, Restore, Restored, SnapshotPoint, format_bytes,
+    Backup, BackupError, Progress, Restore, Restored, SnapshotPoint, Survey, format_bytes,
 };
 use crate::task::saved::is_number_of_run;
-use std::io::Write as _;
+use hstream_streams::named_producer;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, interval_at, sleep};
@@ -24,26 +27,27 @@ const MAX_PASSES: usize = 10;
 const FIRST_QUIESCE_DELAY: Duration = Duration::from_millis(50);
 /// Time that nodes get to quiesce their queries in the last attempt.
 const MAX_QUIESCE_DELAY: Duration = Duration::from_secs(2);
-/// Interval between progress lines.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) fn run(command: Command, folder: &Path, store: &JetStreamOptions) -> Result<(), String> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
-    let done = runtime.block_on(async {
-        match command {
-            Command::Backup => back_up(store, folder).await,
-            Command::Restore => restore(store, folder.to_owned()).await,
-        }
-    });
-    runtime.shutdown_timeout(Duration::from_secs(1));
-    done
-}
-
-async fn back_up(store: &JetStreamOptions, folder: &Path) -> Result<(), String> {
-    let backup = Backup::begin(store, folder).await.map_err(|error| error.to_string())?;
-    let written = write(backup, store, folder).await;
-    written.map_err(|error| format!("{error}; there is no backup, delete {}", folder.display()))
+pub(super) async fn back_up(
+    store: &JetStreamOptions,
+    folder: &Path,
+    skip_unreachable: bool,
+) -> Result<(), String> {
+    let survey = Survey::of(store).await.map_err(|error| error.to_string())?;
+    let incomplete = streams_with(&*survey.meta(), &survey.unreachable_shards())
+        .await
+        .map_err(|error| error.to_string())?;
+    if !incomplete.is_empty() && !skip_unreachable {
+        return Err(format!(
+            "nothing was backed up, because NATS does not answer for {}, which hold records of these streams: {}; start the \
+             missing NATS servers, or give --skip-unreachable to back up everything else",
+            survey.unreachable_lanes().join(", "),
+            incomplete.join(", ")
+        ));
+    }
+    print_losses(&incomplete, 0);
+    let backup = Backup::begin_with(survey, folder, incomplete).await.map_err(|error| error.to_string())?;
+    write(backup, store, folder).await.map_err(|error| unfinished(error, folder))
 }
 
 async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> Result<(), BackupError> {
@@ -70,13 +74,7 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
         written = copied => written?,
         never = report_progress(&progress) => match never {},
     };
-    print_line(&format!(
-        "done: {} has the state of {} in {}, written in {:.1} s",
-        folder.display(),
-        written.taken,
-        format_bytes(written.bytes),
-        began.elapsed().as_secs_f32()
-    ));
+    print_written(folder, &written, began.elapsed());
     Ok(())
 }
 
@@ -92,12 +90,12 @@ async fn complete(backup: &mut Backup) -> Result<SnapshotPoint, BackupError> {
             let requested = QuiesceRequest::new(meta.clone()).await?;
             // Nodes do not confirm the request. Their journals show whether the delay was long enough.
             sleep(delay).await;
-            let moment = backup.moment(is_number_of_run).await;
+            let moment = backup.moment(must_not_lag).await;
             requested.withdraw().await?;
             print_line(&format!("queries were suspended for {:.2} s", since.elapsed().as_secs_f32()));
             moment?
         } else {
-            backup.moment(is_number_of_run).await?
+            backup.moment(must_not_lag).await?
         };
         let journals = journals(&*meta).await?;
         let is_still = backup.complete(&moment, &journals).await?;
@@ -110,22 +108,16 @@ async fn complete(backup: &mut Backup) -> Result<SnapshotPoint, BackupError> {
     }
 }
 
-async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String> {
+pub(super) async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result<(), String> {
     let mut signals = Signals::new()?;
     print_line(&format!("checking {}", folder.display()));
     let restore = tokio::select! {
         checked = tokio::task::spawn_blocking(move || Restore::check(&folder)) => {
-            checked.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?
+            checked.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?.adapting(adapt_to_nats)
         }
         signal = signals.next() => return Err(format!("{signal} received; nothing was restored")),
     };
-    print_line(&format!(
-        "restoring the state of {} ({}, written by release {}) to {}",
-        restore.taken(),
-        format_bytes(restore.bytes()),
-        restore.release(),
-        store.url
-    ));
+    print_contents("restoring", &restore, &format!(" to {}", store.url));
     let stop = CancellationToken::new();
     let second_signal = async {
         print_line(&format!("{} received, cleaning up", signals.next().await));
@@ -152,15 +144,11 @@ async fn report_progress(progress: &Progress) -> std::convert::Infallible {
     let mut due = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
     loop {
         due.tick().await;
-        print_line(&format!(
-            "copied {} of {}",
-            format_bytes(progress.copied()),
-            format_bytes(progress.total().max(progress.copied()))
-        ));
+        print_progress(progress);
     }
 }
 
-/// Prints a line, ignoring errors such as a closed pipe.
-fn print_line(text: &str) {
-    let _ = writeln!(std::io::stdout(), "{text}");
+/// Whether a key describes the epochs of stored batches, and so must not be older than the records.
+fn must_not_lag(key: &str) -> bool {
+    is_number_of_run(key) || key.starts_with(named_producer::PREFIX)
 }

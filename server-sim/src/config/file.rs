@@ -85,6 +85,7 @@ section! {
         tls_cert_path: PathBuf,
         tls_ca_path: PathBuf,
         log_level: String,
+        log_format: String,
         log_with_color: bool,
         file_log_path: PathBuf,
         file_log_size: u64,

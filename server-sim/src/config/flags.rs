@@ -5,10 +5,10 @@ use super::connectors::ConnectorFlags;
 use super::http::{HostName, HttpPort};
 use super::store::StoreFlags;
 use crate::auth::Token;
-use crate::backup::Command;
+use crate::backup::{BackupFlags, Command, with_help_of};
 use crate::test_server::NO_SYNC;
 use clap::builder::BoolishValueParser;
-use clap::{ArgAction, CommandFactory as _, FromArgMatches as _, Parser};
+use clap::{ArgAction, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum as _};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -40,12 +40,14 @@ fn is_for_tests() -> bool {
 #[derive(Debug, Parser)]
 #[command(name = "hstream-server", version = crate::RELEASE, disable_version_flag = true)]
 pub struct Arguments {
-    /// Command to run on the --store instead of serving
+    /// Command to run on --data-dir or --store instead of serving
     #[arg(value_name = "COMMAND", requires = "folder")]
     pub(super) command: Option<Command>,
     /// Backup folder; `backup` needs a new one
     #[arg(value_name = "FOLDER")]
     pub(super) folder: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) backup: BackupFlags,
     /// YAML configuration file; flags take precedence [default: /etc/hstream/config.yaml, if it exists]
     #[arg(long, value_name = "FILE", env = "HSTREAM_CONFIG_PATH")]
     pub(super) config_path: Option<PathBuf>,
@@ -132,6 +134,9 @@ pub struct Arguments {
     /// Log level: critical, fatal, warning, info, debug or trace [default: info]
     #[arg(long)]
     pub(super) log_level: Option<String>,
+    /// Log format: text, or json for one object per line [default: text]
+    #[arg(long)]
+    pub(super) log_format: Option<String>,
     /// Colour the log output [default: only on a terminal]
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) log_with_color: Option<bool>,
@@ -198,6 +203,10 @@ impl Arguments {
         let mut command = Arguments::command();
         if is_for_tests() {
             command = command.mut_args(|argument| argument.env(None::<&'static str>));
+        }
+        let first = std::env::args_os().nth(1).and_then(|word| Command::from_str(word.to_str()?, false).ok());
+        if let Some(first) = first {
+            command = with_help_of(first, command);
         }
         let mut ignored = Vec::new();
         let of_services: Vec<_> = command

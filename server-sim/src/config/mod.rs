@@ -61,6 +61,13 @@ pub struct LogSettings {
     pub file: Option<LogFile>,
 }
 
+/// The format of log lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
+}
+
 /// A log file with size-based rotation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogFile {
@@ -78,12 +85,24 @@ impl Arguments {
     /// # Errors
     /// A one-sentence message that names the invalid flag, or the file and line, and the reason.
     pub fn settle(self) -> Result<Settings, String> {
+        self.settle_with_log_format().map(|(settings, _)| settings)
+    }
+
+    /// Like [`Arguments::settle`]. The format is separate because the released [`LogSettings`] cannot gain a field.
+    pub(crate) fn settle_with_log_format(self) -> Result<(Settings, LogFormat), String> {
         let file = match &self.config_path {
             Some(path) => File::read(path)?,
             None if Path::new(DEFAULT_FILE).exists() => File::read(Path::new(DEFAULT_FILE))?,
             None => File::default(),
         };
-        self.over(file)
+        let format = match self.log_format.as_deref().or(file.hserver.log_format.as_deref()) {
+            None | Some("text") => LogFormat::Text,
+            Some("json") => LogFormat::Json,
+            Some(other) => {
+                return Err(format!("--log-format: {other:?} is not a log format; use text or json"));
+            }
+        };
+        Ok((self.over(file)?, format))
     }
 
     fn over(self, file: File) -> Result<Settings, String> {

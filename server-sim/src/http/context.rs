@@ -6,8 +6,10 @@ use super::memory::ResponseMemory;
 use super::problem::Problem;
 use crate::auth::Tokens;
 use crate::cluster::Phase;
+use crate::node::call_counts::CallCounts;
 use crate::node::context::NodeContext;
 use crate::node::progress::Progress;
+use crate::tls::CertificateExpiry;
 use std::sync::Arc;
 use tokio::sync::{SetOnce, watch};
 
@@ -26,6 +28,8 @@ pub(crate) struct HttpContext {
     pub(crate) memory: ResponseMemory,
     /// Maximum request body size in bytes.
     pub(crate) max_body: usize,
+    pub(crate) call_counts: Arc<CallCounts>,
+    pub(crate) expiry: CertificateExpiry,
 }
 
 impl HttpContext {

@@ -38,6 +38,11 @@ impl Loopback {
         client(self.shared.clone())
     }
 
+    /// Returns the connection of [`Loopback::calls`].
+    pub(crate) fn channel(&self) -> Channel {
+        self.shared.clone()
+    }
+
     /// Returns a client for a streaming call. It has its own connection, because the node closes connections
     /// whose responses are not read.
     pub(crate) fn stream(&self) -> HStreamApiClient<Channel> {

@@ -1,6 +1,6 @@
 //! Writes log lines on a background thread, so that a stalled disk or pipe does not block the node.
 
-use super::line;
+use super::line::{self, Line};
 use std::io::{self, Write};
 use std::sync::{Arc, OnceLock};
 use tracing::Level;
@@ -11,9 +11,9 @@ const MAX_QUEUED_LINES: usize = 8192;
 
 /// Writes to `output` in the background until the guard is dropped. Dropping it flushes the queue, and waits
 /// about a second if `output` is stalled.
-pub(super) fn write_to<W: Write + Send + 'static>(output: W, color: bool) -> (NonBlocking, WorkerGuard) {
+pub(super) fn write_to<W: Write + Send + 'static>(output: W, format: Line) -> (NonBlocking, WorkerGuard) {
     let dropped = Arc::<OnceLock<ErrorCounter>>::default();
-    let counted = DropReporter { output, color, dropped: Arc::clone(&dropped), reported: 0, failed: 0 };
+    let counted = DropReporter { output, format, dropped: Arc::clone(&dropped), reported: 0, failed: 0 };
     let builder = NonBlockingBuilder::default().buffered_lines_limit(MAX_QUEUED_LINES).thread_name("log");
     let (writer, end) = builder.finish(counted);
     let _ = dropped.set(writer.error_counter());
@@ -23,7 +23,7 @@ pub(super) fn write_to<W: Write + Send + 'static>(output: W, color: bool) -> (No
 /// A writer that logs how many lines were lost.
 struct DropReporter<W> {
     output: W,
-    color: bool,
+    format: Line,
     /// Lines dropped because the queue was full.
     dropped: Arc<OnceLock<ErrorCounter>>,
     /// Dropped lines that have already been reported.
@@ -51,7 +51,7 @@ impl<W: Write> Write for DropReporter<W> {
         let missing = dropped - self.reported + self.failed;
         if missing > 0 {
             let text = format!("{missing} lines are missing here: the log could not be written in time");
-            self.output.write_all(line::own(Level::WARN, self.color, &text).as_bytes())?;
+            self.output.write_all(line::own(Level::WARN, self.format, &text).as_bytes())?;
             (self.reported, self.failed) = (dropped, 0);
         }
         self.output.flush()
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn the_end_waits_for_the_last_lines() {
         let written = Written::default();
-        let (mut log, end) = write_to(written.clone(), false);
+        let (mut log, end) = write_to(written.clone(), Line::Text { color: false });
         for number in 0..1000 {
             writeln!(log, "{number}").unwrap();
         }
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn an_output_that_stands_still_holds_up_no_thread_and_the_log_says_what_is_missing() {
         let written = Written::default();
-        let (mut log, end) = write_to(written.clone(), false);
+        let (mut log, end) = write_to(written.clone(), Line::Text { color: false });
         // Writes block while the test holds this lock.
         let still = written.lock();
         for number in 0..MAX_QUEUED_LINES + 100 {
@@ -141,7 +141,7 @@ mod tests {
         let written = Written::default();
         let mut log = DropReporter {
             output: Full(written.clone(), 0),
-            color: false,
+            format: Line::Text { color: false },
             dropped: Arc::default(),
             reported: 0,
             failed: 0,

@@ -2,6 +2,7 @@
 //!
 //! If the process runs several nodes, each node's threads add `[node#N]` before the message.
 
+use super::json::Entry;
 use std::cell::Cell;
 use std::fmt;
 use tracing::{Event, Level, Subscriber};
@@ -10,15 +11,10 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 /// Writes one event as one line.
-#[derive(Debug)]
-pub(super) struct Line {
-    color: bool,
-}
-
-impl Line {
-    pub(super) fn new(color: bool) -> Self {
-        Line { color }
-    }
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Line {
+    Text { color: bool },
+    Json,
 }
 
 /// Returns the name and ANSI colour of a level.
@@ -43,10 +39,15 @@ thread_local! {
 }
 
 /// Formats a message of the logger itself.
-pub(super) fn own(level: Level, color: bool, text: &str) -> String {
+pub(super) fn own(of: Level, format: Line, text: &str) -> String {
+    let Line::Text { color } = format else {
+        let mut entry = Entry::new(level(of).0, module_path!(), line!(), None);
+        entry.message = text.to_owned();
+        return entry.to_line();
+    };
     let mut line = String::new();
     // Writing to a string does not fail.
-    let _ = begin(&mut line, color, level, module_path!(), line!());
+    let _ = begin(&mut line, color, of, module_path!(), line!());
     line + text + "\n"
 }
 
@@ -84,7 +85,12 @@ where
     ) -> fmt::Result {
         let metadata = event.metadata();
         let line = metadata.line().unwrap_or_default();
-        begin(&mut writer, self.color, *metadata.level(), metadata.target(), line)?;
+        let Line::Text { color } = *self else {
+            let mut entry = Entry::new(level(*metadata.level()).0, metadata.target(), line, NODE.get());
+            event.record(&mut entry);
+            return writer.write_str(&entry.to_line());
+        };
+        begin(&mut writer, color, *metadata.level(), metadata.target(), line)?;
         context.field_format().format_fields(writer.by_ref(), event)?;
         writeln!(writer)
     }
@@ -111,14 +117,18 @@ mod tests {
     }
 
     fn logged(color: bool) -> String {
+        logged_as(Line::Text { color }, || tracing::warn!(shard = 7, "it is {}", "so"))
+    }
+
+    fn logged_as(format: Line, log: impl FnOnce()) -> String {
         let written = Written::default();
         let writer = written.clone();
         let subscriber = tracing_subscriber::fmt()
             .with_ansi(false)
-            .event_format(Line::new(color))
+            .event_format(format)
             .with_writer(move || writer.clone())
             .finish();
-        tracing::subscriber::with_default(subscriber, || tracing::warn!(shard = 7, "it is {}", "so"));
+        tracing::subscriber::with_default(subscriber, log);
         let bytes = written.0.lock().unwrap().clone();
         String::from_utf8(bytes).unwrap()
     }
@@ -149,6 +159,19 @@ mod tests {
         let line = line.join().unwrap();
         assert!(line.trim_end().ends_with("][node#12]it is so shard=7"), "{line}");
         assert!(!logged(false).contains("node#"));
+    }
+
+    #[test]
+    fn a_json_event_is_one_line_whatever_its_text_and_fields() {
+        let text = "two\nlines \"é\"";
+        let line = logged_as(Line::Json, || tracing::warn!(shard = u64::MAX, level = "x", "{text}"));
+        assert_eq!(line.lines().count(), 1, "{line}");
+        let entry: serde_json::Value = serde_json::from_str(&line).unwrap();
+        assert_eq!([&entry["level"], &entry["message"], &entry["target"]], ["WARNING", text, module_path!()]);
+        assert_eq!(entry["fields"], serde_json::json!({"shard": "18446744073709551615", "level": "x"}));
+        chrono::DateTime::parse_from_rfc3339(entry["time"].as_str().unwrap()).unwrap();
+        let own: serde_json::Value = serde_json::from_str(&own(Level::WARN, Line::Json, "lost")).unwrap();
+        assert_eq!(own["message"], "lost");
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! Logging in the format of upstream servers: one line per event, to stderr or to rotating files.
+//! Logging in the format of upstream servers or as JSON: one line per event, to stderr or to rotating files.
 
 mod background;
+mod json;
 mod line;
 mod rotation;
 
-use crate::config::LogSettings;
+use crate::config::{LogFormat, LogSettings};
 use line::Line;
 use rotation::RotatingFile;
 use std::io::IsTerminal as _;
@@ -37,22 +38,28 @@ fn filter(level: Level) -> EnvFilter {
 /// # Errors
 /// A one-sentence message if the log file cannot be opened.
 pub fn start(settings: &LogSettings) -> Result<Log, String> {
+    start_as(settings, LogFormat::Text)
+}
+
+/// Like [`start`], in the given format.
+pub(crate) fn start_as(settings: &LogSettings, format: LogFormat) -> Result<Log, String> {
+    let is_terminal = settings.file.is_none() && std::io::stderr().is_terminal();
+    let line = match format {
+        LogFormat::Text => Line::Text { color: settings.color.unwrap_or(is_terminal) },
+        LogFormat::Json => Line::Json,
+    };
     // Disable ANSI, or the fields after a message would get their own colours.
     let builder = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter(settings.level));
-    let (color, (writer, end)) = match &settings.file {
-        None => {
-            let color = settings.color.unwrap_or_else(|| std::io::stderr().is_terminal());
-            (color, background::write_to(std::io::stderr(), color))
-        }
+    let (writer, end) = match &settings.file {
+        None => background::write_to(std::io::stderr(), line),
         Some(file) => {
-            let color = settings.color.unwrap_or(false);
             let files = RotatingFile::open(file).map_err(|error| {
                 format!("cannot write the log file --file-log-path {}: {error}", file.path.display())
             })?;
-            (color, background::write_to(files, color))
+            background::write_to(files, line)
         }
     };
-    builder.event_format(Line::new(color)).with_writer(writer).init();
+    builder.event_format(line).with_writer(writer).init();
     Ok(Log(end))
 }
 

@@ -270,7 +270,9 @@ impl Access {
     /// Returns notices about under-replicated visible streams, with cause and remedy.
     pub(crate) fn replica_warnings(&self) -> Vec<ReplicaWarning> {
         let Resources { log, streams, .. } = self.node.as_server();
-        replica_warnings(&**log, streams, |stream| self.can_see(stream))
+        let mut warnings = replica_warnings(&**log, streams, |stream| self.can_see(stream));
+        warnings.extend(streams.replicas_below_default(|stream| self.can_see(stream)));
+        warnings
     }
 
     /// Lists the visible subscriptions with this prefix.

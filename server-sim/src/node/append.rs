@@ -48,7 +48,11 @@ async fn append_now(
     records: Option<Bytes>,
     producer: Option<ProducerStamp>,
 ) -> Result<Appended> {
-    let Resources { log, .. } = node.shard(Right::Write, shard)?;
+    let Resources { log, streams, producers, .. } = node.shard(Right::Write, shard)?;
+    if let Some(stamp) = &producer {
+        let stream = || streams.by_shard(shard).map(|stream| stream.id.0).ok_or_else(|| no_shard(shard));
+        producers.admit(shard, stamp, stream).await?;
+    }
     // Report an invalid batch before a missing shard, as upstream servers do: clients retry only the latter.
     match check(node, records) {
         Ok((bytes, records)) => store(node, &**log, shard, NewBatch { bytes, records, producer }).await,

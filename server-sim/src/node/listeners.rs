@@ -7,7 +7,7 @@ use crate::connection::ListenSocket;
 use crate::http::HttpSocket;
 use crate::listener::{Address, Advertised, check_ports};
 use crate::net::{Datagrams, Listener, Net};
-use crate::tls::{self, Certificates};
+use crate::tls::{self, CertificateExpiry, Certificates};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
@@ -95,6 +95,15 @@ impl NodeSockets {
     /// Returns the credentials to reload while the node runs.
     pub(super) fn renewal(&self, config: &NodeConfig) -> CredentialReload {
         CredentialReload { certificates: self.certificates.clone(), tokens: config.tokens.clone() }
+    }
+
+    /// Returns the certificates whose expiry the node reports.
+    pub(super) fn expiry(&self, config: &NodeConfig) -> CertificateExpiry {
+        let identity = config.store.as_ref().and_then(|store| store.tls_identity.clone());
+        CertificateExpiry {
+            server: self.certificates.clone(),
+            store: identity.map(|(certificate, _)| certificate),
+        }
     }
 
     /// Takes the HTTP socket.

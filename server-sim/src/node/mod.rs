@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod append;
+pub(crate) mod call_counts;
 pub(crate) mod config;
 pub(crate) mod context;
 mod credential_reload;
@@ -12,6 +13,7 @@ mod internal;
 mod lease_expiry;
 mod listeners;
 mod membership;
+pub(crate) mod named_producer;
 pub(crate) mod progress;
 pub(crate) mod resources;
 pub(crate) mod shard_tail;
@@ -32,7 +34,7 @@ use startup_gate::ClientServer;
 use stores::open_embedded;
 pub(crate) use stores::{OwnStore, location_of, open_own};
 
-use crate::api::ForwardedCalls;
+use crate::api::{ClusterFeeds, ForwardedCalls};
 use crate::cluster::bootstrap;
 use crate::cluster::ownership::Ownership;
 use crate::cluster::{Members, NodeId, Peers};
@@ -49,6 +51,7 @@ use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use futures::future::BoxFuture;
 use hstream_query::QuiesceGate;
+use hstream_streams::named_producer::NamedProducers;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -282,6 +285,7 @@ impl Node {
             resources: Resources {
                 log,
                 uncounted_log: stores.log.clone(),
+                producers: NamedProducers::new(stores.log.clone(), stores.meta.clone()),
                 streams,
                 subscriptions,
                 readers,
@@ -300,6 +304,7 @@ impl Node {
             stop: client_server.stop.clone(),
             config,
         });
+        context.as_server().connectors.enable_views(ClusterFeeds(Arc::downgrade(&context)));
         let forwarded_calls = Arc::new(ForwardedCalls::new(context.clone()));
         let internal = membership.listen(&context, forwarded_calls);
         let joined = membership.join(
@@ -314,6 +319,7 @@ impl Node {
         context.as_server().connectors.start();
         context.as_server().queries.start();
         context.as_server().subscriptions.end_with_streams();
+        context.as_server().streams.start_maintenance(context.stop.clone());
         Ok((context, internal))
     }
 

@@ -6,6 +6,7 @@ use crate::reader::PolledReaders;
 use crate::store::LogStore;
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
+use hstream_streams::named_producer::NamedProducers;
 use std::sync::Arc;
 
 /// The streams of a node and the services built on them.
@@ -15,6 +16,7 @@ pub(crate) struct Resources {
     /// The same log, for reads that must not count in the stream statistics.
     pub(crate) uncounted_log: Arc<dyn LogStore>,
     pub(crate) streams: Arc<Streams>,
+    pub(crate) producers: NamedProducers,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) readers: PolledReaders,
     pub(crate) connectors: Arc<Connectors>,

@@ -3,6 +3,7 @@
 //! During start-up, calls wait for a limited time and then fail with the current start-up step. Health probes
 //! get an immediate response.
 
+use super::call_counts::{CallCounts, CountedCalls};
 use super::config::NodeConfig;
 use super::grpc_only::GrpcOnly;
 use super::health::Health;
@@ -80,6 +81,8 @@ impl ClientServer {
         let (sender, connections) = mpsc::channel(ACCEPT_QUEUE_LEN);
         let node = Arc::new(SetOnce::new());
         background::spawn(sockets.renewal(config).watch(stop.clone()));
+        let (call_counts, expiry) = (CallCounts::new(), sockets.expiry(config));
+        background::spawn(expiry.clone().warn(stop.clone()));
         let hosts = Arc::new(Hosts::new(config, &sockets.advertised));
         let http = sockets.http().map(|socket| {
             let context = HttpContext {
@@ -91,6 +94,8 @@ impl ClientServer {
                 hosts,
                 memory: ResponseMemory::new(&config.limits),
                 max_body: max_request_bytes,
+                call_counts: call_counts.clone(),
+                expiry,
             };
             HttpPort::open(socket, context, stop.clone())
         });
@@ -101,6 +106,7 @@ impl ClientServer {
         }
         let routes = Routes::new(calls.layer(service)).add_service(health.service(&config.limits)).prepare();
         let services = ResponseLayer { shared_store: config.store.is_some() }.layer(GrpcOnly.layer(routes));
+        let services = CountedCalls { inner: services, counts: call_counts };
         let server = transport::serve(Services::new(services), connections, KEEPALIVE, stop.clone());
         let connections = permits;
         ClientServer {

@@ -74,7 +74,12 @@ pub(crate) async fn open_own(config: &NodeConfig) -> Result<OwnStore, StartError
                 let disk = if config.sync { LocalDisk::open(path) } else { LocalDisk::open_unsynced(path) };
                 Ok(Arc::new(disk?) as _)
             };
-            Ok(OwnStore::Embedded(open_embedded(config, open).await?))
+            let store = open_embedded(config, open).await?;
+            if let Err(error) = store.serve_exports(&config.data_dir) {
+                let directory = config.data_dir.display();
+                tracing::warn!(%error, "cannot create a socket in {directory}; `hstream-server backup` works only while the server is stopped");
+            }
+            Ok(OwnStore::Embedded(store))
         }
         Some(options) => {
             let max_batch_bytes = usize::try_from(config.max_record_size).unwrap_or(usize::MAX);

@@ -32,6 +32,15 @@ impl Queries {
         earlier.map(|node| node.node)
     }
 
+    /// Like [`Queries::earlier_node`], but includes nodes that have published no capabilities: they are starting, or
+    /// run a release without SQL.
+    pub(crate) fn possibly_earlier_node(&self) -> Option<NodeId> {
+        let me = self.context.ownership.me();
+        let silent =
+            self.node_dialects().into_iter().find(|(node, dialect)| *node != me && dialect.is_none());
+        self.earlier_node().or(silent.map(|(node, _)| node))
+    }
+
     /// Returns the dialect of each present node that has published one. A node with an exclusive store has no peers.
     fn node_dialects(&self) -> Vec<(NodeId, Option<Dialect>)> {
         let ownership = &self.context.ownership;

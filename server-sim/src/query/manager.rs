@@ -12,9 +12,10 @@ use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
 use crate::error::{Class, Result, ServerError};
-use crate::store::{Expect, Lag, Lsn, MetaMirror, MetaStore, ShardId, StoreError};
+use crate::store::{Expect, Lag, Lsn, Measured, MetaMirror, MetaStore, ShardId, StoreError};
 use crate::task::{DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
 use async_trait::async_trait;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -62,6 +63,16 @@ impl ManagedTask for QueryHandle {
     }
 }
 
+/// Returns the last LSN that a query has read in each shard.
+fn read_up_to(definition: &Definition, report: &Report) -> impl Iterator<Item = (ShardId, Lsn)> + use<> {
+    let starts = definition.sources.iter().flat_map(|source| source.start.iter().copied());
+    let mut positions: HashMap<ShardId, Lsn> = starts.collect();
+    for (shard, next) in &report.positions {
+        positions.entry(*shard).and_modify(|known| *known = (*known).max(*next));
+    }
+    positions.into_iter().map(|(shard, next)| (shard, next.saturating_sub(1)))
+}
+
 /// A query as users see it.
 #[derive(Debug, Clone)]
 pub struct QueryDetails {
@@ -73,6 +84,8 @@ pub struct QueryDetails {
     pub node: Option<NodeId>,
     /// The rows that the query has not read.
     pub behind: Lag,
+    /// Whether their number and their age are estimates.
+    pub is_estimate: bool,
 }
 
 impl QueryDetails {
@@ -157,11 +170,7 @@ impl Queries {
     pub async fn list(&self) -> Vec<QueryDetails> {
         let mut definitions = self.manager.definitions();
         definitions.retain(|one| one.intent.wanted != DesiredState::Deleted && !one.is_push());
-        let mut shown = Vec::with_capacity(definitions.len());
-        for definition in definitions {
-            shown.push(self.show(definition).await);
-        }
-        shown
+        join_all(definitions.into_iter().map(|definition| self.show(definition))).await
     }
 
     /// Returns a query. Works on any node.
@@ -182,22 +191,18 @@ impl Queries {
 
     async fn show(&self, definition: Arc<Definition>) -> QueryDetails {
         let report = self.report_of(&definition.id);
-        let behind = self.lag(&definition, &report);
+        let journals = &self.context.journals;
+        let measures = read_up_to(&definition, &report).map(|(shard, after)| journals.measure(shard, after));
+        let measured: Measured = join_all(measures).await.into_iter().flatten().sum();
         // A standalone node owns everything and stores no owners.
         let node = self.context.ownership.owner_of(Kind::Query, &definition.id).await.ok();
-        QueryDetails { report, node, behind, definition }
+        QueryDetails { report, node, behind: measured.lag, is_estimate: measured.is_estimate, definition }
     }
 
-    /// Returns the rows that follow the positions in a report.
+    /// Estimates the rows that follow the positions in a report, without waiting for the store.
     pub(super) fn lag(&self, definition: &Definition, report: &Report) -> Lag {
-        let journals = &self.context.journals;
-        let starts = definition.sources.iter().flat_map(|source| source.start.iter().copied());
-        let mut positions: HashMap<ShardId, Lsn> = starts.collect();
-        for (shard, next) in &report.positions {
-            positions.entry(*shard).and_modify(|known| *known = (*known).max(*next));
-        }
-        let behind = |(shard, next): (ShardId, Lsn)| journals.lag(shard, next.saturating_sub(1)).ok();
-        positions.into_iter().filter_map(behind).sum()
+        let behind = |(shard, after)| self.context.journals.lag(shard, after).ok();
+        read_up_to(definition, report).filter_map(behind).sum()
     }
 
     /// Returns the live report of a query if this node runs it, otherwise the stored one.

@@ -10,6 +10,7 @@
 //! | `statement`, `validation` | statements that create a query, and their checks |
 //! | `resolving`, `inputs` | the streams and views that a statement names; their stored form |
 //! | `view_copies` | copies views into the queries that read them |
+//! | `view_feed` | the queries from which sinks read the changes of views |
 //! | `seeding` | fills a new journal before its query runs |
 //! | `sources` | the deletion of source streams |
 //! | `creating`, `replacing`, `changing` | create, replace, pause, resume, terminate and delete |
@@ -53,6 +54,7 @@ mod temporary;
 mod transient;
 mod validation;
 mod view_copies;
+mod view_feed;
 mod views;
 pub(crate) mod warnings;
 

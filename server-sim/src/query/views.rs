@@ -167,7 +167,7 @@ impl Queries {
             match (is_running && !report.positions.is_empty()).then(|| self.lag(definition, &report).records)
             {
                 Some(0) => "its node is busy with other steps and reads".to_owned(),
-                Some(rows) => format!("it has {rows} earlier rows left to read"),
+                Some(rows) => format!("it has about {rows} earlier rows left to read"),
                 None => "it is restoring its state from its journal".to_owned(),
             }
         });

@@ -94,6 +94,11 @@ impl Certificates {
         Ok(true)
     }
 
+    /// Returns the key and the certificate chain that the listeners present.
+    pub(super) fn presented(&self) -> Arc<CertifiedKey> {
+        self.key.get()
+    }
+
     /// Builds an acceptor that negotiates one of these ALPN protocols.
     ///
     /// # Errors

@@ -2,10 +2,12 @@
 
 mod certificates;
 mod error;
+mod expiry;
 mod files;
 
 pub(crate) use certificates::Certificates;
 pub use error::TlsError;
+pub(crate) use expiry::CertificateExpiry;
 pub use files::TlsFiles;
 
 use tokio_rustls::TlsAcceptor;

@@ -8,6 +8,7 @@ use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, free_port};
 use hstreamdb::{Client, ConnectorInfo, ConnectorKind, ConnectorState, Offset};
 use hstreamdb_proto::api::*;
+use hstreamdb_proto::extension::{InspectConnectorRequest, LIST_SOURCE_STREAMS, ListSourceStreamsResponse};
 use rand::Rng as _;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -184,6 +185,62 @@ impl Cluster {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tests_reach_a_node_with_the_program_and_resets_and_view_sinks_survive_a_failover() {
+    let mut cluster =
+        Cluster::start(&[AllowedPrograms::Nothing, AllowedPrograms::Both, AllowedPrograms::Both]).await;
+    let client = cluster.client.clone();
+    cluster.source("people", json!({"streams": [{"name": "items", "records": 5}]})).await;
+    cluster.until("people", "completed", |now| now.state == ConnectorState::Completed).await;
+    // A client may call any node, so this one names the node without programs.
+    let channel =
+        tonic::transport::Channel::from_shared(format!("http://127.0.0.1:{}", cluster.seats[0].options.port));
+    let mut calls = tonic::client::Grpc::new(channel.expect("a URL").connect().await.expect("it accepts"));
+    calls.ready().await.expect("it is ready");
+    let request =
+        InspectConnectorRequest { r#type: "SOURCE".into(), target: TARGET.into(), ..Default::default() };
+    let (path, codec) = (LIST_SOURCE_STREAMS.parse().expect("a path"), tonic_prost::ProstCodec::default());
+    let listed: ListSourceStreamsResponse =
+        calls.unary(tonic::Request::new(request), path, codec).await.expect("it is forwarded").into_inner();
+    assert_eq!(listed.streams[0].name, "items");
+
+    let view =
+        "CREATE VIEW seen AS SELECT id, COUNT(*) AS n FROM people_items GROUP BY id WITH (START = EARLIEST);";
+    client.execute_query(view).await.expect("it is created");
+    let own = json!({"notes": cluster.notes.folder("lake"), "file": cluster.file("lake")});
+    let config = json!({"config": own, "view": "seen", "state_every": "200ms"}).to_string();
+    client.create_connector("lake", ConnectorKind::Sink, TARGET, &config).await.expect("it is created");
+    eventually("the rows of the view", TIMEOUT, || async {
+        (cluster.delivered("lake").len() >= 5).then_some(())
+    })
+    .await;
+
+    // The sink's node dies. The source may run there too.
+    let owner = eventually("an owner", TIMEOUT, || cluster.owner("lake")).await;
+    cluster.process(owner).kill().expect("it is killed");
+    eventually("a reset", TIMEOUT, || async { client.reset_connector_stream("people", "items").await.ok() })
+        .await;
+    cluster.until_records("people_items", 10).await;
+    eventually("an update of each row", TIMEOUT, || async {
+        let text = std::fs::read_to_string(cluster.file("lake")).unwrap_or_default();
+        let rows = text
+            .lines()
+            .filter_map(|line| line.parse::<Value>().ok())
+            .map(|line| line["record"]["data"].clone());
+        let updated: BTreeSet<_> =
+            rows.filter(|row| row["_hstream_change"] == "update").map(|row| row["id"].as_u64()).collect();
+        (updated.len() == 5).then_some(())
+    })
+    .await;
+    client.delete_connector("lake").await.expect("it is deleted");
+    eventually("the end of its query and stream", TIMEOUT, || async {
+        let is_gone = client.list_queries().await.ok()?.len() == 1
+            && !client.stream_exists("lake_changes").await.ok()?;
+        is_gone.then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

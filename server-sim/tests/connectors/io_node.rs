@@ -123,8 +123,26 @@ impl IoNode {
         self.start_again().await;
     }
 
+    /// Removes a flag for later starts.
+    pub fn remove_flag(&mut self, flag: &str) {
+        self.options.flags.retain(|given| given != flag);
+    }
+
+    pub fn url(&self) -> String {
+        self.server.as_ref().expect("it runs").url()
+    }
+
     pub fn client(&self) -> Client {
         self.client.clone()
+    }
+
+    /// Connects the client library, which has the extension calls.
+    pub async fn library(&self) -> hstreamdb::Client {
+        hstreamdb::Client::connect(&self.server.as_ref().expect("it runs").url()).await.expect("a client")
+    }
+
+    pub async fn sql(&self, statement: &str) {
+        self.client().execute_query(CommandQuery { stmt_text: statement.to_owned() }).await.expect(statement);
     }
 
     /// Returns a folder for the test's files.

@@ -10,7 +10,7 @@ use hstream_server::test_cluster::TestCluster;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
-async fn get(address: SocketAddr, path: &str) -> Value {
+pub(super) async fn get(address: SocketAddr, path: &str) -> Value {
     let Answer { status, body, .. } = ask(address, Method::GET, &format!("/console/{path}"), &[], "").await;
     assert_eq!(status, 200, "{path}: {body}");
     serde_json::from_str(&body).unwrap()

@@ -2,9 +2,13 @@
 
 use super::{Answer, ask, with_http};
 use crate::support::consumer::Consumer;
-use crate::support::fetch::subscribe;
+use crate::support::fetch::{subscribe, subscription};
+use crate::support::worker::{Worker, create_with, table};
 use crate::support::*;
 use axum::http::Method;
+use hstreamdb_proto::api::{GetStreamRequest, ReadShardStreamRequest};
+use hstreamdb_proto::directives::Directive;
+use hstreamdb_proto::metadata::BACKOFF_BASE_MS;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -113,5 +117,114 @@ async fn what_happens_is_in_the_next_answer() {
     assert_eq!(open.headers["content-type"], "application/openmetrics-text; version=1.0.0; charset=utf-8");
     assert!(open.body.ends_with("# EOF\n"));
     assert_eq!(value(&open.body, published), 6.0, "names do not depend on the format");
+    node.stop().await;
+}
+
+const LAG: &str = r#"hstream_subscription_lag_records{subscription="sub",stream="s"}"#;
+
+/// Scrapes until the lag of `sub` is no estimate.
+async fn exact_scrape(address: SocketAddr) -> String {
+    let mut text = String::new();
+    poll("the lag is exact", async || {
+        text = scrape(address).await;
+        value(&text, r#"hstream_subscription_lag_is_estimate{subscription="sub",stream="s"}"#) == 0.0
+    })
+    .await;
+    text
+}
+
+#[tokio::test]
+async fn the_lag_of_uneven_batches_is_exact_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = TestNode::start_with(with_http(dir.path())).await;
+    let shard = create(&mut node.client, "s", 1).await[0];
+    subscribe(&mut node.client, "sub", "s").await;
+    for _ in 0..100 {
+        node.client.append(append_request(shard, batch(vec![record("", "x"); 100]))).await.unwrap();
+    }
+    append(&mut node.client, shard, "last").await;
+    let before = table(&mut node.client, "server sub lag sub --oldest").await.remove(0);
+    assert_eq!([&before[6], &before[8]], ["10001", "false"]);
+    node.stop().await;
+
+    let mut node = TestNode::start_with(with_http(dir.path())).await;
+    let address = node.node.http_address().unwrap();
+    assert_eq!(value(&scrape(address).await, LAG), 10_001.0, "in the first scrape");
+    exact_scrape(address).await;
+    assert_eq!(table(&mut node.client, "server sub lag sub --oldest").await, [before]);
+    for (path, field) in [
+        ("/v1/subscriptions/sub/lag", "records"),
+        ("/console/subscriptions/sub", "records_behind"),
+        ("/console/streams/s", "records"),
+    ] {
+        poll(path, async || {
+            let body = ask(address, Method::GET, path, &[], "").await.body;
+            let answer: serde_json::Value = serde_json::from_str(&body).unwrap();
+            assert_eq!(answer[field], 10_001, "{answer}");
+            answer["is_estimate"] == false
+        })
+        .await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn stored_acknowledgements_after_a_delayed_record_are_not_in_the_lag() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = TestNode::start_with(with_http(dir.path())).await;
+    let shard = create(&mut node.client, "s", 1).await[0];
+    let backoff = [(BACKOFF_BASE_MS, "3600000")];
+    create_with(&mut node.client, subscription("sub", "s", 600), &backoff, None).await.unwrap();
+    let mut worker = Worker::attach(&node.client, "sub").await.unwrap();
+    let delayed = append(&mut node.client, shard, "delayed").await;
+    worker.expect(&["delayed"], 1).await;
+    worker.report(Directive::Nack(None), delayed, "").await;
+    for payload in ["a", "b", "c"] {
+        append(&mut node.client, shard, payload).await;
+        let ids = worker.expect(&[payload], 1).await;
+        worker.consumer.ack(ids).await;
+    }
+    worker.finish().await;
+    append(&mut node.client, shard, "new").await;
+    node.stop().await;
+
+    // The subscription does not run now, so the metric comes from its checkpoint and its snapshot.
+    let node = TestNode::start_with(with_http(dir.path())).await;
+    assert_eq!(value(&exact_scrape(node.node.http_address().unwrap()).await, LAG), 2.0);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn calls_and_requests_are_counted_by_method_and_status() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = TestNode::start_with(with_http(dir.path())).await;
+    let address = node.node.http_address().unwrap();
+    let shard_id = create(&mut node.client, "s", 1).await[0];
+    for payload in ["a", "b"] {
+        append(&mut node.client, shard_id, payload).await;
+    }
+    node.client.get_stream(GetStreamRequest { name: "missing".into() }).await.unwrap_err();
+    node.extension::<(), ()>("/hstream.server.HStreamApi/Invented", ()).await.unwrap_err();
+    let follow = ReadShardStreamRequest { shard_id, ..Default::default() };
+    drop(node.client.read_shard_stream(follow).await.unwrap());
+    for path in ["/v1/subscriptions/one", "/v1/subscriptions/other", "/invented"] {
+        assert_eq!(ask(address, Method::GET, path, &[], "").await.status, 404);
+    }
+    let cancelled = r#"hstream_calls_total{method="ReadShardStream",status="CANCELLED"} 1"#;
+    poll("the read has ended", async || scrape(address).await.contains(cancelled)).await;
+    let text = scrape(address).await;
+    for (sample, count) in [
+        (r#"hstream_calls_total{method="Append",status="OK"}"#, 2.0),
+        (r#"hstream_calls_total{method="GetStream",status="NOT_FOUND"}"#, 1.0),
+        (r#"hstream_calls_total{method="other",status="UNIMPLEMENTED"}"#, 1.0),
+        (
+            r#"hstream_http_requests_total{method="GET",route="/v1/subscriptions/{subscription}",status="404"}"#,
+            2.0,
+        ),
+        (r#"hstream_http_requests_total{method="GET",route="other",status="404"}"#, 1.0),
+    ] {
+        assert_eq!(value(&text, sample), count, "{sample}");
+    }
+    assert!(!text.to_lowercase().contains("invented"), "{text}");
     node.stop().await;
 }

@@ -1,12 +1,16 @@
 //! Tests of a node's HTTP port, over real connections.
 
 mod backlog;
+#[cfg(target_os = "linux")]
+mod connectors;
 mod console;
+mod console_tools;
 mod cross_origin;
 mod large;
 mod metrics;
 mod request;
 mod rest;
+mod stream_changes;
 
 use crate::support::*;
 use axum::http::Method;

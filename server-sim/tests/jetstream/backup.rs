@@ -256,3 +256,66 @@ async fn a_restore_that_gets_a_signal_cleans_up_and_can_be_repeated() {
     let said = succeeds("restore", &backup, &store).await;
     assert!(said.contains("done: ") && !said.contains("deleting"), "{said}");
 }
+
+#[test]
+fn each_command_has_its_own_help_and_flags() {
+    let output =
+        |words: &[&str]| Command::new(env!("CARGO_BIN_EXE_hstream-server")).args(words).output().unwrap();
+    for (command, own, other) in
+        [("backup", "--verify", "--store-replicas"), ("restore", "--store-replicas", "--verify")]
+    {
+        let help = String::from_utf8(output(&[command, "--help"]).stdout).unwrap();
+        let usage = format!("hstream-server {command} [OPTIONS] <FOLDER>");
+        assert!(
+            [&usage, own, "--data-dir", "--store-tls-key-path"].iter().all(|text| help.contains(text)),
+            "{help}"
+        );
+        assert!(!help.contains(other) && !help.contains("--port"), "{help}");
+    }
+    let empty = tempfile::tempdir().unwrap();
+    for (command, reason) in
+        [("backup", "has no manifest.json"), ("restore", "--verify belongs to the command `backup`")]
+    {
+        let Output { status, stderr, .. } = output(&[command, "--verify", empty.path().to_str().unwrap()]);
+        let said = String::from_utf8_lossy(&stderr);
+        assert!(status.code() == Some(1) && said.contains(reason), "{status}: {said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_names_the_streams_of_an_unreachable_lane_and_can_leave_them_out() {
+    let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
+    let (folder, store) = (tempfile::tempdir().unwrap(), nats.store_url("before"));
+    let (cluster_before, client) = cluster(&store, folder.path()).await;
+    client.create_stream("safe", StreamOptions::new()).await.unwrap();
+    client.create_stream("single", StreamOptions::new().replication_factor(1)).await.unwrap();
+    client.append("safe", Record::raw("kept")).await.unwrap();
+    let shard = client.append("single", Record::raw("unreachable")).await.unwrap().shard_id;
+    cluster_before.shutdown().await;
+    let lane = format!("before_log_r1_{}", shard % 8);
+    nats.stop(nats.only_peer_of(&lane).await.unwrap()).unwrap();
+    nats.ready().await.unwrap();
+
+    let (whole, partial) = (folder.path().join("whole"), folder.path().join("partial"));
+    let mut skipping = Command::new(env!("CARGO_BIN_EXE_hstream-server"));
+    skipping.arg("backup").arg(&partial).args(["--store", &store, "--skip-unreachable"]);
+    let skipping = tokio::task::spawn_blocking(move || skipping.output().unwrap());
+    let Output { status, stderr, .. } = run("backup", &whole, &store).await;
+    let said = String::from_utf8_lossy(&stderr);
+    let is_named = said.contains(&lane)
+        && said.contains("these streams: single;")
+        && said.contains("--skip-unreachable");
+    assert!(status.code() == Some(1) && is_named && !whole.exists(), "{status}: {said}");
+    let Output { status, stdout, stderr } = skipping.await.unwrap();
+    assert!(status.success(), "{}", String::from_utf8_lossy(&stderr));
+    let warning = "warning: the backup lacks the unreachable records of these streams: single\n";
+    assert!(String::from_utf8_lossy(&stdout).contains(warning));
+
+    let store = Nats::shared().unwrap().store_url(&format!("partial_{}", std::process::id()));
+    assert!(succeeds("restore", &partial, &store).await.contains(warning));
+    let (cluster_after, client) = cluster(&store, folder.path()).await;
+    assert_eq!(read(&client, "safe").await, ["kept"]);
+    client.append("single", Record::raw("new")).await.unwrap();
+    assert_eq!(read(&client, "single").await, ["new"]);
+    cluster_after.shutdown().await;
+}

@@ -75,3 +75,41 @@ async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_na
     .await;
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_with_one_replica_are_named_until_they_are_raised() {
+    let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
+    let mut node = start(&nats, "a", 1).await;
+    let client = &mut node.client;
+    client.create_stream(one_copy("single", 1)).await.unwrap();
+    let shard = shards(client, "single").await[0];
+    append(client, shard, "before").await;
+    let lane = format!("a_log_r1_{}", shard % 8);
+    let peer = nats.only_peer_of(&lane).await.unwrap();
+    let warned = worker::table(client, "server stream check").await.concat().concat();
+    assert!(
+        warned.contains("Records of single have fewer replicas than this cluster's default of 3"),
+        "{warned}"
+    );
+
+    assert_eq!(worker::table(client, "server stream raise-replicas").await, [["single", "3"]]);
+    assert_eq!(worker::table(client, "server stream describe single").await, [["single", "3"]]);
+    let warned = worker::table(client, "server stream check").await.concat().concat();
+    assert!(!warned.contains("fewer replicas"), "{warned}");
+    assert!(worker::table(client, "server stream raise-replicas single").await.is_empty());
+
+    worker::table(client, "server stream alter single -b 600").await;
+    let longer = worker::table(client, "server stream alter single -b 6000").await.concat();
+    assert!(longer[3] == "true" && longer[4].contains("after 600 seconds"), "{longer:?}");
+
+    nats.ready().await.unwrap();
+    nats.kill(peer).unwrap();
+    nats.ready().await.unwrap();
+    eventually("the stream accepts appends without its first server", DEADLINE * 3, || {
+        let mut client = client.clone();
+        async move { client.append(stamped(shard, 0, 0, "after")).await.ok() }
+    })
+    .await;
+    assert_eq!(payloads(&read_all(client, shard).await), ["before", "after"]);
+    node.stop().await;
+}

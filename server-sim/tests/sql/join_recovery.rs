@@ -114,6 +114,8 @@ fn copy_folder(from: &Path, to: &Path) {
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
         match entry.file_type().unwrap().is_dir() {
             true => copy_folder(&entry.path(), &to.join(entry.file_name())),
+            // A killed server leaves its socket behind.
+            false if !entry.path().is_file() => {}
             false => drop(std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
         }
     }

@@ -83,6 +83,7 @@ fn cases() -> Vec<Case> {
     vec![
         case(&[], SRC, &["manage:src#"]),
         case(&[SRC], "DROP STREAM src#;", &["manage:src#"]),
+        case(&[SRC], "ALTER STREAM src# SET (RETENTION_BYTES = 1000);", &["manage:src#"]),
         case(&[SRC], "SHOW STREAMS;", &["describe:src#"]),
         case(&[SRC], "INSERT INTO src# (a) VALUES (1);", &["write:src#"]),
         case(&[SRC], "SELECT * FROM src# EMIT CHANGES;", &["read:src#"]),

@@ -60,6 +60,13 @@ run(<<"producer">>, #{<<"stream">> := Stream, <<"options">> := Options}, State) 
     keep(producer, hstreamdb:producer(client(State), Stream, Options), State);
 run(<<"append">>, #{<<"records">> := Records}, #{producer := Producer} = State) ->
     {with(hstreamdb:append_many(Producer, pairs(Records)), fun(Ids) -> #{<<"ids">> => ids(Ids)} end), State};
+run(<<"append_sequenced">>, #{<<"sequences">> := Sequences, <<"singly">> := true}, #{producer := Producer} = State) ->
+    Results = [hstreamdb:append_with_sequence(Producer, N, #{n => N}, binary_to_integer(N)) || N <- Sequences],
+    {{ok, #{<<"duplicates">> => [hstreamdb:is_duplicate(Id) || {ok, Id} <- Results]}}, State};
+run(<<"append_sequenced">>, #{<<"sequences">> := Sequences}, #{producer := Producer} = State) ->
+    Numbers = lists:map(fun binary_to_integer/1, Sequences),
+    Appended = hstreamdb:append_many(Producer, [{N, #{n => N}} || N <- Sequences], #{sequences => Numbers}),
+    {with(Appended, fun(Ids) -> #{<<"duplicates">> => lists:map(fun hstreamdb:is_duplicate/1, Ids)} end), State};
 run(<<"integer">>, #{<<"stream">> := Stream, <<"number">> := Number}, #{producer := Producer} = State) ->
     case hstreamdb:append(Producer, <<>>, #{n => binary_to_integer(Number)}) of
         {ok, Id} ->

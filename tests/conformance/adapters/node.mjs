@@ -70,6 +70,13 @@ const commands = {
   },
   producer: async ({ stream, options }) => void (producer = await client.producer(stream, options)),
   append: async ({ records }) => ({ ids: (await appendMany(records)).map(String) }),
+  append_sequenced: async ({ sequences, singly }) => {
+    const payloads = sequences.map((n) => ({ n }))
+    const ids = singly
+      ? await Promise.all(sequences.map((n) => producer.append({ n }, { key: n, sequence: BigInt(n) })))
+      : await producer.appendMany(payloads, sequences, { sequences: sequences.map(BigInt) })
+    return { duplicates: ids.map((id) => id.isDuplicate) }
+  },
   integer: async ({ stream, number }) => {
     const id = await producer.append({ n: Number(number) })
     const reader = await client.singleShardReader(stream, { from: id })

@@ -162,6 +162,15 @@ class Adapter:
     async def append(self, records):
         return {"ids": [str(id) for id in await self.append_many(records)]}
 
+    async def append_sequenced(self, sequences, singly):
+        if singly:
+            ids = [await self.producer.append({"n": n}, n, sequence=int(n)) for n in sequences]
+        else:
+            ids = await self.producer.append_many(
+                [{"n": n} for n in sequences], sequences, sequences=map(int, sequences)
+            )
+        return {"duplicates": [id.is_duplicate for id in ids]}
+
     async def integer(self, stream, number):
         id = await self.producer.append({"n": int(number)})
         reader = await self.client.single_shard_reader(stream, **{"from": id})

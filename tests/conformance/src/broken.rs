@@ -87,6 +87,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::DropReports, "a handler that outlasts the ack timeout keeps its record"),
     (Fault::DropPolicies, "with a strict order a failed record is not overtaken by its key"),
     (Fault::IgnoreCommands, "a subscription that was moved back delivers again what was acknowledged"),
+    (Fault::IgnoreCommands, "a changed retention deletes records by size and by age"),
     (Fault::DropAcks, "the lag follows appends and acks, and a seek moves the subscription"),
     (Fault::DropPolicies, "a subscription reports its policy, and a redrive returns its dead letters once"),
     (Fault::SkipPoison, "an unreadable batch is reported and passed over"),
@@ -101,6 +102,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
         "what a killed consumer has goes to another one at once where the subscription says so",
     ),
     (Fault::IgnoreOffsets, "readers pass over an unreadable batch"),
+    (Fault::DropStamps, "a named producer skips the records that its earlier instance has stored"),
     (Fault::ForgetAppends, "an append of nothing stores nothing"),
     (Fault::ForgetAppends, "a node is killed while producers append"),
     (Fault::LoseBatches, "the owner of a subscription is killed"),
@@ -114,6 +116,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::WrongErrors, "polled readers stay on the server until they are deleted"),
     (Fault::WrongErrors, "what a server does not have is said as such"),
     (Fault::WrongErrors, "a connector is created, watched, changed and deleted"),
+    (Fault::WrongErrors, "a source is tested, listed, run and reset"),
     (
         Fault::WrongErrors,
         "a push query gives the rows of what is appended after it, and says where a statement is wrong",

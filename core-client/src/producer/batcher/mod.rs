@@ -9,6 +9,7 @@ use super::{
     observer::Observer,
     outcome::{Call, Waiters},
     receipt::Receipt,
+    sequencing::{self, NamedInstance},
     settings::{Compression, ProducerSettings},
 };
 use crate::{
@@ -78,6 +79,10 @@ pub(super) struct Intake {
     gone: Generations,
     /// Whether appends are waiting for flow-control capacity.
     has_blocked_appends: bool,
+    /// Set for a named producer.
+    instance: Option<Arc<NamedInstance>>,
+    /// The sequence number of the record that is being added, or else of the last one.
+    sequence: Option<u64>,
     closed: bool,
 }
 
@@ -112,11 +117,38 @@ impl Intake {
             retired: HashMap::new(),
             gone: Generations::default(),
             has_blocked_appends: false,
+            instance: None,
+            sequence: None,
             closed: false,
         };
         // A new intake has no batches to return.
         drop(intake.route_by(shards));
         intake
+    }
+
+    /// Makes this the intake of a named producer, if there is an instance.
+    pub fn of_instance(self, instance: Option<Arc<NamedInstance>>) -> Self {
+        Intake { instance, ..self }
+    }
+
+    /// Checks the sequence number of the record that is pushed next.
+    #[inline]
+    pub fn accept_sequence(&mut self, sequence: Option<u64>) -> Result<()> {
+        match (&self.instance, sequence) {
+            (None, None) => return Ok(()),
+            (None, Some(_)) => return Err(sequencing::unexpected()),
+            (Some(instance), None) => return Err(instance.refuse(sequencing::missing())),
+            (Some(_), Some(sequence)) => self.check_sequences(&[sequence])?,
+        }
+        self.sequence = sequence;
+        Ok(())
+    }
+
+    /// Checks that a named producer can accept records with these sequence numbers.
+    fn check_sequences(&self, sequences: &[u64]) -> Result<()> {
+        let Some(instance) = &self.instance else { return Ok(()) };
+        instance.check_running()?;
+        sequencing::check_order(self.sequence, sequences).map_err(|error| instance.refuse(error))
     }
 
     /// Whether the intake rejects new records.
@@ -166,6 +198,12 @@ impl Intake {
         call: &Arc<Call>,
         started: &mut Vec<NewShardQueue>,
     ) -> Vec<(usize, Error)> {
+        let sequences = records.sequences();
+        if let Err(error) = self.check_sequences(sequences) {
+            let error = error.with_resource(format!("stream {stream:?}"));
+            self.gone.current().fail(&error);
+            return (offset..offset + records.count()).map(|position| (position, error.clone())).collect();
+        }
         let mut refused = Vec::new();
         let mut keys = records.views().map(|view| view.key);
         // A binding posts each single append as a call of one record, which needs no list on the heap.
@@ -183,6 +221,7 @@ impl Intake {
                 handles.resize_with(CACHE_PREFETCH_RECORDS.min(queues.len() - at), || call.clone());
             }
             let position = offset + at;
+            self.sequence = sequences.get(at).copied();
             let found = queues.get(at).copied().flatten();
             let placed = found.ok_or_else(|| no_shard(view.key)).and_then(|queue_index| {
                 let layout = measure(&self.settings, &view)?;
@@ -254,6 +293,14 @@ impl Intake {
         {
             queue_index.seal();
         }
+        let sequence = self.sequence.unwrap_or_default();
+        // Duplicates are not sent, so they must not share a batch with new records.
+        if let (Some(instance), Some(batch)) = (&self.instance, &queue_index.open)
+            && instance.is_duplicate(batch.shard_id, batch.last_sequence)
+            && !instance.is_duplicate(batch.shard_id, sequence)
+        {
+            queue_index.seal();
+        }
         if !queue_index.served {
             queue_index.served = true;
             started.push(NewShardQueue { shard_id: queue_index.shard_id, wake: queue_index.wake.clone() });
@@ -281,6 +328,7 @@ impl Intake {
         batch.permit.absorb(permit, 1, view.flow_bytes());
         batch.encoder.push(view, layout);
         batch.records += 1;
+        batch.last_sequence = sequence;
         batch.bytes = batch.encoder.content_len();
         Ok(batch)
     }

@@ -269,7 +269,7 @@ pub fn producer(model: &Arc<Model>, settings: ProducerSettings) -> Producer {
 
 pub fn producer_with_map(model: &Arc<Model>, settings: ProducerSettings, map: ShardMap) -> Producer {
     settings.validate().unwrap();
-    let identity = Identity { producer_id: 77, stamps: model.honours_stamps };
+    let identity = Identity { producer_id: 77, stamps: model.honours_stamps, instance: None };
     let transport = Arc::new(Network(model.clone()));
     let runtime = tokio::runtime::Handle::current();
     Producer::new(ProducerShared::new(

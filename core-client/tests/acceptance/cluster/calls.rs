@@ -43,6 +43,9 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "create_stream" => |client| client.create_stream("s", StreamOptions::new());
         "delete_stream" => |client| client.delete_stream("s", DeleteStreamOptions::new());
         "get_stream" => |client| client.get_stream("s");
+        "alter_stream" => |client| client.alter_stream("s", hstreamdb::AlterStreamOptions::new().retention_bytes(1));
+        "stream_storage" => |client| client.stream_storage("s");
+        "raise_replicas" => |client| client.raise_replicas(None, None);
         "stream_exists" => |client| client.stream_exists("s");
         "list_streams" => |client| client.list_streams();
         "list_streams_with_prefix" => |client| client.list_streams_with_prefix("s");

@@ -1,7 +1,7 @@
 //! Creates connectors, and validates and changes their configuration.
 
 use super::airbyte::{self, Spec};
-use super::connector::{Connector, failed};
+use super::connector::{Connector, failed, refused};
 use super::context::ConnectorsStart;
 use super::definition::Definition;
 use super::manager::{ConnectorInfo, Connectors, PAUSE_TIMEOUT};
@@ -17,7 +17,6 @@ use hstream_store::now_ms;
 use hstream_streams::auth::{Principal, Right};
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_task::{DesiredState, Status, TaskHandle as _};
-use serde_json::{Value, json};
 use std::io;
 use std::sync::Arc;
 use tonic::Code;
@@ -81,6 +80,7 @@ impl Connectors {
             definition.config = Config::read(program.kind, config).map_err(refused)?;
             Settings::read(program.kind, &definition.config.ours).map_err(refused)?;
             definition.check_rights(caller)?;
+            self.context.resolve_view(caller, &mut definition).await?;
             self.check_streams(caller, &definition, &[]).await?;
             definition.belongs_to(caller);
             let spec = self.spec_of(program).await?;
@@ -94,7 +94,11 @@ impl Connectors {
             merge(&mut definition.config.own, new);
             let stored = async {
                 checked?;
-                self.context.write(&claim, &definition).await?;
+                self.context.create_feed(caller, &definition).await?;
+                if let Err(error) = self.context.write(&claim, &definition).await {
+                    self.context.abandon_feed(&claim, &definition).await;
+                    return Err(error.into());
+                }
                 let marked = self.mark(&definition, &claim).await;
                 if marked.is_err()
                     && let Err(error) = self.remove(connector, &definition, &claim).await
@@ -122,8 +126,13 @@ impl Connectors {
     }
 
     /// Rejects a sink whose streams do not exist. Streams in `before` may be missing temporarily.
-    async fn check_streams(&self, caller: &Principal, wanted: &Definition, before: &[String]) -> Result<()> {
-        if wanted.kind == ConnectorKind::Source {
+    pub(super) async fn check_streams(
+        &self,
+        caller: &Principal,
+        wanted: &Definition,
+        before: &[String],
+    ) -> Result<()> {
+        if wanted.kind == ConnectorKind::Source || wanted.view().is_some() {
             return Ok(());
         }
         let settings = wanted.settings().map_err(refused)?;
@@ -145,7 +154,7 @@ impl Connectors {
 
     /// Runs the program's `check` command. Also returns the configuration update that the program
     /// may send, even if the check fails.
-    async fn check(
+    pub(super) async fn check(
         &self,
         program: &Arc<Program>,
         definition: &Definition,
@@ -165,11 +174,11 @@ impl Connectors {
         (checked.map_err(error), new)
     }
 
-    async fn spec_of(&self, program: &Arc<Program>) -> Result<Arc<Spec>> {
+    pub(super) async fn spec_of(&self, program: &Arc<Program>) -> Result<Arc<Spec>> {
         self.context.specs.get(program, self.context.scratch_dir()).await.map_err(|error| failed(error.why))
     }
 
-    fn program(&self, kind: &str, target: &str) -> Result<Arc<Program>> {
+    pub(super) fn program(&self, kind: &str, target: &str) -> Result<Arc<Program>> {
         let no_kind = |error: NoKind| ServerError::new(Class::InvalidConnectorType, error.to_string());
         let kind = kind.parse().map_err(no_kind)?;
         let program = self.context.registry.program(kind, target);
@@ -209,6 +218,7 @@ impl Connectors {
             let own = std::mem::take(&mut change.own);
             after.config.own = after.secrets.change(&before.config.own, &seen, own).map_err(refused)?;
             after.config.merge(change);
+            after.check_same_view(before)?;
             Settings::read(after.kind, &after.config.ours).map_err(refused)?;
             after.check_rights(caller)?;
             after.belongs_to(caller);
@@ -261,10 +271,4 @@ impl Connectors {
         }
         Ok(())
     }
-}
-
-/// Returns the error for a configuration that is invalid or that the program rejects.
-fn refused(why: String) -> ServerError {
-    let detail = json!({ "result": false, "type": "CONFIG", "message": why, "detail": Value::Null });
-    ServerError::new(Class::ConnectorCheckFailed, detail)
 }

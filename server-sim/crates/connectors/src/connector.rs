@@ -10,10 +10,12 @@ use hstream_cluster::ownership::Claim;
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_task::{Activity, DesiredState, Runner, Status, TaskHandle};
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
+use tonic::Code;
 
 /// Extra time beyond the program's stop timeout before a run is aborted.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
@@ -201,6 +203,19 @@ impl Connector {
 
 pub(super) fn not_found(name: &str) -> ServerError {
     ServerError::new(Class::ConnectorNotFound, name)
+}
+
+pub(super) fn not_a_source(name: &str) -> ServerError {
+    ServerError::plain(
+        Code::FailedPrecondition,
+        format!("connector {name} is a sink, and this call needs a source"),
+    )
+}
+
+/// Returns the error for a configuration that is invalid or that the program rejects.
+pub(super) fn refused(why: String) -> ServerError {
+    let detail = json!({ "result": false, "type": "CONFIG", "message": why, "detail": Value::Null });
+    ServerError::new(Class::ConnectorCheckFailed, detail)
 }
 
 /// Returns the error for a program that could not be run.

@@ -9,6 +9,7 @@ use super::run_slots::RunSlots;
 use super::scratch_dir::{SCRATCH_PREFIX, ScratchDir};
 use super::specs::Specs;
 use super::task_log::TaskLog;
+use super::view_feed::ViewFeeds;
 use hstream_cluster::ownership::{Claim, Ownership};
 use hstream_store::{LogStore, MetaMirror, MetaStore, StoreError};
 use hstream_streams::auth::Tokens;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
 
 /// The configuration and services that connectors need.
@@ -53,6 +54,8 @@ pub(super) struct ConnectorContext {
     launcher: Mutex<Option<Arc<Launcher>>>,
     /// Cancelled once the orphans of an earlier server process are killed. Runs wait for it.
     pub is_swept: CancellationToken,
+    /// Set once the node can run queries.
+    pub view_feeds: OnceLock<Box<dyn ViewFeeds>>,
 }
 
 impl Deref for ConnectorContext {
@@ -67,7 +70,8 @@ impl ConnectorContext {
     pub fn new(start: ConnectorsStart, catalog: Arc<MetaMirror<Catalog>>) -> ConnectorContext {
         let (run_slots, specs, launcher) =
             (RunSlots::new(&start.registry), Specs::default(), Mutex::default());
-        ConnectorContext { start, catalog, run_slots, specs, launcher, is_swept: CancellationToken::new() }
+        let (is_swept, view_feeds) = (CancellationToken::new(), OnceLock::new());
+        ConnectorContext { start, catalog, run_slots, specs, launcher, is_swept, view_feeds }
     }
 
     /// Returns the launcher, and starts it on the first call.

@@ -4,6 +4,7 @@ use super::airbyte::Spec;
 use super::registry::ConnectorKind;
 use super::secrets::{SecretPaths, Secrets};
 use super::settings::{Config, Members, Settings};
+use super::view_feed::feed_name;
 use bytes::Bytes;
 use hstream_store::StoreError;
 use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
@@ -44,6 +45,9 @@ pub struct Definition {
     /// Sinks: the sync modes that the program supports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sync_modes: Vec<String>,
+    /// Sinks of a view: the view's key columns when the connector was created, if it has a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) view_key: Option<Vec<String>>,
     /// The token whose rights the connector runs with. `None` if that token had all rights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) maker: Option<String>,
@@ -89,6 +93,7 @@ impl Definition {
             config: Config::default(),
             secrets: SecretPaths::default(),
             sync_modes: Vec::new(),
+            view_key: None,
             maker: None,
             others: Members::new(),
         }
@@ -116,16 +121,33 @@ impl Definition {
     /// Returns the server's settings for this connector.
     ///
     /// The default prefix is the connector's name and `_`, so that two connectors never write to
-    /// the same stream by accident.
+    /// the same stream by accident. The sink of a view reads the view's feed, by default with the
+    /// view's key.
     ///
     /// # Errors
     /// The settings are invalid, which happens only if another release wrote them.
     pub fn settings(&self) -> Result<Settings, String> {
         let mut settings = Settings::stored(self.kind, &self.config.ours)?;
-        if self.config.ours.get("prefix").is_none_or(Value::is_null) {
+        if !self.has_setting("prefix") {
             settings.prefix = format!("{}_", self.name);
         }
+        if settings.view.is_some() {
+            settings.streams = vec![feed_name(&self.name)];
+            if !self.has_setting("primary_key") {
+                settings.primary_key = self.view_key.clone().unwrap_or_default();
+            }
+        }
         Ok(settings)
+    }
+
+    /// Returns whether the user has given a setting.
+    pub(super) fn has_setting(&self, name: &str) -> bool {
+        self.config.ours.get(name).is_some_and(|value| !value.is_null())
+    }
+
+    /// Returns the view that this sink exports.
+    pub(super) fn view(&self) -> Option<&str> {
+        self.config.ours.get("view")?.as_str()
     }
 
     /// Copies the secret paths and sync modes from the program's specification.

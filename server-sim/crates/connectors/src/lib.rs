@@ -8,6 +8,9 @@
 //! | --- | --- |
 //! | `manager` | lists, describes, pauses, resumes and deletes connectors |
 //! | `configuring` | creates connectors, validates and changes configurations |
+//! | `inspection` | tests configurations and lists the streams of sources |
+//! | `rerunning` | starts a run on request and resets a stream |
+//! | `view_feed`, `view_sinks` | the queries behind sinks of views; their lifecycle |
 //! | `supervision` | starts the connectors that this node owns |
 //! | `cleanup` | removes data of earlier processes and deleted connectors |
 //! | `programs`, `placement` | track and publish the programs of each node |
@@ -47,12 +50,14 @@ mod deprecated;
 #[doc(hidden)]
 pub mod error_stream;
 mod fencing;
+mod inspection;
 mod manager;
 mod placement;
 #[doc(hidden)]
 pub mod process;
 mod programs;
 pub mod registry;
+mod rerunning;
 mod rights;
 #[doc(hidden)]
 pub mod run;
@@ -78,12 +83,16 @@ pub mod task_log;
 #[cfg(test)]
 mod tests;
 pub mod units;
+pub mod view_feed;
+mod view_sinks;
 
 pub use context::ConnectorsStart;
 #[doc(hidden)]
 pub use definition::{Definition, TASKS};
+pub use inspection::Subject;
 pub use manager::{ConnectorCounters, ConnectorInfo, Connectors};
 pub use registry::{ConnectorKind, Program, Registry};
+pub use sink::SinkLag;
 pub use status::ConnectorStatus;
 
 #[doc(hidden)]

@@ -9,6 +9,7 @@ use super::fencing::Fencing;
 use super::placement;
 use super::registry::ConnectorKind;
 use super::sink;
+use super::view_feed::ViewFeeds;
 use async_trait::async_trait;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::placement::place;
@@ -129,6 +130,11 @@ impl Connectors {
         Ok(connectors)
     }
 
+    /// Enables sinks of views. Call it once, before [`Connectors::start`].
+    pub fn enable_views(&self, feeds: impl ViewFeeds + 'static) {
+        self.context.view_feeds.get_or_init(|| Box::new(feeds));
+    }
+
     /// Returns all connectors in name order.
     ///
     /// # Errors
@@ -141,6 +147,14 @@ impl Connectors {
             shown.push(self.show(definition).await?);
         }
         Ok(shown)
+    }
+
+    /// Returns the lag of a sink in each of its streams, or nothing for a source. Works on any node.
+    pub async fn lags(&self, connector: &Definition) -> Vec<sink::SinkLag> {
+        match connector.kind {
+            ConnectorKind::Sink => sink::lags(&self.context.start, connector).await,
+            ConnectorKind::Source => Vec::new(),
+        }
     }
 
     /// Returns one connector. Works on any node.
@@ -264,16 +278,25 @@ impl Connectors {
         let connector = self.manager.entry(name);
         let _guard = connector.turn.lock().await;
         let claim = self.manager.claim(name).await?;
-        let shown = self.get(name).await?;
+        self.restart_if_idle(&connector, claim, &self.get(name).await?).await.map(drop)
+    }
+
+    /// Starts a connector unless a run is in progress, and returns whether it did. The caller holds the connector's lock.
+    pub(super) async fn restart_if_idle(
+        &self,
+        connector: &Arc<Connector>,
+        claim: Claim,
+        shown: &ConnectorInfo,
+    ) -> Result<bool> {
         let runs = connector.is_active();
         let busy = matches!(shown.status.activity, Activity::New | Activity::InLine | Activity::Running);
         if runs && busy && shown.definition.intent.wanted == DesiredState::Running {
-            return Ok(());
+            return Ok(false);
         }
         let definition = connector.want(&claim, DesiredState::Running).await?;
         connector.wind_down(PAUSE_TIMEOUT).await;
-        self.run(&connector, claim, &definition);
-        Ok(())
+        self.run(connector, claim, &definition);
+        Ok(true)
     }
 
     /// Starts a connector at once after a user request. The caller holds the connector's lock.
@@ -327,6 +350,7 @@ impl Connectors {
             let text = format!("connector {} has just moved to another node; try again", connector.name());
             return Err(ServerError::new(Class::ServerNotAvailable, text));
         }
+        self.context.remove_feed(definition).await?;
         let kept = self.context.saved(claim, definition);
         Fencing::close(records.clone(), kept, definition.producer()).await?;
         checkpoint::forget(&**meta, &definition.saved()).await?;

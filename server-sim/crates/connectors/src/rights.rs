@@ -6,6 +6,7 @@
 
 use super::definition::Definition;
 use super::registry::ConnectorKind;
+use super::settings::Settings;
 use hstream_streams::auth::{Principal, Right, StreamPattern, Tokens};
 use hstream_streams::error::{Class, Result, ServerError};
 
@@ -20,7 +21,38 @@ impl Definition {
         if caller.rights().are_all() {
             return Ok(());
         }
-        let settings = self.settings().map_err(|why| ServerError::new(Class::ConnectorCheckFailed, why))?;
+        self.check_moves(caller, self.valid_settings()?)
+    }
+
+    /// Like [`Definition::check_rights`], for a configuration without a name. A default prefix could then be any.
+    ///
+    /// # Errors
+    /// As [`Definition::check_rights`].
+    pub(super) fn check_rights_unnamed(&self, caller: &Principal) -> Result<()> {
+        let mut settings = self.valid_settings()?;
+        if settings.view.is_some() {
+            settings.streams.clear();
+        }
+        if self.kind == ConnectorKind::Sink || self.has_setting("prefix") {
+            return self.check_moves(caller, settings);
+        }
+        settings.prefix.clear();
+        match [Right::Write, Right::Manage]
+            .into_iter()
+            .find(|right| !caller.rights().allow_everywhere(*right))
+        {
+            Some(right) => {
+                Err(caller.refused(right, "all streams, which a source without \"prefix\" and name needs"))
+            }
+            None => self.check_moves(caller, settings),
+        }
+    }
+
+    fn valid_settings(&self) -> Result<Settings> {
+        self.settings().map_err(|why| ServerError::new(Class::ConnectorCheckFailed, why))
+    }
+
+    fn check_moves(&self, caller: &Principal, settings: Settings) -> Result<()> {
         let errors = settings.error_stream.map(StreamPattern::One).map(|names| (Right::Write, names));
         let moved: Vec<_> = match self.kind {
             // A source may write to any stream with its prefix.
@@ -92,6 +124,21 @@ mod tests {
             let caller = tokens(rights).accept(Some("secret")).unwrap();
             assert_eq!(connector.check_rights(&caller).is_ok(), allowed, "{connector:?} {rights}");
         }
+    }
+
+    #[test]
+    fn a_source_without_a_name_needs_a_prefix_or_rights_to_all_streams() {
+        let check = |config, rights| {
+            let caller = tokens(rights).accept(Some("secret")).unwrap();
+            connector(ConnectorKind::Source, config)
+                .check_rights_unnamed(&caller)
+                .map_err(|error| error.to_string())
+        };
+        assert!(check("{}", "write:lake_* manage:lake_*").unwrap_err().contains("prefix"));
+        assert_eq!(check("{}", "write manage"), Ok(()));
+        let prefixed = r#"{"prefix": "crm_", "config": {}}"#;
+        assert_eq!(check(prefixed, "write:crm_* manage:crm_*"), Ok(()));
+        assert!(check(prefixed, "write:lake_* manage:lake_*").is_err());
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub struct Settings {
     ///
     /// Sinks: the streams to read, at least one. The program runs once for each.
     pub streams: Vec<String>,
+    /// Sinks: the view to export in place of streams.
+    pub view: Option<String>,
     /// Sources: the name prefix of the target streams. Default: the connector's name and `_`.
     pub prefix: String,
     /// Sources: the delay between the end of a run and the next run. Default: run once.
@@ -104,6 +106,7 @@ impl Default for Settings {
     fn default() -> Self {
         Settings {
             streams: Vec::new(),
+            view: None,
             prefix: String::new(),
             interval: None,
             shards: 1,
@@ -133,7 +136,7 @@ const SOURCE_KEYS: [&str; 10] = [
     "primary_key",
     "error_stream",
 ];
-const SINK_KEYS: [&str; 9] = [
+const SINK_KEYS: [&str; 10] = [
     "config",
     "stream",
     "from",
@@ -143,6 +146,7 @@ const SINK_KEYS: [&str; 9] = [
     "rotate_after",
     "error_stream",
     "streams",
+    "view",
 ];
 
 /// A stored configuration, split into the program's configuration and the server's settings.
@@ -283,6 +287,7 @@ impl Settings {
         let stream = read.get("stream", "the name of a stream", |value| value.as_str().map(str::to_owned))?;
         let settings = Settings {
             streams: stream.map(|stream| vec![stream]).or(streams).unwrap_or_default(),
+            view: read.get("view", "the name of a view", |value| value.as_str().map(str::to_owned))?,
             prefix: read
                 .get("prefix", "a text", |value| value.as_str().map(str::to_owned))?
                 .unwrap_or_default(),
@@ -326,9 +331,19 @@ impl Settings {
     }
 
     fn check(&self, kind: ConnectorKind) -> Result<(), String> {
-        if kind == ConnectorKind::Sink {
+        if let Some(view) = &self.view {
+            is_stream("view", view)?;
+            if !self.streams.is_empty() {
+                return Err("a sink reads either \"view\" or \"stream\"; remove one of them".to_owned());
+            }
+            if self.from == Begin::Latest {
+                return Err("a sink of a view starts with all its rows; remove \"from\"".to_owned());
+            }
+        } else if kind == ConnectorKind::Sink {
             if self.streams.is_empty() {
-                return Err("\"stream\" is missing: name the stream that the sink reads".to_owned());
+                return Err(
+                    "\"stream\" is missing: name the stream that the sink reads, or set \"view\"".to_owned()
+                );
             }
             let mut names: Vec<&String> = self.streams.iter().collect();
             names.iter().try_for_each(|name| is_stream("streams", name))?;
@@ -517,6 +532,9 @@ mod tests {
                 "\"cursor\" must be the name of a field, or",
             ),
             (Source, json!({"config": {}, "prefix": "a b"}), "\"prefix\": Illegal character ' ' found"),
+            (Sink, json!({"config": {}, "view": "v", "stream": "s"}), "either \"view\" or \"stream\""),
+            (Sink, json!({"config": {}, "view": "v", "from": "latest"}), "remove \"from\""),
+            (Sink, json!({"config": {}, "view": "a`b"}), "\"view\": Illegal character"),
             (Sink, json!({"host": "h"}), "\"stream\" is missing"),
             (Sink, json!({"config": {}, "streams": ["a", "b", "a"]}), "names a stream twice"),
             (Sink, json!({"config": {}, "stream": "s", "schema": {"type": "object"}}), "with \"properties\""),

@@ -12,6 +12,11 @@ use std::fmt;
 /// The field that identifies a record of an HStream stream: `shard-batch-index`.
 pub const RECORD_ID: &str = "_hstream_record_id";
 
+/// The field that says how a row of an HStream view has changed.
+pub const CHANGE: &str = "_hstream_change";
+/// The value of [`CHANGE`] that removes the row with the record's key.
+pub const DELETE: &str = "delete";
+
 /// The streams of a run.
 #[derive(Debug)]
 pub struct Catalog {

@@ -13,6 +13,7 @@ fn modes_of_postgres() {
     let postgres = Postgres::start().unwrap();
     let setup = Setup::new(postgres.config());
     let query = |sql: &str| postgres.query(sql);
+    a_deletion_removes_its_row(&setup, &query);
     the_latest_stays(&setup, &query);
     older_records_go_when_the_new_ones_are_there(&setup, &query);
 }
@@ -22,8 +23,34 @@ fn modes_of_sqlite() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "x.db"}));
     let path = setup.file("x.db");
     let query = |sql: &str| sqlite(&path, sql);
+    a_deletion_removes_its_row(&setup, &query);
     the_latest_stays(&setup, &query);
     older_records_go_when_the_new_ones_are_there(&setup, &query);
+}
+
+fn a_deletion_removes_its_row(setup: &Setup, query: Query<'_>) {
+    let text = json!({"type": "string"});
+    let fields = json!({"line": text, "stop": {"type": "integer"}, "at": text, "_hstream_change": text});
+    let mode = json!({"destination_sync_mode": "append_dedup", "primary_key": [["line"], ["stop"]], "cursor_field": ["at"]});
+    let catalog = catalog(fields, mode);
+    let row = |stop: u32, at: &str, change: &str| {
+        record(&json!({"line": "U2", "stop": stop, "at": at, "_hstream_change": change}).to_string())
+    };
+    let inserts: Vec<_> = (1..=4).map(|stop| row(stop, "b", "insert")).chain([state(1)]).collect();
+    setup.write_all(&catalog, &inserts);
+    let changes = [
+        row(1, "c", "delete"),
+        row(2, "c", "delete"),
+        row(2, "d", "insert"),
+        // A resent deletion is older than the row.
+        row(3, "a", "delete"),
+        row(5, "c", "insert"),
+        row(5, "d", "delete"),
+        state(2),
+    ];
+    setup.write_all(&catalog, &changes);
+    assert_eq!(query("SELECT stop, at FROM users ORDER BY stop"), [["2", "d"], ["3", "b"], ["4", "b"]]);
+    query("DROP TABLE users");
 }
 
 fn the_latest_stays(setup: &Setup, query: Query<'_>) {

@@ -142,6 +142,10 @@ impl Engine for Sql {
         binder::columns(query, context)
     }
 
+    fn key_columns(&self, view: &Query, context: &Context) -> Result<Option<Vec<String>>, SqlError> {
+        binder::blocks(view, context, Purpose::View).map(|blocks| planner::key_columns(&blocks))
+    }
+
     fn keeps_groups(&self, old: (&Query, &Context), new: (&Query, &Context)) -> bool {
         if self.is_pipeline(old.0, old.1) || self.is_pipeline(new.0, new.1) {
             let form = |(query, context): (&Query, &Context)| {

@@ -29,9 +29,47 @@ impl Sum for Lag {
     }
 }
 
+/// A [`Lag`] with its size and its accuracy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Measured {
+    /// The number and the age of the records.
+    pub lag: Lag,
+    /// Size of their batches in bytes, in one replica.
+    pub bytes: u64,
+    /// Whether the number, the age and the size are estimates.
+    pub is_estimate: bool,
+}
+
+impl Measured {
+    /// Creates a measurement.
+    pub fn new(lag: Lag, bytes: u64, is_estimate: bool) -> Self {
+        Measured { lag, bytes, is_estimate }
+    }
+}
+
+/// Adds up several shards. The sum is an estimate if any part is.
+impl Sum for Measured {
+    fn sum<I: Iterator<Item = Measured>>(parts: I) -> Measured {
+        parts.fold(Measured::default(), |all, one| Measured {
+            lag: [all.lag, one.lag].into_iter().sum(),
+            bytes: all.bytes.saturating_add(one.bytes),
+            is_estimate: all.is_estimate || one.is_estimate,
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sum_is_an_estimate_if_any_part_is() {
+        let part =
+            |records, is_estimate| Measured::new(Lag { records, oldest_ms: None }, records, is_estimate);
+        assert_eq!([part(1, false), part(2, false)].into_iter().sum::<Measured>(), part(3, false));
+        assert_eq!([part(1, true), part(2, false)].into_iter().sum::<Measured>(), part(3, true));
+    }
 
     #[test]
     fn several_lags_are_as_old_as_the_oldest() {

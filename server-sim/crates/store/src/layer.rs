@@ -1,5 +1,6 @@
 //! Decorators for a [`LogStore`].
 
+use super::named_producer::NamedPosition;
 use super::{
     Appended, Lag, LogStats, LogStore, Lsn, MissingReplicas, NewBatch, ReadChunk, ReadLimits, Result,
     ShardId, ShardSpec, TailWatch,
@@ -57,12 +58,35 @@ impl<L: Layer> LogStore for Layered<L> {
         self.0.log().shards()
     }
 
+    async fn set_retention(&self, shards: &[ShardId], secs: u32, revision: u64) -> Result<Option<u32>> {
+        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        self.0.call(async move { log.set_retention(&shards, secs, revision).await }).await
+    }
+
+    fn replicas(&self, shard: ShardId) -> Option<u32> {
+        self.0.log().replicas(shard)
+    }
+
+    fn max_replicas(&self) -> u32 {
+        self.0.log().max_replicas()
+    }
+
+    async fn raise_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<()> {
+        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        self.0.call(async move { log.raise_replicas(&shards, replicas).await }).await
+    }
+
     fn copies(&self, chosen: Option<u32>) -> u32 {
         self.0.log().copies(chosen)
     }
 
     async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
         self.0.log().away(shards).await
+    }
+
+    async fn peers(&self) -> Result<Vec<crate::StorePeer>> {
+        let log = self.0.log().clone();
+        self.0.call(async move { log.peers().await }).await
     }
 
     fn missing_copies(&self) -> Vec<MissingReplicas> {
@@ -76,6 +100,11 @@ impl<L: Layer> LogStore for Layered<L> {
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
         let log = self.0.log().clone();
         self.0.call(async move { log.fence(shard, producer, epoch).await }).await
+    }
+
+    async fn named_positions(&self, shard: ShardId) -> Result<Vec<NamedPosition>> {
+        let log = self.0.log().clone();
+        self.0.call(async move { log.named_positions(shard).await }).await
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
@@ -111,6 +140,10 @@ impl<L: Layer> LogStore for Layered<L> {
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
         self.0.log().lag(shard, after)
+    }
+
+    async fn measure(&self, shard: ShardId, after: Lsn) -> Result<crate::Measured> {
+        self.0.log().measure(shard, after).await
     }
 
     fn figures(&self) -> LogStats {

@@ -1,8 +1,10 @@
 //! The [`LogStore`] trait, which stores the records of every shard.
 
 use crate::batch::{Appended, NewBatch, ReadChunk, ReadLimits};
-use crate::error::Result;
-use crate::lag::Lag;
+use crate::error::{Result, StoreError};
+use crate::lag::{Lag, Measured};
+use crate::named_producer::NamedPosition;
+use crate::peers::StorePeer;
 use crate::replicas::MissingReplicas;
 use crate::shard::{Lsn, ShardId, ShardSpec};
 use crate::stats::LogStats;
@@ -31,6 +33,34 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns all shards.
     fn shards(&self) -> Vec<ShardSpec>;
 
+    /// Changes the retention of shards. The change is durable on return, and expired batches are removed soon after.
+    ///
+    /// `revision` orders concurrent changes: a shard ignores a change with a lower revision than its last one. Unknown
+    /// shards are ignored.
+    ///
+    /// An engine may be unable to extend the retention of stored batches. It then returns the shorter retention that
+    /// they keep, in seconds.
+    async fn set_retention(&self, _shards: &[ShardId], _secs: u32, _revision: u64) -> Result<Option<u32>> {
+        Err(StoreError::Io("this store cannot change the retention of a shard".into()))
+    }
+
+    /// Returns the number of replicas of a shard. `None` if the shard is unknown or the engine has no replication.
+    fn replicas(&self, _shard: ShardId) -> Option<u32> {
+        None
+    }
+
+    /// Returns the highest number of replicas that a shard can have.
+    fn max_replicas(&self) -> u32 {
+        1
+    }
+
+    /// Gives shards at least this many replicas, and returns once the copying has begun.
+    ///
+    /// Other shards that are stored with them may get the replicas too. Unknown shards are ignored.
+    async fn raise_replicas(&self, _shards: &[ShardId], _replicas: u32) -> Result<()> {
+        Err(StoreError::Io("this store does not replicate shards".into()))
+    }
+
     /// Returns the replication factor for a new stream, given the requested one, if any.
     ///
     /// An engine without replication returns the requested value, or 1 by default.
@@ -47,6 +77,11 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns the shards that were recently found under-replicated. Empty for an engine without replication.
     fn missing_copies(&self) -> Vec<MissingReplicas> {
         Vec::new()
+    }
+
+    /// Asks the servers that hold the store for their state, and returns them in name order. Empty for a local engine.
+    async fn peers(&self) -> Result<Vec<StorePeer>> {
+        Ok(Vec::new())
     }
 
     /// Appends one batch and resolves after it is durable (`fdatasync` has returned).
@@ -69,6 +104,14 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns [`StampError::Fenced`](crate::StampError::Fenced) if a higher epoch was claimed, or any error
     /// of [`LogStore::append`].
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()>;
+
+    /// Returns the last durable batch of each [named producer](crate::named_producer) in a shard.
+    ///
+    /// After a [`LogStore::fence`], the result includes every batch of the fenced epochs that is ever stored. Trims and
+    /// retention do not affect it.
+    async fn named_positions(&self, _shard: ShardId) -> Result<Vec<NamedPosition>> {
+        Err(crate::StoreError::Io("this store does not support named producers".into()))
+    }
 
     /// Reads from LSN `from` (inclusive), never beyond the durable tail and never waiting for new data.
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk>;
@@ -102,10 +145,17 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
 
     /// Returns the lag of a reader that has read up to and including `after`.
     ///
-    /// This uses only in-memory data and no scan, so monitoring can call it for many positions. An engine
-    /// with a remote index counts the batches seen since it was opened. It estimates older ones, and may omit
-    /// them at first.
+    /// This uses only in-memory data, so an engine with a remote index may estimate. Use
+    /// [`LogStore::measure`] for a value that users see.
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag>;
+
+    /// Like [`LogStore::lag`], but adds the size and says whether the values are estimates.
+    ///
+    /// An engine with a remote index may look the position up. It waits for at most a second and then
+    /// estimates, so measure many positions concurrently. The default reports no size.
+    async fn measure(&self, shard: ShardId, after: Lsn) -> Result<Measured> {
+        Ok(Measured::new(self.lag(shard, after)?, 0, false))
+    }
 
     /// Returns the log's statistics. This may block briefly to query the free disk space.
     fn figures(&self) -> LogStats;

@@ -2,8 +2,10 @@
 //!
 //! The table does no I/O. The metadata keys in `hstreamdb_proto::metadata` and [`StampError`] document its
 //! rules. An evicted producer leaves a tombstone, and gets [`StampError::Expired`] if it appends again.
+//! A [named producer](crate::named_producer) is never evicted. Its stream limits the number of names.
 
 use super::append_time::is_ahead;
+use super::named_producer::{self, NamedPosition};
 use super::{Lsn, ProducerStamp, StampError, varint};
 use hstreamdb_proto::metadata::PRODUCER_WINDOW;
 use std::collections::{HashMap, VecDeque};
@@ -94,14 +96,17 @@ struct Producer {
     epoch: u32,
     next: u64,
     last_ms: u64,
+    /// For a named producer, the sequence number of its last record.
+    record_sequence: u64,
     /// The newest batches, at most `PRODUCER_WINDOW` + 1, by sequence.
     window: VecDeque<KnownBatch>,
 }
 
 impl Producer {
     /// Returns whether the producer can be evicted. A future time counts as idle, or it could stay for years.
-    fn is_idle(&self, limits: &ProducerLimits, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.last_ms) >= limits.retention_ms || is_ahead(self.last_ms, now_ms)
+    fn is_idle(&self, id: u128, limits: &ProducerLimits, now_ms: u64) -> bool {
+        named_producer::slot_of(id).is_none()
+            && (now_ms.saturating_sub(self.last_ms) >= limits.retention_ms || is_ahead(self.last_ms, now_ms))
     }
 }
 
@@ -119,7 +124,7 @@ impl ProducerTable {
         now_ms: u64,
     ) -> Result<StampOutcome, StampError> {
         let (epoch, sequence) = (stamp.epoch, stamp.sequence);
-        let Some(producer) = self.producers.get(&stamp.id) else {
+        let Some(producer) = self.producers.get(&stamp.producer()) else {
             return self.check_unknown(stamp, limits, now_ms);
         };
         if epoch < producer.epoch {
@@ -152,8 +157,11 @@ impl ProducerTable {
         {
             return Err(StampError::Expired);
         }
-        let idle = |producer: &Arc<Producer>| producer.is_idle(limits, now_ms);
-        if self.producers.len() >= limits.producers && !self.producers.values().any(idle) {
+        let idle = |(id, producer): (&u128, &Arc<Producer>)| producer.is_idle(*id, limits, now_ms);
+        if self.producers.len() >= limits.producers
+            && named_producer::slot_of(stamp.id).is_none()
+            && !self.producers.iter().any(idle)
+        {
             return Err(StampError::TableFull);
         }
         Ok(StampOutcome::Store)
@@ -165,7 +173,7 @@ impl ProducerTable {
         if excess == 0 {
             return;
         }
-        let idle = self.producers.iter().filter(|(_, producer)| producer.is_idle(limits, now_ms));
+        let idle = self.producers.iter().filter(|(id, producer)| producer.is_idle(**id, limits, now_ms));
         let mut idle: Vec<(u64, u128)> = idle.map(|(id, producer)| (producer.last_ms, *id)).collect();
         if idle.len() > excess {
             idle.select_nth_unstable(excess);
@@ -190,8 +198,15 @@ impl ProducerTable {
         if self.forgotten.epochs.contains_key(&stamp.id) {
             Arc::make_mut(&mut self.forgotten).remove(stamp.id);
         }
-        let fresh = || Producer { epoch: stamp.epoch, next: 0, last_ms: time_ms, window: VecDeque::new() };
-        let producer = self.producers.entry(stamp.id).or_insert_with(|| Arc::new(fresh()));
+        let (id, record_sequence) = named_producer::split(stamp.id);
+        let fresh = || Producer {
+            epoch: stamp.epoch,
+            next: 0,
+            last_ms: time_ms,
+            record_sequence,
+            window: VecDeque::new(),
+        };
+        let producer = self.producers.entry(id).or_insert_with(|| Arc::new(fresh()));
         let producer = Arc::make_mut(producer);
         if stamp.epoch > producer.epoch {
             *producer = fresh();
@@ -201,6 +216,7 @@ impl ProducerTable {
         }
         producer.next = stamp.sequence.saturating_add(1);
         producer.last_ms = time_ms;
+        producer.record_sequence = record_sequence;
         // Data loss can leave gaps in the sequence, so limit the window by distance, not by count.
         let window = &mut producer.window;
         while window
@@ -215,6 +231,15 @@ impl ProducerTable {
             window.reserve_exact(window.len().clamp(2, max.saturating_sub(window.len()).max(2)));
         }
         window.push_back(KnownBatch { sequence: stamp.sequence, lsn, records, time_ms });
+    }
+
+    /// Returns the last batch of each named producer, in no particular order.
+    pub fn named_positions(&self) -> Vec<NamedPosition> {
+        let position = |(id, producer): (&u128, &Arc<Producer>)| {
+            let (epoch, sequence, time_ms) = (producer.epoch, producer.record_sequence, producer.last_ms);
+            Some(NamedPosition { slot: named_producer::slot_of(*id)?, epoch, sequence, time_ms })
+        };
+        self.producers.iter().filter_map(position).collect()
     }
 
     /// Returns the number of producers, excluding evicted ones.
@@ -233,7 +258,7 @@ impl ProducerTable {
         ids.sort_by_key(|(id, _)| **id);
         varint::put(out, ids.len() as u64);
         for (id, producer) in ids {
-            out.extend(id.to_le_bytes());
+            out.extend((id | u128::from(producer.record_sequence)).to_le_bytes());
             varint::put(out, u64::from(producer.epoch));
             varint::put(out, producer.next);
             varint::put(out, producer.last_ms);
@@ -259,7 +284,7 @@ impl ProducerTable {
     pub fn decode(input: &mut &[u8]) -> Option<ProducerTable> {
         let mut table = ProducerTable::default();
         for _ in 0..varint::take(input)? {
-            let id = u128::from_le_bytes(take(input)?);
+            let (id, record_sequence) = named_producer::split(u128::from_le_bytes(take(input)?));
             let (epoch, next, last_ms) =
                 (varint::take_u32(input)?, varint::take(input)?, varint::take(input)?);
             let mut window = VecDeque::new();
@@ -271,7 +296,11 @@ impl ProducerTable {
                 time_ms = time_ms.wrapping_sub(varint::take(input)?);
                 window.push_front(KnownBatch { sequence, lsn, records, time_ms });
             }
-            table.producers.insert(id, Arc::new(Producer { epoch, next, last_ms, window }));
+            // A release without named producers writes an entry for each of their batches. The newest one counts.
+            if table.producers.get(&id).is_none_or(|known| (known.epoch, known.next) < (epoch, next)) {
+                let producer = Producer { epoch, next, last_ms, record_sequence, window };
+                table.producers.insert(id, Arc::new(producer));
+            }
         }
         for _ in 0..varint::take(input)? {
             let id = u128::from_le_bytes(take(input)?);
@@ -289,6 +318,7 @@ impl ProducerTable {
                 epoch: u32::from_le_bytes(take(input)?),
                 next: u64::from_le_bytes(take(input)?),
                 last_ms: u64::from_le_bytes(take(input)?),
+                record_sequence: 0,
                 window: VecDeque::new(),
             };
             for _ in 0..u8::from_le_bytes(take(input)?) {
@@ -453,6 +483,37 @@ mod tests {
             table.record(&stamp(1, 0, sequence), 1000 + sequence, 3, 0);
         }
         assert_eq!(offer(&mut table, stamp(1, 0, 2), 0), Err(StampError::TooOld { oldest: 0, got: 2 }));
+    }
+
+    fn named(slot: u16, record_sequence: u64, epoch: u32, sequence: u64) -> ProducerStamp {
+        stamp(named_producer::id_of(slot) | u128::from(record_sequence), epoch, sequence)
+    }
+
+    #[test]
+    fn a_named_producer_enters_a_full_table_and_is_never_evicted() {
+        let mut table = ProducerTable::default();
+        offer(&mut table, stamp(1, 0, 0), 0).unwrap();
+        offer(&mut table, stamp(2, 0, 0), 0).unwrap();
+        offer(&mut table, named(3, 70, 5, 0), 1).unwrap();
+        offer(&mut table, named(3, 90, 5, 1), 2).unwrap();
+        for id in 10..30 {
+            offer(&mut table, stamp(id, 0, 0), 1000 * id as u64).unwrap();
+        }
+        let expected = [NamedPosition { slot: 3, epoch: 5, sequence: 90, time_ms: 2 }];
+        assert_eq!(table.named_positions(), expected);
+        assert_eq!(reopened(&table).unwrap(), table);
+    }
+
+    #[test]
+    fn entries_that_an_earlier_release_wrote_per_batch_are_merged() {
+        let mut earlier = ProducerTable::default();
+        for stamp in [named(3, 900, 4, 9), named(3, 70, 5, 0), named(3, 90, 5, 1)] {
+            let (epoch, next, window) = (stamp.epoch, stamp.sequence + 1, VecDeque::new());
+            let producer = Producer { epoch, next, last_ms: 8, record_sequence: 0, window };
+            earlier.producers.insert(stamp.id, Arc::new(producer));
+        }
+        let expected = [NamedPosition { slot: 3, epoch: 5, sequence: 90, time_ms: 8 }];
+        assert_eq!(reopened(&earlier).unwrap().named_positions(), expected);
     }
 
     /// A table after a restart.

@@ -2,6 +2,8 @@
 
 use super::gate::GateWatch;
 use super::shard::Lsn;
+use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use tokio::sync::watch;
 
 /// A subscription to the tail LSN of a shard.
@@ -10,6 +12,15 @@ pub struct TailWatch {
     tail: watch::Receiver<Lsn>,
     seen: Lsn,
     gate: Option<GateWatch>,
+    translation: Option<Translation>,
+}
+
+struct Translation(Box<dyn Fn(Lsn) -> Lsn + Send + Sync + RefUnwindSafe + UnwindSafe>);
+
+impl fmt::Debug for Translation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Translation")
+    }
 }
 
 /// The error for a tail that can no longer move, because the shard was deleted or the store closed.
@@ -19,7 +30,7 @@ pub struct TailClosed;
 impl From<watch::Receiver<Lsn>> for TailWatch {
     fn from(tail: watch::Receiver<Lsn>) -> Self {
         let seen = *tail.borrow();
-        TailWatch { tail, seen, gate: None }
+        TailWatch { tail, seen, gate: None, translation: None }
     }
 }
 
@@ -29,12 +40,21 @@ impl TailWatch {
         TailWatch { gate: Some(gate), ..self }
     }
 
+    /// Makes the watch report `translate(tail)`, for an engine whose own LSNs differ from those of its callers.
+    #[must_use]
+    pub fn translated(
+        self,
+        translate: impl Fn(Lsn) -> Lsn + Send + Sync + RefUnwindSafe + UnwindSafe + 'static,
+    ) -> Self {
+        TailWatch { translation: Some(Translation(Box::new(translate))), ..self }
+    }
+
     /// Returns the current tail and marks it as seen.
     pub fn latest(&mut self) -> Lsn {
         if self.gate.as_ref().is_none_or(GateWatch::is_open) {
             self.seen = *self.tail.borrow_and_update();
         }
-        self.seen
+        self.translation.as_ref().map_or(self.seen, |translation| translation.0(self.seen))
     }
 
     /// Waits until the tail has moved since [`TailWatch::latest`]. This method is cancel safe.

@@ -8,6 +8,7 @@ pub mod auth;
 pub mod connection;
 pub mod error;
 pub mod limits;
+pub mod named_producer;
 pub mod reader;
 pub mod stats;
 pub mod status;

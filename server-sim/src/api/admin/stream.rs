@@ -1,10 +1,11 @@
 //! The `stream` admin commands.
 
-use super::super::stream as calls;
+use super::super::{stream as calls, stream_changes};
 use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
+use crate::stream::RetentionChange;
 use clap::Subcommand;
 use hstreamdb_proto::api as wire;
 
@@ -25,6 +26,30 @@ pub(super) enum Stream {
         /// Number of shards
         #[arg(short, long, allow_negative_numbers = true, default_value_t = 1)]
         shards: u32,
+    },
+    /// Change the retention of a stream
+    Alter {
+        /// Stream name
+        name: String,
+        /// Retention in seconds; 0 keeps records forever
+        #[arg(short, long, allow_negative_numbers = true)]
+        backlog_duration: Option<u32>,
+        /// Size in bytes above which the oldest records are deleted; 0 is unlimited
+        #[arg(long, allow_negative_numbers = true)]
+        retention_bytes: Option<u64>,
+    },
+    /// Show the size of a stream and its size limit
+    Storage {
+        /// Stream name
+        name: String,
+    },
+    /// Add replicas to existing streams
+    RaiseReplicas {
+        /// Stream name [default: all streams]
+        name: Option<String>,
+        /// Number of replicas of each record [default: the server's setting]
+        #[arg(short, long, allow_negative_numbers = true)]
+        replication_factor: Option<u32>,
     },
     /// List unreachable or under-replicated streams, with the cause and the remedy
     Check,
@@ -61,6 +86,35 @@ impl Stream {
                 calls::create_chosen(node, stream, replication_factor.is_some())
                     .await
                     .map(|_| CommandOutput::ok())
+            }
+            Stream::Alter { name, backlog_duration, retention_bytes } => {
+                let change = RetentionChange { backlog_secs: backlog_duration, retention_bytes };
+                let altered = stream_changes::alter(node, name.clone(), change).await?;
+                let (secs, bytes) =
+                    (altered.stream.backlog_secs.to_string(), altered.retention_bytes.to_string());
+                let row = [
+                    name,
+                    secs,
+                    bytes,
+                    altered.earlier_secs.is_some().to_string(),
+                    altered.notice().unwrap_or_default(),
+                ];
+                let headers =
+                    ["Stream Name", "Backlog Duration", "Retention Bytes", "New Records Only", "Notice"];
+                Ok(CommandOutput::table(headers, [row]))
+            }
+            Stream::Storage { name } => {
+                let found = stream_changes::storage(node, &name).await?;
+                let [bytes, records, limit] =
+                    [found.bytes, found.records, found.retention_bytes].map(|count| count.to_string());
+                let headers = ["Stream Name", "Bytes", "Records", "Estimate", "Retention Bytes"];
+                Ok(CommandOutput::table(
+                    headers,
+                    [[name, bytes, records, found.is_estimate.to_string(), limit]],
+                ))
+            }
+            Stream::RaiseReplicas { name, replication_factor } => {
+                stream_changes::raise_replicas(node, name, replication_factor).await.map(table)
             }
             Stream::Check => {
                 let rows = node.replica_warnings().into_iter().map(|notice| {

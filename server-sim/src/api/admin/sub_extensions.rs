@@ -5,7 +5,7 @@ use crate::auth::Right;
 use crate::error::Result;
 use crate::node::access::Access;
 use crate::node::resources::Resources;
-use crate::subscription::{Policy, PolicyChange, Position, ShardLag};
+use crate::subscription::{MeasuredLag, Policy, PolicyChange, Position, ShardLag};
 use clap::Subcommand;
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::parse::time::{self, Zone};
@@ -80,7 +80,7 @@ impl SubExtension {
         };
         let Resources { subscriptions, .. } = node.subscription(right, id)?;
         match self {
-            SubExtension::Lag { id, oldest } => Ok(lag_table(subscriptions.lag(&id).await?, oldest)),
+            SubExtension::Lag { id, oldest } => Ok(lag_table(subscriptions.measured_lag(&id).await?, oldest)),
             SubExtension::Redrive { id } => {
                 // The consumers receive the dead letters as records of their stream, so a redrive is a write.
                 let authorise = |dead_letters: &str| {
@@ -114,14 +114,16 @@ impl SubExtension {
     }
 }
 
-fn lag_table(shards: Vec<ShardLag>, with_oldest: bool) -> CommandOutput {
+fn lag_table(shards: Vec<MeasuredLag<ShardLag>>, with_oldest: bool) -> CommandOutput {
     let headers =
         ["Shard ID", "Committed", "Delivered", "Tail", "Batches Behind", "Unacked Records", "Records Behind"];
-    let headers = headers.into_iter().chain(with_oldest.then_some("Oldest Ms")).map(str::to_owned).collect();
-    let row = |ShardLag { shard, committed, delivered, tail, batches, unacked_records, lag }| {
+    let headers = headers.into_iter().chain(with_oldest.then_some("Oldest Ms"));
+    let headers = headers.chain(["Estimate"]).map(str::to_owned).collect();
+    let row = |measured: MeasuredLag<ShardLag>| {
+        let ShardLag { shard, committed, delivered, tail, batches, unacked_records, lag } = measured.value;
         let numbers = [shard, committed, delivered, tail, batches, unacked_records, lag.records];
         let oldest = with_oldest.then(|| lag.oldest_ms.map(|ms| ms.to_string()).unwrap_or_default());
-        numbers.iter().map(u64::to_string).chain(oldest).collect()
+        numbers.iter().map(u64::to_string).chain(oldest).chain([measured.is_estimate.to_string()]).collect()
     };
     CommandOutput::Table { headers, rows: shards.into_iter().map(row).collect() }
 }

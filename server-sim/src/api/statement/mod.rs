@@ -11,11 +11,12 @@ use super::peer::{Peer, forward_as_client};
 use super::query::{create_named, queries};
 use super::select::{ReadOrigin, Selection, Streams, whole_result};
 use super::structure::structure;
-use super::{connector, placement, query, stream, view};
+use super::{connector, placement, query, stream, stream_changes, view};
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::query::NewQuery;
+use crate::stream::RetentionChange;
 use bytes::Bytes;
 use catalog::{is_missing, stream_json};
 use hstream_query::engine::{Command, Context, Kind, Options, Statement};
@@ -152,9 +153,24 @@ pub(crate) async fn run(
         Command::InsertRows { stream, records } => insert::insert(node, &stream, &records).await,
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await.map(|row| vec![row]),
         Command::ShowFunctions => catalog::functions(node).map(|row| vec![row]),
+        Command::AlterStream { name, duration_secs, retention_bytes } => {
+            alter_stream(node, name, RetentionChange { backlog_secs: duration_secs, retention_bytes }).await
+        }
         _ => Err(unsupported()),
     };
     rows.map_err(status)
+}
+
+/// Changes the retention of a stream. A second row warns if the change applies only to new records.
+async fn alter_stream(node: &Access, name: String, change: RetentionChange) -> Result<Vec<Value>> {
+    let altered = stream_changes::alter(node, name, change).await?;
+    let row = json!({"altered_stream": {
+        "streamName": altered.stream.name,
+        "backlogDuration": altered.stream.backlog_secs,
+        "retentionBytes": altered.retention_bytes,
+        "newRecordsOnly": altered.earlier_secs.is_some(),
+    }});
+    Ok([row].into_iter().chain(altered.notice().map(|notice| json!({"warning": notice}))).collect())
 }
 
 fn unsupported() -> ServerError {

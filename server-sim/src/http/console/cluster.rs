@@ -1,7 +1,9 @@
 //! Aggregates the statistics of all nodes, so that any node's console shows the whole cluster.
 
+use crate::api::estimated_lags::EstimatedLags;
 use crate::api::forwarded_identity::attach_identity;
 use crate::api::node_stats;
+use crate::api::process_usage::ProcessUsage;
 use crate::auth::{Principal, Rights};
 use crate::cluster::{Member, MemberState, NodeId};
 use crate::http::caller::Caller;
@@ -41,6 +43,7 @@ pub(super) struct ClusterStats {
     pub(super) streams: HashMap<u64, StreamFigures>,
     /// Each entry includes the node that serves the subscription.
     pub(super) subscriptions: HashMap<String, (NodeId, SubscriptionFigures)>,
+    pub(super) estimated: EstimatedLags,
     pub(super) connectors: HashMap<String, ConnectorFigures>,
 }
 
@@ -59,12 +62,13 @@ pub(super) struct NodeSummary {
     pub(super) connectors: usize,
     pub(super) up_ms: u64,
     pub(super) is_read_only: bool,
+    pub(super) usage: Option<ProcessUsage>,
     pub(super) log_bytes: u64,
     pub(super) free_bytes: Option<u64>,
 }
 
 impl StatsCache {
-    /// Returns the current statistics, skipping nodes that are down.
+    /// Returns the current statistics.
     pub(super) async fn cluster_stats(&self, node: &Access, caller: &Caller) -> Arc<ClusterStats> {
         // Concurrent requests wait here and reuse the first one's result.
         let mut last = self.last.lock().await;
@@ -73,20 +77,14 @@ impl StatsCache {
         {
             return seen.clone();
         }
-        let members = node.members();
-        let there = |member: &&Member| matches!(member.state, MemberState::Alive | MemberState::Suspect);
-        let asked = members.nodes.values().filter(there).map(async |member| {
-            (member.id, fetch_report(node, member, caller, FiguresRequest::default()).await)
-        });
-        let mut seen = ClusterStats::default();
-        for (id, report) in join_all(asked).await {
-            seen.add(id, report);
-        }
-        let seen = Arc::new(seen);
+        let seen = Arc::new(ClusterStats::fetch(node, caller).await);
         *last = Some((Instant::now(), seen.clone()));
         seen
     }
 }
+
+/// The statistics of a node, the usage of its process if it reports that, and its estimated lags.
+type Report = (Figures, Option<ProcessUsage>, EstimatedLags);
 
 /// Fetches the statistics of one node.
 ///
@@ -97,9 +95,11 @@ pub(super) async fn fetch_report(
     member: &Member,
     caller: &Caller,
     question: FiguresRequest,
-) -> Result<Figures, String> {
+) -> Result<Report, String> {
     if member.id == node.me() {
-        return node_stats::of_node(node, &question).await.map_err(|error| error.to_string());
+        let (statistics, estimated) =
+            node_stats::of_node(node, &question).await.map_err(|error| error.to_string())?;
+        return Ok((statistics, ProcessUsage::read(), estimated));
     }
     let channel = node.peers.channel(member.internal).map_err(|error| error.to_string())?;
     let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
@@ -108,7 +108,11 @@ pub(super) async fn fetch_report(
     let server = Principal::new("console", Rights::ALL);
     attach_identity(node, member.id, member.internal, &server, request.metadata_mut())?;
     match timeout(NODE_TIMEOUT, client.get_figures(request)).await {
-        Ok(Ok(statistics)) => Ok(statistics.into_inner()),
+        Ok(Ok(response)) => {
+            let usage = ProcessUsage::of(response.metadata());
+            let estimated = EstimatedLags::of(response.get_ref(), response.metadata());
+            Ok((response.into_inner(), usage, estimated))
+        }
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
             Err(format!("its version {} does not report statistics", member.version))
         }
@@ -118,15 +122,30 @@ pub(super) async fn fetch_report(
 }
 
 impl ClusterStats {
-    fn add(&mut self, id: NodeId, report: Result<Figures, String>) {
+    /// Asks all nodes that are not down.
+    pub(super) async fn fetch(node: &NodeContext, caller: &Caller) -> ClusterStats {
+        let members = node.members();
+        let there = |member: &&Member| matches!(member.state, MemberState::Alive | MemberState::Suspect);
+        let asked = members.nodes.values().filter(there).map(async |member| {
+            (member.id, fetch_report(node, member, caller, FiguresRequest::default()).await)
+        });
+        let mut seen = ClusterStats::default();
+        for (id, report) in join_all(asked).await {
+            seen.add(id, report);
+        }
+        seen
+    }
+
+    fn add(&mut self, id: NodeId, report: Result<Report, String>) {
+        let (statistics, usage, estimated) = match report {
+            Ok(report) => report,
+            Err(why) => {
+                self.nodes.insert(id, NodeReport::Unavailable(why));
+                return;
+            }
+        };
         let Figures { streams, subscriptions, connectors, up_ms, is_read_only, log_bytes, free_bytes } =
-            match report {
-                Ok(statistics) => statistics,
-                Err(why) => {
-                    self.nodes.insert(id, NodeReport::Unavailable(why));
-                    return;
-                }
-            };
+            statistics;
         let mut traffic = StreamFigures::default();
         for stream in &streams {
             add(&mut traffic, stream);
@@ -140,6 +159,7 @@ impl ClusterStats {
             connectors: connectors.len(),
             up_ms,
             is_read_only,
+            usage,
             log_bytes,
             free_bytes,
         };
@@ -147,6 +167,7 @@ impl ClusterStats {
         let subscriptions =
             subscriptions.into_iter().map(|statistics| (statistics.id.clone(), (id, statistics)));
         self.subscriptions.extend(subscriptions);
+        self.estimated.0.extend(estimated.0);
         self.connectors
             .extend(connectors.into_iter().map(|statistics| (statistics.name.clone(), statistics)));
     }
@@ -179,7 +200,8 @@ mod tests {
     #[test]
     fn what_several_nodes_take_of_one_stream_is_one_sum() {
         let mut seen = ClusterStats::default();
-        let report = |streams| Ok(Figures { streams, ..Figures::default() });
+        let report =
+            |streams| Ok((Figures { streams, ..Figures::default() }, None, EstimatedLags::default()));
         seen.add(NodeId(1), report(vec![stream(7, 2.0), stream(8, 1.0)]));
         seen.add(NodeId(2), report(vec![stream(7, 3.0)]));
         seen.add(NodeId(3), Err("it does not respond".into()));

@@ -5,12 +5,18 @@
 //! | `page` | serves the static files in `page/` |
 //! | `cluster` | aggregates the statistics of all nodes |
 //! | `history` | records when nodes changed state |
+//! | `samples`, `sampler`, `charts` | keep, take and serve the last hour of statistics |
 //! | `state`, `error` | state that all requests share; error messages |
 //! | `view` | the inputs that most endpoints need |
 //! | `listing` | filtering, sorting and pagination |
 //! | `log_tail` | the tail of a connector's log |
-//! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records` | the endpoints of each view |
+//! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records`, `store` | the endpoints of each view |
+//! | `search` | finds records by time and key |
+//! | `previews` | counts the effect of a seek or a trim |
+//!
+//! These endpoints change nothing. The page sends its actions to the REST API.
 
+mod charts;
 mod cluster;
 mod connectors;
 mod error;
@@ -19,18 +25,24 @@ mod listing;
 mod log_tail;
 mod overview;
 mod page;
+mod previews;
 mod queries;
 mod records;
+mod sampler;
+mod samples;
+mod search;
 mod state;
+mod store;
 mod streams;
 mod subscriptions;
 mod view;
 
 use super::context::HttpContext;
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cluster::StatsCache;
 use history::History;
+use sampler::Sampler;
 use state::Console;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -42,16 +54,25 @@ pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {
     let console = Arc::new(Console {
         cluster: StatsCache::default(),
         history: History::follow(context),
+        sampler: Sampler::start(context),
+        peers: Default::default(),
         reads: Semaphore::new(MAX_CONCURRENT_READS),
     });
     Router::new()
         .route("/console/overview", get(overview::show))
+        .route("/console/charts", get(charts::cluster))
+        .route("/console/store", get(store::show))
         .route("/console/streams", get(streams::list))
         .route("/console/streams/{name}", get(streams::show))
         .route("/console/streams/{name}/records", get(records::newest))
+        .route("/console/streams/{name}/search", post(search::find))
+        .route("/console/streams/{name}/charts", get(charts::stream))
+        .route("/console/streams/{name}/trim-preview", get(previews::trim))
         .route("/console/records/{id}", get(records::show))
         .route("/console/subscriptions", get(subscriptions::list))
         .route("/console/subscriptions/{id}", get(subscriptions::show))
+        .route("/console/subscriptions/{id}/charts", get(charts::subscription))
+        .route("/console/subscriptions/{id}/seek-preview", get(previews::seek))
         .route("/console/connectors", get(connectors::list))
         .route("/console/connectors/{name}", get(connectors::show))
         .route("/console/connectors/{name}/log", get(log_tail::show))

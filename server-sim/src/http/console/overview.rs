@@ -31,6 +31,8 @@ pub(super) struct Overview {
     address: String,
     /// Whether the cluster is bootstrapped.
     is_founded: bool,
+    /// The name of the caller's token, if the server uses tokens.
+    token: Option<String>,
     nodes: Vec<Node>,
     streams: usize,
     subscriptions: usize,
@@ -58,6 +60,11 @@ struct Node {
     traffic: Option<Traffic>,
     subscriptions: Option<usize>,
     connectors: Option<usize>,
+    /// The visible queries that the node serves.
+    queries: Option<usize>,
+    resident_bytes: Option<u64>,
+    /// 100 is one core.
+    cpu_percent: Option<f64>,
     is_read_only: bool,
     log_bytes: Option<u64>,
     free_bytes: Option<u64>,
@@ -85,6 +92,7 @@ struct Alert {
     why: String,
     records: u64,
     since_ms: Option<u64>,
+    is_estimate: bool,
 }
 
 pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Overview>, Problem> {
@@ -100,7 +108,12 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         let report = seen.nodes.get(&member.id);
         let (mut shown, id) = (Node::of(member), member.id);
         match report {
-            Some(NodeReport::Statistics(statistics)) => shown.fill(statistics),
+            Some(NodeReport::Statistics(statistics)) => {
+                shown.fill(statistics);
+                shown.cpu_percent = console.sampler.samples().cpu_percent(id);
+                let served = rows.iter().filter(|query| query.node == Some(id.0));
+                shown.queries = queries.is_some().then(|| served.count());
+            }
             Some(NodeReport::Unavailable(why)) => shown.missing = Some(why.clone()),
             None if members.is_gone(id) => {}
             None => shown.missing = Some("it has just joined".to_owned()),
@@ -114,6 +127,7 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         version: env!("CARGO_PKG_VERSION"),
         address: node.advertised.main.to_string(),
         is_founded: node.bootstrap.is_founded(),
+        token: (!node.config.tokens.are_none()).then(|| node.caller().name().to_owned()),
         nodes: members.nodes.values().map(describe).collect(),
         streams: streams.len(),
         subscriptions: subscriptions.len(),
@@ -157,6 +171,9 @@ impl Node {
             traffic: None,
             subscriptions: None,
             connectors: None,
+            queries: None,
+            resident_bytes: None,
+            cpu_percent: None,
             is_read_only: false,
             log_bytes: None,
             free_bytes: None,
@@ -169,6 +186,7 @@ impl Node {
         self.traffic = Some(Traffic::of(&statistics.traffic));
         self.subscriptions = Some(statistics.subscriptions);
         self.connectors = Some(statistics.connectors);
+        self.resident_bytes = statistics.usage.map(|usage| usage.resident_bytes);
         self.is_read_only = statistics.is_read_only;
         self.log_bytes = Some(statistics.log_bytes);
         self.free_bytes = statistics.free_bytes;
@@ -186,6 +204,7 @@ fn failed(all: &[ConnectorInfo], seen: &ClusterStats) -> Alerts {
         name: connector.name,
         why: connector.line,
         records: connector.records,
+        is_estimate: false,
         since_ms: None,
     });
     Alerts { total, first: trouble.collect() }
@@ -198,6 +217,7 @@ fn aborted(all: &[Row]) -> Alerts {
         name: query.name.clone(),
         why: query.trouble.clone().unwrap_or_default(),
         records: query.records_behind,
+        is_estimate: query.is_estimate,
         since_ms: None,
     });
     Alerts { total: aborted().count(), first: first.collect() }
@@ -215,6 +235,7 @@ fn slow(all: &[Row], now_ms: u64) -> Alerts {
         name: query.name.clone(),
         why: query.trouble.clone().unwrap_or_default(),
         records: query.records_behind,
+        is_estimate: query.is_estimate,
         since_ms: query.oldest_ms,
     });
     Alerts { total: slow.len(), first: first.collect() }
@@ -239,6 +260,7 @@ fn waiting(is_seen: impl Fn(&str) -> bool, seen: &ClusterStats, now_ms: u64) -> 
         name: subscription.id.clone(),
         why: "no consumer is attached".to_owned(),
         records: subscription.records_behind,
+        is_estimate: seen.estimated.0.contains(&subscription.id),
         since_ms: Some(subscription.oldest_ms),
     });
     Alerts { total: waiting.len(), first: first.collect() }

@@ -2,7 +2,7 @@
 
 use crate::http::context::HttpContext;
 use axum::Router;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -18,28 +18,28 @@ struct File {
     content: &'static str,
 }
 
+/// Lists the files of `page/` by content type, after the document itself.
 macro_rules! files {
-    ($($path:literal $name:literal $kind:literal;)*) => {
-        &[$(File { path: $path, kind: $kind, content: include_str!(concat!("page/", $name)) }),*]
+    ($($kind:literal: $($name:literal)*;)*) => {
+        &[
+            File { path: "/", kind: "text/html; charset=utf-8", content: include_str!("page/index.html") },
+            $($(File {
+                path: concat!("/console/page/", $name),
+                kind: $kind,
+                content: include_str!(concat!("page/", $name)),
+            },)*)*
+        ]
     };
 }
 
 const FILES: &[File] = files! {
-    "/" "index.html" "text/html; charset=utf-8";
-    "/console/page/console.css" "console.css" "text/css; charset=utf-8";
-    "/console/page/icon.svg" "icon.svg" "image/svg+xml";
-    "/console/page/main.js" "main.js" "text/javascript; charset=utf-8";
-    "/console/page/address.js" "address.js" "text/javascript; charset=utf-8";
-    "/console/page/server.js" "server.js" "text/javascript; charset=utf-8";
-    "/console/page/elements.js" "elements.js" "text/javascript; charset=utf-8";
-    "/console/page/text.js" "text.js" "text/javascript; charset=utf-8";
-    "/console/page/table.js" "table.js" "text/javascript; charset=utf-8";
-    "/console/page/overview.js" "overview.js" "text/javascript; charset=utf-8";
-    "/console/page/streams.js" "streams.js" "text/javascript; charset=utf-8";
-    "/console/page/records.js" "records.js" "text/javascript; charset=utf-8";
-    "/console/page/subscriptions.js" "subscriptions.js" "text/javascript; charset=utf-8";
-    "/console/page/connectors.js" "connectors.js" "text/javascript; charset=utf-8";
-    "/console/page/queries.js" "queries.js" "text/javascript; charset=utf-8";
+    "image/svg+xml": "icon.svg";
+    "text/plain; charset=utf-8": "uplot/LICENSE";
+    "text/css; charset=utf-8": "console.css" "forms.css" "charts.css" "uplot/uPlot.min.css";
+    "text/javascript; charset=utf-8":
+        "main.js" "address.js" "server.js" "elements.js" "text.js" "table.js" "json.js" "dialog.js" "fields.js"
+        "charts.js" "uplot/uPlot.iife.min.js" "overview.js" "store.js" "streams.js" "stream_actions.js" "records.js"
+        "search.js" "subscriptions.js" "subscription_actions.js" "connectors.js" "queries.js" "sql.js" "statement.js";
 };
 
 pub(super) fn routes() -> Router<HttpContext> {
@@ -62,6 +62,8 @@ fn answer(file: &File, headers: &HeaderMap) -> Response {
         (header::CONTENT_TYPE, file.kind),
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_FRAME_OPTIONS, "DENY"),
+        // A site that has opened the console loses its handle on the window.
+        (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
         (header::REFERRER_POLICY, "no-referrer"),
         (header::CACHE_CONTROL, "no-cache"),
     ] {
@@ -82,8 +84,12 @@ mod tests {
     #[test]
     fn every_file_of_the_page_is_served_and_names_only_served_ones() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/console/page");
-        let there = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
-        let there: BTreeSet<String> = there.map(|name| name.into_string().unwrap()).collect();
+        let names = |below: &'static str| {
+            let entries = std::fs::read_dir(folder.join(below)).unwrap().map(Result::unwrap);
+            let files = entries.filter(|entry| entry.path().is_file());
+            files.map(move |entry| format!("{below}{}", entry.file_name().to_str().unwrap()))
+        };
+        let there: BTreeSet<String> = names("").chain(names("uplot/")).collect();
         let name = |file: &File| match file.path {
             "/" => "index.html".to_owned(),
             path => path.trim_start_matches("/console/page/").to_owned(),

@@ -30,13 +30,15 @@ pub(super) struct Row {
     pub(super) name: String,
     /// The result stream.
     result: String,
-    node: Option<u32>,
+    pub(super) node: Option<u32>,
     pub(super) status: &'static str,
     /// The reason why the query is stalled or has failed.
     pub(super) trouble: Option<String>,
     pub(super) records_behind: u64,
     /// Append time of the oldest unread record.
     pub(super) oldest_ms: Option<u64>,
+    /// Whether the lag and the time are estimates.
+    pub(super) is_estimate: bool,
     /// Records per second appended to the result stream.
     results: f64,
     dropped: u64,
@@ -44,7 +46,7 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn of(shown: &QueryDetails, seen: &ClusterStats) -> Row {
-        let QueryDetails { definition, report, node, behind } = shown;
+        let QueryDetails { definition, report, node, behind, is_estimate } = shown;
         let result = &definition.result;
         Row {
             name: definition.id.clone(),
@@ -57,6 +59,7 @@ impl Row {
             trouble: report.trouble(),
             records_behind: behind.records,
             oldest_ms: behind.oldest_ms,
+            is_estimate: *is_estimate,
             results: seen.streams.get(&result.stream.0).map_or(0.0, |stream| stream.records_in),
             dropped: report.dropped.values().map(|dropped| dropped.rows).sum(),
         }
@@ -105,6 +108,9 @@ pub(super) struct Detail {
     written: u64,
     held_bytes: u64,
     reasons: Vec<Reason>,
+    is_view: bool,
+    /// Whether the caller may pause and resume the query.
+    can_change: bool,
 }
 
 /// Records that were dropped for one reason.
@@ -138,5 +144,7 @@ pub(super) async fn show(
         written: report.written,
         held_bytes: report.held_bytes,
         reasons: reasons.collect(),
+        is_view: definition.is_view,
+        can_change: definition.check_change(node.caller()).is_ok(),
     }))
 }

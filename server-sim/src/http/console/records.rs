@@ -2,8 +2,8 @@
 
 use super::error::{problem, with_store_timeout};
 use super::state::Console;
+use super::view::find_stream;
 use crate::auth::Right;
-use crate::error::{Class, ServerError};
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
@@ -26,7 +26,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 /// Maximum records in a list.
-const MAX_RECORDS: usize = 50;
+pub(super) const MAX_RECORDS: usize = 50;
 /// Maximum shards read for a list.
 const MAX_SHARDS: usize = 64;
 /// Maximum shards read concurrently.
@@ -34,7 +34,7 @@ const MAX_CONCURRENT_SHARDS: usize = 8;
 /// Maximum bytes read for a list, across all shards. One batch per shard is read regardless of its size.
 const MAX_LIST_BYTES: usize = 8 << 20;
 /// Maximum payload bytes shown in a list, and for a single record.
-const MAX_PREVIEW_BYTES: usize = 1024;
+pub(super) const MAX_PREVIEW_BYTES: usize = 1024;
 const MAX_DETAIL_BYTES: usize = 1 << 20;
 /// Maximum ratio between the sizes of a labelled and a plain value.
 const MAX_LABEL_EXPANSION: usize = 16;
@@ -95,10 +95,8 @@ pub(super) async fn newest(
 ) -> Result<Response, Problem> {
     let node = context.node()?.for_caller(caller.principal);
     let unread = |error: StoreError| problem(&error.into());
-    let resources = node.stream(Right::Read, &name).map_err(|error| problem(&error))?;
-    let Resources { streams, uncounted_log: log, .. } = resources;
-    let found = with_store_timeout(streams.find(&name)).await?;
-    let of = found.ok_or_else(|| problem(&ServerError::new(Class::StreamNotFound, name)))?;
+    let of = find_stream(&node, Right::Read, &name).await?;
+    let log = &node.as_server().uncounted_log;
     let wanted = of.shards.iter().map(|shard| shard.id);
     let wanted = wanted.filter(|shard| asked.shard.is_none_or(|only| only == *shard));
     let mut ends = Vec::new();
@@ -195,7 +193,7 @@ pub(super) async fn show(
 }
 
 /// Unpacks batches on the blocking thread pool, because one may have megabytes.
-async fn open<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+pub(super) async fn open<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))
 }
@@ -215,7 +213,7 @@ fn take_newest(shard: ShardId, batch: &StoredBatch, limit: usize, into: &mut Vec
     }
 }
 
-fn damaged(id: RecordId, batch: &StoredBatch, why: String) -> Record {
+pub(super) fn damaged(id: RecordId, batch: &StoredBatch, why: String) -> Record {
     Record {
         id: id.to_string(),
         time_ms: batch.time_ms,
@@ -229,7 +227,7 @@ fn damaged(id: RecordId, batch: &StoredBatch, why: String) -> Record {
 }
 
 /// Formats an encoded record, with at most `limit` bytes of its payload.
-fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize) -> Record {
+pub(super) fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize) -> Record {
     let HStreamRecord { header, payload } = HStreamRecord::decode(encoded).unwrap_or_default();
     let header = header.unwrap_or_default();
     let mut scratch = Vec::new();

@@ -1,19 +1,24 @@
 //! Console endpoints for streams: the list, and one stream with its shards.
 
-use super::error::{problem, with_store_timeout};
 use super::listing::{Listing, Page, cut};
-use super::view::View;
+use super::view::{View, find_stream};
 use crate::auth::Right;
-use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
-use crate::node::resources::Resources;
-use crate::stream::{Shard, Stream};
+use crate::store::{LogStore, Measured, ShardId};
+use crate::stream::{Shard, Stream, StreamId};
 use axum::Json;
 use axum::extract::{Path, Query};
+use futures::{StreamExt as _, stream};
 use hstreamdb_proto::internal::StreamFigures;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Time for measuring the shards of one request.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum shards measured concurrently.
+const MAX_CONCURRENT_SHARDS: usize = 64;
 
 /// Rates per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
@@ -38,6 +43,7 @@ pub(super) enum Sort {
     #[default]
     Name,
     Shards,
+    Bytes,
     CreatedMs,
     RecordsIn,
     BytesIn,
@@ -51,39 +57,89 @@ pub(super) struct Row {
     shards: usize,
     created_ms: u64,
     subscriptions: usize,
+    /// Size of one replica.
+    bytes: u64,
+    is_estimate: bool,
     #[serde(flatten)]
     traffic: Traffic,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct List {
+    #[serde(flatten)]
+    page: Page<Row>,
+    /// Whether the caller may create at least one stream.
+    can_create: bool,
+}
+
+/// What the shards of some streams hold.
+struct Sizes(HashMap<ShardId, Measured>);
+
+impl Sizes {
+    async fn measure(log: &Arc<dyn LogStore>, streams: &[Arc<Stream>]) -> Sizes {
+        let shards: Vec<ShardId> = streams.iter().flat_map(|of| &of.shards).map(|shard| shard.id).collect();
+        // A shard that is being deleted counts as empty.
+        let each = stream::iter(shards)
+            .map(|shard| async move { (shard, log.measure(shard, 0).await.unwrap_or_default()) });
+        let each = each.buffer_unordered(MAX_CONCURRENT_SHARDS);
+        Sizes(each.take_until(tokio::time::sleep(MEASURE_TIMEOUT)).collect().await)
+    }
+
+    /// A shard that was not measured in time counts as empty, and makes its stream an estimate.
+    fn of_shard(&self, shard: &Shard) -> Measured {
+        self.0.get(&shard.id).copied().unwrap_or_else(|| Measured::new(Default::default(), 0, true))
+    }
+
+    fn of_stream(&self, stream: &Stream) -> Measured {
+        stream.shards.iter().map(|shard| self.of_shard(shard)).sum()
+    }
 }
 
 pub(super) async fn list(
     View { node, seen, .. }: View,
     Query(listing): Query<Listing<Sort>>,
-) -> Result<Json<Page<Row>>, Problem> {
+) -> Result<Json<List>, Problem> {
     let traffic = |stream: &Stream| seen.streams.get(&stream.id.0).map(Traffic::of).unwrap_or_default();
     let matches = listing.matcher();
     let mut streams = node.visible_streams("");
     streams.retain(|stream| matches(&stream.name));
-    let page = listing.cut(streams, |streams| sort(streams, listing.sort, traffic));
+    let log = &node.as_server().log;
+    let mut bytes: HashMap<StreamId, u64> = HashMap::new();
+    if listing.sort == Sort::Bytes {
+        let sizes = Sizes::measure(log, &streams).await;
+        bytes.extend(streams.iter().map(|stream| (stream.id, sizes.of_stream(stream).bytes)));
+    }
+    let page = listing.cut(streams, |streams| sort(streams, listing.sort, traffic, &bytes));
+    let sizes = Sizes::measure(log, &page.rows).await;
     let mut readers = HashMap::new();
     for subscription in node.visible_subscriptions("") {
         *readers.entry(subscription.stream).or_insert(0) += 1;
     }
-    Ok(Json(page.map(|stream| Row {
+    let page = page.map(|stream| Row {
         name: stream.name.clone(),
         shards: stream.shards.len(),
         created_ms: stream.created_ms,
         subscriptions: readers.get(&stream.id).copied().unwrap_or_default(),
+        bytes: sizes.of_stream(&stream).bytes,
+        is_estimate: sizes.of_stream(&stream).is_estimate,
         traffic: traffic(&stream),
-    })))
+    });
+    Ok(Json(List { page, can_create: node.somewhere(Right::Manage).is_ok() }))
 }
 
 /// Sorts in ascending order. Equal streams stay in name order.
-fn sort(streams: &mut [Arc<Stream>], by: Sort, traffic: impl Fn(&Stream) -> Traffic) {
+fn sort(
+    streams: &mut [Arc<Stream>],
+    by: Sort,
+    traffic: impl Fn(&Stream) -> Traffic,
+    bytes: &HashMap<StreamId, u64>,
+) {
     streams.sort_by(|one, other| {
         let by_rate = |rate: fn(Traffic) -> f64| rate(traffic(one)).total_cmp(&rate(traffic(other)));
         match by {
             Sort::Name => one.name.cmp(&other.name),
             Sort::Shards => one.shards.len().cmp(&other.shards.len()),
+            Sort::Bytes => bytes.get(&one.id).cmp(&bytes.get(&other.id)),
             Sort::CreatedMs => one.created_ms.cmp(&other.created_ms),
             Sort::RecordsIn => by_rate(|traffic| traffic.records_in),
             Sort::BytesIn => by_rate(|traffic| traffic.bytes_in),
@@ -99,8 +155,17 @@ pub(super) struct Detail {
     created_ms: u64,
     /// 0 keeps records until they are trimmed.
     backlog_secs: u32,
+    /// 0 means no limit.
+    retention_bytes: u64,
     replication_factor: u32,
     records: u64,
+    /// Size of one replica.
+    bytes: u64,
+    is_estimate: bool,
+    /// The caller's rights on the stream.
+    can_read: bool,
+    can_write: bool,
+    can_manage: bool,
     traffic: Traffic,
     subscriptions: Vec<String>,
     shards: Page<ShardRow>,
@@ -118,6 +183,8 @@ struct ShardRow {
     /// Number of records. `oldest_ms` is the append time of the first.
     records: u64,
     oldest_ms: Option<u64>,
+    bytes: u64,
+    is_estimate: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -131,30 +198,35 @@ pub(super) async fn show(
     Path(name): Path<String>,
     Query(asked): Query<ShardParams>,
 ) -> Result<Json<Detail>, Problem> {
-    let resources = node.stream(Right::Describe, &name).map_err(|error| problem(&error))?;
-    let Resources { streams, log, .. } = resources;
-    let found = with_store_timeout(streams.find(&name)).await?;
-    let stream = found.ok_or_else(|| problem(&ServerError::new(Class::StreamNotFound, name)))?;
+    let stream = find_stream(&node, Right::Describe, &name).await?;
+    let can = |right| node.stream(right, &name).is_ok();
     let readers = node.visible_subscriptions("").into_iter();
     let readers = readers.filter(|subscription| subscription.stream == stream.id);
     let part = |point: u128| point as f64 / u128::MAX as f64;
-    // A shard that is being deleted counts as empty.
-    let held = |shard: &Shard| log.lag(shard.id, 0).unwrap_or_default();
-    let records = stream.shards.iter().map(|shard| held(shard).records).sum();
+    let sizes = Sizes::measure(&node.as_server().log, std::slice::from_ref(&stream)).await;
+    let (held, all) = (|shard: &Shard| sizes.of_shard(shard), sizes.of_stream(&stream));
     let shards = cut(stream.shards.iter().collect(), asked.page).map(|shard: &Shard| ShardRow {
         id: shard.id.to_string(),
         from: part(shard.start),
         to: part(shard.end),
         node: node.ownership.stateless(&shard.id.to_string(), |_| true).map(|node| node.0),
-        records: held(shard).records,
-        oldest_ms: held(shard).oldest_ms,
+        records: held(shard).lag.records,
+        oldest_ms: held(shard).lag.oldest_ms,
+        bytes: held(shard).bytes,
+        is_estimate: held(shard).is_estimate,
     });
     Ok(Json(Detail {
         name: stream.name.clone(),
         created_ms: stream.created_ms,
         backlog_secs: stream.backlog_secs,
         replication_factor: stream.replication_factor,
-        records,
+        retention_bytes: node.as_server().streams.retention_bytes(&stream),
+        records: all.lag.records,
+        bytes: all.bytes,
+        is_estimate: all.is_estimate,
+        can_read: can(Right::Read),
+        can_write: can(Right::Write),
+        can_manage: can(Right::Manage),
         traffic: seen.streams.get(&stream.id.0).map(Traffic::of).unwrap_or_default(),
         subscriptions: readers.map(|subscription| subscription.id.clone()).collect(),
         shards,
@@ -164,7 +236,6 @@ pub(super) async fn show(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::StreamId;
 
     #[test]
     fn streams_of_the_same_traffic_stay_in_the_order_of_their_names() {
@@ -181,10 +252,9 @@ mod tests {
         };
         let names = |by, rates: [f64; 4]| {
             let mut streams: Vec<_> = ["a", "b", "c", "d"].into_iter().enumerate().map(stream).collect();
-            sort(&mut streams, by, |stream| Traffic {
-                records_in: rates[stream.id.0 as usize],
-                ..Traffic::default()
-            });
+            let traffic =
+                |stream: &Stream| Traffic { records_in: rates[stream.id.0 as usize], ..Traffic::default() };
+            sort(&mut streams, by, traffic, &HashMap::new());
             streams.iter().map(|stream| stream.name.clone()).collect::<String>()
         };
         assert_eq!(names(Sort::Name, [4.0, 3.0, 2.0, 1.0]), "abcd");

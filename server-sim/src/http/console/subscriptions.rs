@@ -1,19 +1,18 @@
 //! Console endpoints for subscriptions: lag and consumers.
 
 use super::cluster::fetch_report;
-use super::error::{problem, with_store_timeout};
+use super::error::with_store_timeout;
 use super::listing::{Listing, Page, cut};
-use super::view::View;
+use super::view::{View, Viewer};
 use crate::auth::Right;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::http::caller::Caller;
-use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use crate::subscription::Definition;
-use axum::extract::{Path, Query, State};
-use axum::{Extension, Json};
+use axum::Json;
+use axum::extract::{Path, Query};
 use hstreamdb_proto::internal::{FiguresRequest, SubscriptionFigures};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +39,8 @@ pub(super) struct Row {
     records_behind: Option<u64>,
     /// Append time of the oldest unacknowledged record.
     oldest_ms: Option<u64>,
+    /// Whether the lag and the time are estimates.
+    is_estimate: bool,
     records_out: f64,
     acks: f64,
     consumers: u32,
@@ -54,6 +55,7 @@ impl Row {
             node: report.map(|(node, _)| node.0),
             records_behind: statistics.map(|statistics| statistics.records_behind),
             oldest_ms: statistics.map(|statistics| statistics.oldest_ms).filter(|oldest_ms| *oldest_ms > 0),
+            is_estimate: false,
             records_out: statistics.map_or(0.0, |statistics| statistics.records_out),
             acks: statistics.map_or(0.0, |statistics| statistics.acks),
             consumers: statistics.map_or(0, |statistics| statistics.consumer_count),
@@ -61,15 +63,24 @@ impl Row {
     }
 }
 
+#[derive(Debug, Deserialize)]
+pub(super) struct OfStream {
+    /// Restricts the list to the subscriptions of this stream.
+    stream: Option<String>,
+}
+
 pub(super) async fn list(
     View { node, seen, .. }: View,
     Query(listing): Query<Listing<Sort>>,
+    Query(only): Query<OfStream>,
 ) -> Result<Json<Page<Row>>, Problem> {
     let matches = listing.matcher();
     let all = node.visible_subscriptions("").into_iter().map(|definition| {
         let stream = stream_name(&node, &definition);
-        Row::new(definition.id.clone(), stream, seen.subscriptions.get(&definition.id))
+        let row = Row::new(definition.id.clone(), stream, seen.subscriptions.get(&definition.id));
+        Row { is_estimate: seen.estimated.0.contains(&definition.id), ..row }
     });
+    let all = all.filter(|row| only.stream.is_none() || row.stream == only.stream);
     let rows: Vec<Row> =
         all.filter(|row| matches(&row.id) || row.stream.as_deref().is_some_and(&matches)).collect();
     Ok(Json(listing.cut(rows, |rows| sort(rows, listing.sort))))
@@ -102,6 +113,8 @@ pub(super) struct Detail {
     dead_letter_stream: Option<String>,
     /// The reason why consumers and shards are missing.
     missing: Option<String>,
+    /// Whether the caller may seek and delete the subscription.
+    can_change: bool,
     attached: Vec<Consumer>,
     shards: Page<ShardRow>,
 }
@@ -119,6 +132,8 @@ struct ShardRow {
     id: String,
     records_behind: u64,
     oldest_ms: Option<u64>,
+    /// Whether the lag of any shard is an estimate.
+    is_estimate: bool,
     unacked: u64,
 }
 
@@ -128,34 +143,41 @@ pub(super) struct ShardParams {
     page: usize,
 }
 
+/// Asks a subscription's owner for its statistics, with shards and consumers, and whether its lag is an estimate.
+///
+/// # Errors
+/// The reason for the failure, as a clause.
+pub(super) async fn owner_report(
+    node: &Access,
+    caller: &Caller,
+    id: &str,
+) -> Result<(NodeId, SubscriptionFigures, bool), String> {
+    let owner = async { Ok(node.ownership.owner_of(Kind::Subscription, id).await?) };
+    let owner = with_store_timeout(owner).await.map_err(|problem| problem.message)?;
+    let members = node.members();
+    let member = members.get(owner).ok_or_else(|| format!("node {owner} has left the cluster"))?;
+    let question = FiguresRequest { subscription: id.to_owned() };
+    let report = fetch_report(node, member, caller, question).await;
+    let (statistics, _, estimated) = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
+    let statistics = statistics.subscriptions.into_iter().next();
+    statistics
+        .map(|statistics| (owner, statistics, estimated.0.contains(id)))
+        .ok_or_else(|| format!("node {owner} does not report this subscription"))
+}
+
 pub(super) async fn show(
-    State(context): State<HttpContext>,
-    Extension(caller): Extension<Caller>,
+    viewer: Viewer,
     Path(id): Path<String>,
     Query(asked): Query<ShardParams>,
 ) -> Result<Json<Detail>, Problem> {
-    let node = context.node()?.for_caller(caller.principal.clone());
-    let found = node.subscription(Right::Describe, &id);
-    let definition = found.and_then(|resources| resources.subscriptions.get(&id));
-    let definition = definition.map_err(|error| problem(&error))?;
-    let report = async {
-        let owner = async { Ok(node.ownership.owner_of(Kind::Subscription, &id).await?) };
-        let owner = with_store_timeout(owner).await.map_err(|problem| problem.message)?;
-        let members = node.members();
-        let member = members.get(owner).ok_or_else(|| format!("node {owner} has left the cluster"))?;
-        let question = FiguresRequest { subscription: id.clone() };
-        let report = fetch_report(&node, member, &caller, question).await;
-        let statistics = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
-        let statistics = statistics.subscriptions.into_iter().next();
-        statistics
-            .map(|statistics| (owner, statistics))
-            .ok_or_else(|| format!("node {owner} does not report this subscription"))
+    let definition = viewer.subscription(Right::Describe, &id)?;
+    let can_change = viewer.subscription(Right::Read, &id).is_ok();
+    let Viewer { node, caller, .. } = viewer;
+    let (report, is_estimate, missing) = match owner_report(&node, &caller, &id).await {
+        Ok((owner, statistics, is_estimate)) => (Some((owner, statistics)), is_estimate, None),
+        Err(why) => (None, false, Some(why)),
     };
-    let (report, missing) = match report.await {
-        Ok(report) => (Some(report), None),
-        Err(why) => (None, Some(why)),
-    };
-    let row = Row::new(id, stream_name(&node, &definition), report.as_ref());
+    let row = Row { is_estimate, ..Row::new(id, stream_name(&node, &definition), report.as_ref()) };
     let (consumers, shards) =
         report.map(|(_, statistics)| (statistics.consumers, statistics.shards)).unwrap_or_default();
     let consumers = consumers.into_iter().map(|consumer| Consumer {
@@ -171,11 +193,13 @@ pub(super) async fn show(
         max_deliveries: definition.policy.max_deliveries,
         dead_letter_stream: definition.policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
         missing,
+        can_change,
         attached: consumers.collect(),
         shards: cut(shards, asked.page).map(|shard| ShardRow {
             id: shard.id.to_string(),
             records_behind: shard.records_behind,
             oldest_ms: Some(shard.oldest_ms).filter(|oldest_ms| *oldest_ms > 0),
+            is_estimate,
             unacked: shard.unacked,
         }),
     }))

@@ -6,15 +6,18 @@
 //! | `snapshot`, `scrapes` | values collected for one scrape; statistics of the scrapes |
 //! | `format` | selects the text format |
 //! | `exporter` | metrics of the upstream exporter, for its dashboards |
-//! | `node`, `process` | release, phase and limits of this node; process metrics |
+//! | `node`, `process` | release, phase, limits and certificates of this node; process metrics |
+//! | `calls` | gRPC calls and HTTP requests by status |
 //! | `cluster` | membership, gossip, the lease |
 //! | `log` | the log and the disk |
 //! | `streams` | resource counts, subscription lag, connectors |
+//! | `storage` | size and replicas of streams |
 //! | `queries` | state, lag and dropped records of queries |
 //!
-//! All values are read at scrape time. A scrape reads the store at most once, regardless of the number of
-//! resources.
+//! All values are read at scrape time. A scrape reads the offsets of each sink, and on NATS it looks up the
+//! positions of lagging readers that have moved.
 
+mod calls;
 mod cluster;
 mod exporter;
 mod format;
@@ -26,6 +29,7 @@ mod process;
 mod queries;
 mod scrapes;
 mod snapshot;
+mod storage;
 mod streams;
 
 use super::caller::Caller;
@@ -68,7 +72,7 @@ async fn scrape(
     // Serialise scrapes: concurrent ones would only slow each other down.
     let _guard = scrapes.lock.lock().await;
     let (began, format) = (Instant::now(), Format::asked_for(&headers));
-    let snapshot = Snapshot::take(node, context.memory, scrapes.clone()).await;
+    let snapshot = Snapshot::take(node, context, scrapes.clone()).await;
     let text = tokio::task::spawn_blocking(move || {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(snapshot));
@@ -92,9 +96,11 @@ impl Collector for Snapshot {
         node::write(self, &mut page)?;
         #[cfg(target_os = "linux")]
         process::write(&mut page)?;
+        calls::write(self, &mut page)?;
         cluster::write(self, &mut page)?;
         log::write(self, &mut page)?;
         streams::write(self, &mut page)?;
+        storage::write(&self.node, &self.sizes, &mut page)?;
         queries::write(self, &mut page)?;
         exporter::write(self, &mut page)
     }

@@ -30,7 +30,22 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         "1 for the phase the node is in: starting, running, draining (about to stop) or no_lease.",
         PHASES.map(|(one, name)| ([("phase", name)], i64::from(phase == Some(one)))),
     )?;
-    limits(snapshot, page)
+    limits(snapshot, page)?;
+    certificates(snapshot, page)
+}
+
+fn certificates(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
+    let certificates = snapshot.expiry.read();
+    page.gauges(
+        "hstream_certificate_expiry_timestamp_seconds",
+        "Time at which a certificate of the node expires, in seconds since the Unix epoch.",
+        certificates.iter().map(|(role, validity)| ([("certificate", role.label)], validity.end_secs)),
+    )?;
+    page.gauges(
+        "hstream_certificate_lifetime_seconds",
+        "Length of the validity period of that certificate.",
+        certificates.iter().map(|(role, validity)| ([("certificate", role.label)], validity.lifetime_secs)),
+    )
 }
 
 fn limits(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {

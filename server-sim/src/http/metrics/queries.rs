@@ -61,6 +61,11 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         local_queries(snapshot).map(|one| (name(one), one.behind.age(snapshot.now_ms).as_secs_f64())),
     )?;
     page.gauges(
+        "hstream_query_lag_is_estimate",
+        "1 while the lag of a query in records and in seconds is an estimate.",
+        local_queries(snapshot).map(|one| (name(one), i64::from(one.is_estimate))),
+    )?;
+    page.gauges(
         "hstream_query_held_bytes",
         "Memory used by the state of a query.",
         local_queries(snapshot).map(|one| (name(one), one.report.held_bytes)),

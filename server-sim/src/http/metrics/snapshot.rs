@@ -1,18 +1,23 @@
 //! The values that a scrape collects asynchronously before it writes the metrics.
 
 use super::scrapes::Scrapes;
+use super::storage::Sizes;
+use crate::http::context::HttpContext;
 use crate::http::memory::ResponseMemory;
-use crate::io::ConnectorInfo;
+use crate::io::{ConnectorInfo, SinkLag};
+use crate::node::call_counts::CallCounts;
 use crate::node::context::NodeContext;
 use crate::query;
 use crate::store::now_ms;
-use crate::subscription::SubscriptionLag;
+use crate::subscription::{MeasuredLag, SubscriptionLag};
+use crate::tls::CertificateExpiry;
+use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Timeout for store reads.
-const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for store reads, which include a second for looking up positions.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The values of one scrape that cannot be read synchronously.
 #[derive(Debug)]
@@ -20,24 +25,55 @@ pub(super) struct Snapshot {
     pub(super) node: Arc<NodeContext>,
     pub(super) memory: ResponseMemory,
     pub(super) scrapes: Arc<Scrapes>,
-    pub(super) lags: Vec<SubscriptionLag>,
+    pub(super) calls: Arc<CallCounts>,
+    pub(super) expiry: CertificateExpiry,
+    pub(super) lags: Vec<MeasuredLag<SubscriptionLag>>,
+    pub(super) sink_lags: Vec<SinkLag>,
     pub(super) connectors: Vec<ConnectorInfo>,
     pub(super) queries: Vec<query::QueryDetails>,
+    pub(super) sizes: Sizes,
     pub(super) now_ms: u64,
 }
 
 impl Snapshot {
     pub(super) async fn take(
         node: Arc<NodeContext>,
-        memory: ResponseMemory,
+        context: HttpContext,
         scrapes: Arc<Scrapes>,
     ) -> Snapshot {
-        let connectors = timeout(STORE_TIMEOUT, node.as_server().connectors.list());
+        let HttpContext { memory, call_counts: calls, expiry, .. } = context;
+        let connectors = connectors(&node);
         let queries = timeout(STORE_TIMEOUT, node.as_server().queries.list());
-        let lags = node.as_server().subscriptions.lags();
-        let (lags, connectors, queries) = tokio::join!(lags, connectors, queries);
-        let connectors = connectors.ok().and_then(Result::ok).unwrap_or_default();
+        let lags = node.as_server().subscriptions.measured_lags();
+        let (lags, (connectors, sink_lags), queries, sizes) =
+            tokio::join!(lags, connectors, queries, Sizes::measure(&node));
         let queries = queries.unwrap_or_default();
-        Snapshot { node, memory, scrapes, lags, connectors, queries, now_ms: now_ms() }
+        Snapshot {
+            node,
+            memory,
+            scrapes,
+            calls,
+            expiry,
+            lags,
+            sink_lags,
+            connectors,
+            queries,
+            sizes,
+            now_ms: now_ms(),
+        }
     }
+}
+
+/// Whether this node reports a connector. Every node reports a connector that no node can run.
+pub(super) fn is_reported(node: &NodeContext, connector: &ConnectorInfo) -> bool {
+    connector.node.is_none_or(|owner| owner == node.me())
+}
+
+/// Returns all connectors, and the lag of the sinks that this node reports.
+async fn connectors(node: &NodeContext) -> (Vec<ConnectorInfo>, Vec<SinkLag>) {
+    let connectors = &node.as_server().connectors;
+    let all = timeout(STORE_TIMEOUT, connectors.list()).await.ok().and_then(Result::ok).unwrap_or_default();
+    let reported = all.iter().filter(|one| is_reported(node, one));
+    let lags = join_all(reported.map(|one| timeout(STORE_TIMEOUT, connectors.lags(&one.definition)))).await;
+    (all, lags.into_iter().flatten().flatten().collect())
 }

@@ -1,7 +1,7 @@
 //! Metrics for resource counts, subscription lag and connectors.
 
 use super::page::Page;
-use super::snapshot::Snapshot;
+use super::snapshot::{Snapshot, is_reported};
 use crate::io::ConnectorInfo;
 use crate::node::context::NodeContext;
 use crate::stream::replica_warnings;
@@ -48,7 +48,30 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         subscriptions,
     )?;
     lags(snapshot, page)?;
-    connectors(node, &snapshot.connectors, page)
+    connectors(node, &snapshot.connectors, page)?;
+    sink_lags(snapshot, page)
+}
+
+fn sink_lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
+    let sinks = || {
+        let sinks = snapshot.sink_lags.iter();
+        sinks.map(|one| ([("connector", one.connector.as_str()), ("stream", one.stream.as_str())], one))
+    };
+    page.gauges(
+        "hstream_sink_lag_records",
+        "Records that the destination of a sink has not confirmed. Reported by the node that runs it.",
+        sinks().map(|(labels, one)| (labels, one.lag.records)),
+    )?;
+    page.gauges(
+        "hstream_sink_lag_seconds",
+        "Age of the oldest record that the destination of a sink has not confirmed; 0 if there is none.",
+        sinks().map(|(labels, one)| (labels, one.lag.age(snapshot.now_ms).as_secs_f64())),
+    )?;
+    page.gauges(
+        "hstream_sink_lag_is_estimate",
+        "1 while the lag of a sink in records and in seconds is an estimate.",
+        sinks().map(|(labels, one)| (labels, i64::from(one.is_estimate))),
+    )
 }
 
 fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
@@ -57,7 +80,7 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         .lags
         .iter()
         .map(|behind| {
-            let definition = subscriptions.get(&behind.id);
+            let definition = subscriptions.get(&behind.value.id);
             let stream = definition.map(|definition| subscriptions.stream_name(&definition));
             (behind, stream.unwrap_or_default())
         })
@@ -66,24 +89,34 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     page.gauges(
         "hstream_subscription_lag_records",
         "Records that a subscription has not acknowledged, delivered or not. Reported by the node that serves it.",
-        behind.iter().map(|(one, stream)| (labels(one.id.as_str(), stream.as_str()), one.lag.records)),
+        behind.iter().map(|(one, stream)| (labels(one.value.id.as_str(), stream.as_str()), one.value.lag.records)),
     )?;
     let seconds = |lag: &crate::store::Lag| lag.age(snapshot.now_ms).as_secs_f64();
     page.gauges(
         "hstream_subscription_lag_seconds",
         "Age of the oldest record that a subscription has not acknowledged; 0 if there is none.",
-        behind.iter().map(|(one, stream)| (labels(one.id.as_str(), stream.as_str()), seconds(&one.lag))),
+        behind
+            .iter()
+            .map(|(one, stream)| (labels(one.value.id.as_str(), stream.as_str()), seconds(&one.value.lag))),
+    )?;
+    page.gauges(
+        "hstream_subscription_lag_is_estimate",
+        "1 while the lag of a subscription in records and in seconds is an estimate.",
+        behind.iter().map(|(one, stream)| {
+            (labels(one.value.id.as_str(), stream.as_str()), i64::from(one.is_estimate))
+        }),
     )?;
     page.gauges(
         "hstream_subscription_consumers",
         "Consumers that are attached to a subscription.",
-        behind.iter().map(|(one, stream)| (labels(one.id.as_str(), stream.as_str()), one.consumers)),
+        behind
+            .iter()
+            .map(|(one, stream)| (labels(one.value.id.as_str(), stream.as_str()), one.value.consumers)),
     )
 }
 
 fn connectors(node: &NodeContext, connectors: &[ConnectorInfo], page: &mut Page<'_>) -> fmt::Result {
-    // Every node reports a connector that no node can run.
-    let mine = || connectors.iter().filter(|one| one.node.is_none_or(|owner| owner == node.me()));
+    let mine = || connectors.iter().filter(|one| is_reported(node, one));
     page.gauge(
         "hstream_connectors",
         "Connectors in the cluster; every node reports the total.",

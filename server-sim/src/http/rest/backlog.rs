@@ -58,6 +58,8 @@ struct SubscriptionLag {
     /// Append time of the oldest of them.
     #[schema(format = DateTime)]
     oldest_time: Option<String>,
+    /// Whether `records` and `oldest_time` are estimates.
+    is_estimate: bool,
     shards: Vec<ShardLag>,
 }
 
@@ -69,6 +71,7 @@ struct ShardLag {
     unacked_records: u64,
     #[schema(format = DateTime)]
     oldest_time: Option<String>,
+    is_estimate: bool,
 }
 
 /// Returns the number and the age of the records that a subscription has not acknowledged yet.
@@ -91,6 +94,8 @@ async fn subscription_lag(
             records: row.get("Records Behind")?,
             unacked_records: row.get("Unacked Records")?,
             oldest_time: oldest.map(|time| time.to_rfc3339_opts(SecondsFormat::Millis, true)),
+            // The owner runs an earlier release if the column is missing. Those estimate on a shared store.
+            is_estimate: row.get("Estimate").unwrap_or(true),
         })
     });
     let shards = shards.collect::<Result<Vec<_>, Problem>>()?;
@@ -99,6 +104,7 @@ async fn subscription_lag(
         unacked_records: shards.iter().map(|shard| shard.unacked_records).sum(),
         // Times in this format sort as text.
         oldest_time: shards.iter().filter_map(|shard| shard.oldest_time.clone()).min(),
+        is_estimate: shards.iter().any(|shard| shard.is_estimate),
         shards,
     }))
 }

@@ -13,12 +13,16 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{GetStreamRequest, ListShardsRequest, LookupResourceRequest, ResourceType, Shard};
+use http::uri::PathAndQuery;
+use prost::Message;
 use std::convert::Infallible;
 use std::error::Error as _;
 use std::future::Future;
 use std::time::Duration;
+use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
+use tonic_prost::ProstCodec;
 
 /// The ordinary gRPC client.
 pub(super) type Client = HStreamApiClient<Channel>;
@@ -96,12 +100,38 @@ impl Calls {
         message: T,
         call: impl FnOnce(Client, Request<T>) -> F,
     ) -> Result<R, Problem> {
+        let owner = self.owner(kind, id).await?;
+        let within = if kind == ResourceType::ResConnector { CONNECTOR_CALL_TIMEOUT } else { CALL_TIMEOUT };
+        self.at(owner, within, message, call).await
+    }
+
+    async fn owner(&self, kind: ResourceType, id: &str) -> Result<NodeId, Problem> {
         let resource = LookupResourceRequest { res_type: kind as i32, res_id: id.to_owned() };
         let owner =
             self.here(resource, |mut client, request| async move { client.lookup_resource(request).await });
-        let owner = NodeId(owner.await?.id);
-        let within = if kind == ResourceType::ResConnector { CONNECTOR_CALL_TIMEOUT } else { CALL_TIMEOUT };
-        self.at(owner, within, message, call).await
+        Ok(NodeId(owner.await?.id))
+    }
+
+    /// Makes a connector call that the generated client does not have: on the connector's owner, or without a name on this node.
+    ///
+    /// # Errors
+    /// As [`Calls::at_owner`].
+    pub(super) async fn connector_extension<T: Message + 'static, R: Message + Default + 'static>(
+        &self,
+        name: Option<&str>,
+        path: &'static str,
+        message: T,
+    ) -> Result<R, Problem> {
+        let node = match name {
+            Some(name) => self.owner(ResourceType::ResConnector, name).await?,
+            None => self.context.node()?.me(),
+        };
+        let call = |channel, request| async move {
+            let mut calls = Grpc::new(channel).max_decoding_message_size(usize::MAX);
+            calls.ready().await.map_err(|error: tonic::transport::Error| Status::from_error(error.into()))?;
+            calls.unary(request, PathAndQuery::from_static(path), ProstCodec::<T, R>::default()).await
+        };
+        self.on_channel(node, CONNECTOR_CALL_TIMEOUT, message, call).await
     }
 
     /// Calls a node.
@@ -128,11 +158,22 @@ impl Calls {
         message: T,
         call: impl FnOnce(Client, Request<T>) -> F,
     ) -> Result<R, Problem> {
+        let client = |channel| HStreamApiClient::new(channel).max_decoding_message_size(usize::MAX);
+        self.on_channel(id, within, message, |channel, request| call(client(channel), request)).await
+    }
+
+    async fn on_channel<T, R, F: Future<Output = Result<Response<R>, Status>>>(
+        &self,
+        id: NodeId,
+        within: Duration,
+        message: T,
+        call: impl FnOnce(Channel, Request<T>) -> F,
+    ) -> Result<R, Problem> {
         let node = self.context.node()?;
         let mut request = self.request(message);
         request.set_timeout(within);
         if id == node.me() {
-            return call(self.context.loopback.calls(), request)
+            return call(self.context.loopback.channel(), request)
                 .await
                 .map(Response::into_inner)
                 .map_err(status_to_problem);
@@ -152,8 +193,7 @@ impl Calls {
             .peers
             .channel(internal)
             .map_err(|error| unreached(&format!("cannot be reached: {error}")))?;
-        let client = HStreamApiClient::new(channel).max_decoding_message_size(usize::MAX);
-        match call(client, request).await {
+        match call(channel, request).await {
             Ok(answer) => Ok(answer.into_inner()),
             Err(status) if status.source().is_some() => {
                 Err(unreached(&format!("cannot be reached: {}", status.message())))

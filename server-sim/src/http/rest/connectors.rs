@@ -11,6 +11,10 @@ use hstreamdb_proto::api::{
     GetConnectorLogsRequest, GetConnectorRequest, GetConnectorSpecRequest, ListConnectorsRequest,
     PauseConnectorRequest, ResourceType, ResumeConnectorRequest,
 };
+use hstreamdb_proto::extension::{
+    RESET_CONNECTOR_STREAM, RUN_CONNECTOR, ResetConnectorStreamRequest, RunConnectorRequest,
+    RunConnectorResponse,
+};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -25,6 +29,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(get_connector, delete_connector, alter_connector_config))
         .routes(routes!(pause_connector))
         .routes(routes!(resume_connector))
+        .routes(routes!(run_connector))
+        .routes(routes!(reset_connector_stream))
         .routes(routes!(connector_logs))
         .routes(routes!(connector_spec))
 }
@@ -32,7 +38,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 /// The connector type. Case-insensitive in requests, upper case in responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
 #[schema(rename_all = "lowercase")]
-enum Direction {
+pub(super) enum Direction {
     /// Copies from the external system to a stream.
     Source,
     /// Copies from a stream to the external system.
@@ -51,7 +57,7 @@ impl<'de> Deserialize<'de> for Direction {
 }
 
 impl Direction {
-    fn name(self) -> String {
+    pub(super) fn name(self) -> String {
         match self {
             Direction::Source => "SOURCE",
             Direction::Sink => "SINK",
@@ -122,7 +128,7 @@ async fn list_connectors(calls: Calls) -> Result<Json<Vec<ConnectorInfo>>, Probl
     Ok(Json(listed.await?.connectors.into_iter().map(ConnectorInfo::from).collect()))
 }
 
-fn object(field: &str, value: &RawValue) -> Result<String, Problem> {
+pub(super) fn object(field: &str, value: &RawValue) -> Result<String, Problem> {
     match value.get().starts_with('{') {
         true => Ok(value.get().to_owned()),
         false => Err(bad_request(&format!("{field} must be an object"))),
@@ -204,6 +210,47 @@ async fn resume_connector(calls: Calls, PathParams(name): PathParams<String>) ->
     let message = ResumeConnectorRequest { name: name.clone() };
     let call = |mut client: Client, request| async move { client.resume_connector(request).await };
     calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
+    Ok(done())
+}
+
+/// The outcome of a request to run a connector.
+#[derive(Debug, Serialize, ToSchema)]
+struct ConnectorRun {
+    /// False if a run was already in progress.
+    started: bool,
+}
+
+/// Starts the next run of a connector now. A paused connector is refused.
+#[utoipa::path(post, path = "/v1/connectors/{connector}/run", tag = "Connectors", params(("connector" = String, Path)),
+    responses((status = OK, body = ConnectorRun)))]
+async fn run_connector(
+    calls: Calls,
+    PathParams(name): PathParams<String>,
+) -> Result<Json<ConnectorRun>, Problem> {
+    let message = RunConnectorRequest { name: name.clone() };
+    let RunConnectorResponse { started } =
+        calls.connector_extension(Some(&name), RUN_CONNECTOR, message).await?;
+    Ok(Json(ConnectorRun { started }))
+}
+
+/// The stream to reset.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct StreamReset {
+    /// Its name in the source, such as `users` or `public.users`.
+    stream: String,
+}
+
+/// Makes a source read one of its streams from the beginning. Stored records remain.
+#[utoipa::path(post, path = "/v1/connectors/{connector}/reset", tag = "Connectors", params(("connector" = String, Path)),
+    request_body = StreamReset, responses((status = OK, body = Done)))]
+async fn reset_connector_stream(
+    calls: Calls,
+    PathParams(name): PathParams<String>,
+    JsonBody(StreamReset { stream }): JsonBody<StreamReset>,
+) -> Result<Json<Done>, Problem> {
+    let message = ResetConnectorStreamRequest { name: name.clone(), stream };
+    let () = calls.connector_extension(Some(&name), RESET_CONNECTOR_STREAM, message).await?;
     Ok(done())
 }
 

@@ -10,6 +10,7 @@
 //! | `calls` | gRPC calls to the responsible node |
 //! | `grpc_status` | converts gRPC errors |
 //! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | management endpoints |
+//! | `stream_changes` | retention, replicas and size of streams |
 //! | `backlog` | lag, seek and redrive of subscriptions |
 //! | `sql`, `row` | SQL statements, and their rows as JSON |
 //! | `table` | tables of admin commands |
@@ -24,6 +25,7 @@ mod append;
 mod backlog;
 mod calls;
 mod cluster;
+mod connector_inspection;
 mod connectors;
 mod consume;
 mod grpc_status;
@@ -36,6 +38,7 @@ mod read;
 mod record;
 mod row;
 mod sql;
+mod stream_changes;
 mod streaming_body;
 mod streams;
 mod subscriptions;
@@ -43,13 +46,16 @@ mod table;
 mod text;
 mod unpacked;
 
+pub(super) use offset::Position;
+
 use super::caller::Caller;
 use super::context::HttpContext;
 use super::problem::Problem;
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{DefaultBodyLimit, MatchedPath, Request, State};
 use axum::http::uri::PathAndQuery;
 use axum::http::{Method, StatusCode, Uri};
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{any, get};
 use std::sync::{Arc, OnceLock};
@@ -58,17 +64,19 @@ use tower::ServiceExt as _;
 pub(super) fn routes() -> Router<HttpContext> {
     let (calls, document) = openapi::described(
         streams::routes()
+            .merge(stream_changes::routes())
             .merge(append::routes())
             .merge(read::routes())
             .merge(subscriptions::routes())
             .merge(backlog::routes())
             .merge(consume::routes())
             .merge(connectors::routes())
+            .merge(connector_inspection::routes())
             .merge(queries::routes())
             .merge(sql::routes())
             .merge(cluster::routes()),
     );
-    let calls = calls.method_not_allowed_fallback(other_method).fallback(unknown);
+    let calls = calls.method_not_allowed_fallback(other_method).fallback(unknown).layer(from_fn(name_route));
     // Attach the state only once, because that clones every route.
     let ready: Arc<OnceLock<Router>> = Arc::default();
     let answer = move |State(context): State<HttpContext>, request: Request| {
@@ -96,6 +104,16 @@ async fn answered(calls: Router, mut request: Request) -> Response {
     }
     // The router is infallible.
     calls.oneshot(request).await.unwrap_or_else(|never| match never {})
+}
+
+/// Copies the matched route to the response, for the metrics.
+async fn name_route(request: Request, next: Next) -> Response {
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    let mut response = next.run(request).await;
+    if let Some(route) = route {
+        response.extensions_mut().insert(route);
+    }
+    response
 }
 
 fn without_slash(uri: &Uri) -> Option<Uri> {

@@ -9,7 +9,7 @@ use hstreamdb_proto::parse::time::{self, Zone};
 
 /// Where a read starts or ends.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Position {
+pub(crate) enum Position {
     Earliest,
     Latest,
     /// Milliseconds since 1970.
@@ -23,7 +23,7 @@ impl Position {
     ///
     /// # Errors
     /// 400 with the field, the text and the reason.
-    pub(super) fn parse(field: &str, text: &str) -> Result<Position, Problem> {
+    pub(crate) fn parse(field: &str, text: &str) -> Result<Position, Problem> {
         Position::read(text).map_err(|reason| bad_request(&format!("{field}: {reason}")))
     }
 

@@ -67,6 +67,8 @@ struct QueryInfo {
     rows_written: u64,
     /// Rows that the query has not read yet.
     rows_behind: u64,
+    /// Whether `rows_behind` is an estimate.
+    lag_is_estimate: bool,
     /// Rows that the query dropped, or for which it wrote null in place of a failed expression.
     rows_dropped: Vec<Dropped>,
     /// Id of the node that runs the query.
@@ -90,7 +92,7 @@ fn state_name(state: TaskStatusPb) -> String {
 }
 
 impl From<QueryDetails> for QueryInfo {
-    fn from(QueryDetails { definition, report, node, behind }: QueryDetails) -> Self {
+    fn from(QueryDetails { definition, report, node, behind, is_estimate }: QueryDetails) -> Self {
         let dropped = report.dropped.iter().map(|(reason, dropped)| Dropped {
             reason: reason.clone(),
             rows: dropped.rows,
@@ -108,6 +110,7 @@ impl From<QueryDetails> for QueryInfo {
             rows_read: report.read,
             rows_written: report.written,
             rows_behind: behind.records,
+            lag_is_estimate: is_estimate,
             rows_dropped: dropped.collect(),
             node: node.map(|node| node.0),
         }

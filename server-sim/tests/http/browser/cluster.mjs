@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 const root = new URL('../../../../', import.meta.url).pathname
-const server = process.env.HSTREAM_SERVER_BINARY ?? join(root, 'target/debug/hstream-server')
+export const server = process.env.HSTREAM_SERVER_BINARY ?? join(root, 'target/debug/hstream-server')
 const nats = join(root, '.setup/py/bin/nats-server')
 
 /** Ports that are free now. */

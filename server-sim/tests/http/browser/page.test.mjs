@@ -2,11 +2,9 @@
 
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import { chromium } from 'playwright-core'
 import { Cluster, until } from './cluster.mjs'
+import { launch } from './single.mjs'
 
-/** Nothing of it speaks to anything but the cluster. */
-const QUIET = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync']
 const MARKUP = '<img src=x onerror="document.title=\'run\'"><script>document.title="run"</script>'
 
 let cluster
@@ -16,7 +14,7 @@ let errors
 
 before(async () => {
   cluster = await Cluster.start()
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: QUIET })
+  browser = await launch()
   page = await browser.newPage()
   page.setDefaultTimeout(60_000)
   errors = []
@@ -98,6 +96,14 @@ test('a query leads to its streams and to the last record that it dropped', asyn
   await page.getByRole('table', { name: 'Dropped records by reason' }).getByRole('link').click()
   await page.locator('pre').getByText('no object').waitFor()
   assert.equal(await page.locator('main img, main script').count(), 0)
+})
+
+test('the overview has the NATS peer, and the memory and CPU of every node', async () => {
+  await page.goto(cluster.url(1))
+  await page.getByRole('table', { name: 'NATS peers' }).getByText('current').waitFor()
+  const rows = page.getByRole('table', { name: 'Cluster nodes' }).getByRole('row')
+  await until('each node has both', async () => (await rows.filter({ hasText: /\d %.*\d [MG]B/ }).count()) === 3)
+  await page.getByRole('figure', { name: 'Memory' }).getByText('Node 3').waitFor()
 })
 
 test('a hidden page asks for nothing', async () => {

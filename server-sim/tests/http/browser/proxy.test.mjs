@@ -1,29 +1,13 @@
 // Pages in a browser that reaches the server through a reverse proxy, and pages of others that try to.
 
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { createServer, request } from 'node:http'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { chromium } from 'playwright-core'
-import { until } from './cluster.mjs'
+import { launch, startServer } from './single.mjs'
 
-const root = new URL('../../../../', import.meta.url).pathname
-const binary = process.env.HSTREAM_SERVER_BINARY ?? join(root, 'target/debug/hstream-server')
 const CONSOLE = 'console.example'
 const OTHER = 'other.example'
-/** Two names lead to this machine, and no other name leads anywhere. */
-const ARGUMENTS = [
-  `--host-resolver-rules=MAP ${CONSOLE} 127.0.0.1, MAP ${OTHER} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
-  '--disable-quic',
-  '--disable-background-networking',
-  '--disable-component-update',
-  '--disable-sync',
-]
 
-let folder
 let server
 let browser
 /** Where the server answers, as `127.0.0.1:PORT`. */
@@ -71,15 +55,9 @@ const creation = (name, kind) => ({
 })
 
 before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'hstream-proxy-'))
-  const log = join(folder, 'log')
-  const flags = ['--port=0', '--http-port=0', `--http-host=${CONSOLE}`, `--data-dir=${join(folder, 'data')}`]
-  server = spawn(binary, [...flags, `--file-log-path=${log}`], { stdio: 'ignore' })
-  own = await until('the server serves', async () => {
-    const found = /REST calls are at http:\/\/([^/]+)\//.exec(await readFile(log, 'utf8'))
-    return (await fetch(`http://${found[1]}/readyz`)).ok && found[1]
-  })
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ARGUMENTS })
+  server = await startServer(`--http-host=${CONSOLE}`)
+  own = server.address
+  browser = await launch(CONSOLE, OTHER)
 })
 
 after(async () => {
@@ -88,8 +66,7 @@ after(async () => {
     web.closeAllConnections()
     web.close()
   }
-  server?.kill('SIGKILL')
-  await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+  await server?.stop()
 })
 
 test('the console works behind proxies that pass the host on, and behind those that replace it', async () => {

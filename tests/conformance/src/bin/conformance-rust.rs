@@ -151,6 +151,7 @@ impl Adapter {
                 self.producer = Some(set_all(builder, command, ProducerBuilder::set)?.build().await?);
             }
             "append" => return self.append(command).await,
+            "append_sequenced" => return self.append_sequenced(command).await,
             "integer" => return self.integer(command).await,
             "close_producer" => return self.close_producer(command).await,
             "attach" => {
@@ -220,6 +221,24 @@ impl Adapter {
         let producer = self.producer.clone().ok_or_else(|| missing("producer"))?;
         let ids = producer.append_many(batch(command)?).await?.await.into_result()?;
         Ok(json!({ "ids": texts(&ids) }))
+    }
+
+    async fn append_sequenced(&self, command: &Value) -> Result<Value, Error> {
+        let producer = self.producer.clone().ok_or_else(|| missing("producer"))?;
+        let (mut records, mut sequences, mut ids) = (Vec::new(), Vec::new(), Vec::new());
+        for number in command["sequences"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            records.push(Record::hrecord_json(&json!({ "n": number }).to_string())?.with_key(number));
+            sequences.push(number.parse().map_err(|_| missing("sequence number"))?);
+        }
+        if is_set(command, "singly") {
+            for (record, sequence) in records.into_iter().zip(sequences) {
+                ids.push(producer.append_with_sequence(record, sequence).await?.await?);
+            }
+        } else {
+            let batch = RecordBatch::from_iter(&records).with_sequences(sequences);
+            ids = producer.append_many(batch).await?.await.into_result()?;
+        }
+        Ok(json!({ "duplicates": ids.iter().map(RecordId::is_duplicate).collect::<Vec<_>>() }))
     }
 
     async fn integer(&self, command: &Value) -> Result<Value, Error> {

@@ -27,6 +27,7 @@ fn value(kind: ArgumentKind, name: &str, node: &str) -> Result<Value> {
         ArgumentKind::Bool => true.into(),
         ArgumentKind::Integer => 7.into(),
         ArgumentKind::Id => ID.into(),
+        ArgumentKind::Count => 5_000_000_000_u64.into(),
         ArgumentKind::Text => text(name),
         // Statistic names are the only string lists that calls take.
         ArgumentKind::TextList => Stat::ALL.iter().take(2).map(|stat| stat.name()).collect(),

@@ -3,11 +3,11 @@
 //! It builds each response from the upstream descriptors, with every field set, and records the requests.
 
 use anyhow::{Context as _, Result};
-use hstreamdb_proto::{DESCRIPTORS, metadata};
+use hstreamdb_proto::{DESCRIPTORS, extension, metadata};
 use prost::Message as _;
 use prost_reflect::{
-    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, MethodDescriptor,
-    ReflectMessage as _, Value,
+    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _,
+    Value,
 };
 use serde_json::{Map, Value as Json};
 use std::{
@@ -35,6 +35,48 @@ const PROBE: &str = "Echo";
 /// The non-retryable error for all other calls while the server is rejecting.
 const REFUSAL: &str = r#"{"error":305,"extra":null,"message":"it is refused"}"#;
 
+/// The extension rpcs of management calls, with their request and response types.
+const EXTENSIONS: [(&str, &str, &str); 4] = [
+    ("TestConnector", "hstream.extension.InspectConnectorRequest", "hstream.extension.TestConnectorResponse"),
+    (
+        "ListSourceStreams",
+        "hstream.extension.InspectConnectorRequest",
+        "hstream.extension.ListSourceStreamsResponse",
+    ),
+    ("ResetConnectorStream", "hstream.extension.ResetConnectorStreamRequest", "google.protobuf.Empty"),
+    ("RunConnector", "hstream.extension.RunConnectorRequest", "hstream.extension.RunConnectorResponse"),
+];
+
+/// A unary rpc.
+#[derive(Clone)]
+struct Method {
+    name: String,
+    input: MessageDescriptor,
+    output: MessageDescriptor,
+}
+
+/// Returns all rpcs by name.
+fn methods() -> Result<HashMap<String, Method>> {
+    let mut pool = DescriptorPool::decode(DESCRIPTORS)?;
+    pool.decode_file_descriptor_set(extension::CONNECTOR_DESCRIPTORS)?;
+    let service = pool.get_service_by_name(SERVICE).context("the descriptors have no service")?;
+    let mut methods: Vec<Method> = service
+        .methods()
+        .map(|method| Method {
+            name: method.name().to_owned(),
+            input: method.input(),
+            output: method.output(),
+        })
+        .collect();
+    let message = |name: &str| {
+        pool.get_message_by_name(name).with_context(|| format!("the descriptors have no {name}"))
+    };
+    for (name, input, output) in EXTENSIONS {
+        methods.push(Method { name: name.to_owned(), input: message(input)?, output: message(output)? });
+    }
+    Ok(methods.into_iter().map(|method| (method.name.clone(), method)).collect())
+}
+
 /// The running server, stopped on drop.
 pub(super) struct SampleServer {
     shared: Arc<Shared>,
@@ -46,7 +88,7 @@ pub(super) type Sent = (String, Json, Vec<(String, String)>);
 
 struct Shared {
     port: u16,
-    methods: HashMap<String, MethodDescriptor>,
+    methods: HashMap<String, Method>,
     state: Mutex<State>,
 }
 
@@ -58,9 +100,7 @@ struct State {
 
 impl SampleServer {
     pub async fn start() -> Result<Self> {
-        let pool = DescriptorPool::decode(DESCRIPTORS)?;
-        let service = pool.get_service_by_name(SERVICE).context("the descriptors have no service")?;
-        let methods = service.methods().map(|method| (method.name().to_owned(), method)).collect();
+        let methods = methods()?;
         let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await?;
         let port = listener.local_addr()?.port();
         let shared = Arc::new(Shared { port, methods, state: Mutex::default() });
@@ -104,10 +144,10 @@ impl Shared {
 
     fn answer(
         &self,
-        method: &MethodDescriptor,
+        method: &Method,
         request: Request<DynamicMessage>,
     ) -> Result<Response<DynamicMessage>, Status> {
-        let mut response = Response::new(self.message(&method.output(), request.get_ref()));
+        let mut response = Response::new(self.message(&method.output, request.get_ref()));
         if let Some(table) = sub_command_table(request.get_ref()) {
             response.get_mut().set_field_by_name("result", Value::String(table));
         }
@@ -116,8 +156,8 @@ impl Shared {
         response
             .metadata_mut()
             .insert(metadata::CAPABILITIES, capabilities.map_err(|_| Status::internal("a capability"))?);
-        let is_probe = method.name() == PROBE && request.get_ref().fields().next().is_none();
-        if method.name() == DISCOVERY || is_probe {
+        let is_probe = method.name == PROBE && request.get_ref().fields().next().is_none();
+        if method.name == DISCOVERY || is_probe {
             return Ok(response);
         }
         let mut metadata: Vec<_> = request
@@ -129,7 +169,7 @@ impl Shared {
             .collect();
         metadata.sort();
         let mut state = self.state();
-        state.sent.push((method.name().to_owned(), fields(request.get_ref()), metadata));
+        state.sent.push((method.name.clone(), fields(request.get_ref()), metadata));
         if state.refuses { Err(Status::failed_precondition(REFUSAL)) } else { Ok(response) }
     }
 
@@ -236,13 +276,16 @@ fn text(field: &str) -> String {
 /// Responds to any `sub` admin command with one row that has the columns of all of them.
 fn sub_command_table(request: &DynamicMessage) -> Option<String> {
     let command = request.get_field_by_name("command")?;
-    let mut words = command.as_str()?.strip_prefix("server sub ")?.split(' ');
+    let command = command.as_str()?;
+    let mut words =
+        command.strip_prefix("server sub ").or(command.strip_prefix("server stream "))?.split(' ');
     let id = words.nth(1).map_or_else(|| text("subscriptionId"), str::to_owned);
     let (headers, row): (Vec<&str>, Vec<&str>) = [
         ("Shard ID", "18446744073709551614"),
         ("Records Behind", "5"),
         ("Unacked Records", "3"),
         ("Oldest Ms", "1769864400000"),
+        ("Estimate", "true"),
         ("First Record", "7-8-9"),
         ("Records", "4"),
         ("Complete", "true"),
@@ -253,6 +296,13 @@ fn sub_command_table(request: &DynamicMessage) -> Option<String> {
         ("Backoff Base Ms", "100"),
         ("Backoff Max Ms", "200"),
         ("Strict Order", "true"),
+        ("Stream Name", "stream-é"),
+        ("Replication Factor", "3"),
+        ("Backlog Duration", "60"),
+        ("Retention Bytes", "6000000000"),
+        ("New Records Only", "true"),
+        ("Notice", "notice-é"),
+        ("Bytes", "5000000000"),
     ]
     .into_iter()
     .unzip();
@@ -298,7 +348,7 @@ impl tower::Service<http::Request<Body>> for Service {
             let Some(method) = shared.methods.get(name).cloned() else {
                 return Ok(Status::unimplemented(name).into_http());
             };
-            let codec = MessageCodec(method.input());
+            let codec = MessageCodec(method.input.clone());
             let answer = tower::service_fn(move |request| {
                 let answer = shared.answer(&method, request);
                 async move { answer }

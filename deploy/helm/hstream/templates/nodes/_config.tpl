@@ -7,6 +7,9 @@
 {{- with .Values.httpHosts -}}
 {{- $_ := set $server "http-hosts" . -}}
 {{- end -}}
+{{- if eq (toString .Values.logFormat) "json" -}}
+{{- $_ := set $server "log-format" "json" -}}
+{{- end -}}
 {{- if .Values.tokens.secret -}}
 {{- $_ := set $server "token-path" "/etc/hstream/tokens" -}}
 {{- end -}}

@@ -16,6 +16,7 @@ mod tests;
 
 pub use error::BootstrapError;
 pub use markers::{extra_listener, http, started};
+pub use record::KEY as CLUSTER_RECORD_KEY;
 pub use start::{BootstrapStart, NodeAddress};
 
 use super::{NodeId, Phase};

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use hstream_store::{Expect, MetaStore, StoreError, now_ms};
 use serde::{Deserialize, Serialize};
 
-/// Key of the record.
-pub(super) const KEY: &str = "cluster";
+/// Key of the cluster record. A store without it belongs to no initialised cluster.
+pub const KEY: &str = "cluster";
 
 /// The cluster record, written once at initialisation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use super::owners::OwnershipState;
 use super::placement::place_resource;
 use super::record::OwnerRecord;
-use super::resource::Resource;
+use super::resource::{Kind, Resource};
 use super::resource_handler::Fitness;
 use crate::NodeId;
 use futures::stream::{self, StreamExt as _};
@@ -22,7 +22,7 @@ const MAX_CONCURRENT_HANDOVERS: usize = 16;
 /// Timeout for a handler to persist its state during a handover.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node's resources in excess of its fair share.
+/// A node's resources of one kind in excess of its fair share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Surplus {
     /// The number above the fair share. Up to this many idle resources move.
@@ -34,7 +34,7 @@ pub(super) struct Surplus {
 }
 
 impl Surplus {
-    /// Returns the surplus of `me`, or `None` if it has none or no other node is below its share. `counts` holds the
+    /// Returns the surplus of `me`, or `None` if it has none or no other node has room. `counts` holds the
     /// resources per node, and `takers` are the nodes that accept resources.
     pub(super) fn of(me: NodeId, takers: &[NodeId], counts: &BTreeMap<NodeId, usize>) -> Option<Surplus> {
         let count = |node: &NodeId| counts.get(node).copied().unwrap_or(0);
@@ -50,7 +50,14 @@ impl Surplus {
         let room = takers.iter().filter(|node| **node != me && lacks(node) > 0);
         let room: BTreeMap<_, _> =
             room.map(|node| (*node, (lacks(node) * idle).div_ceil(of_all.max(1)))).collect();
-        (!room.is_empty()).then_some(Surplus { idle, busy: count(&me).saturating_sub(enough), room })
+        let busy = count(&me).saturating_sub(enough);
+        if !room.is_empty() {
+            return Some(Surplus { idle, busy, room });
+        }
+        // The share is rounded down, so this node may hold the whole remainder. That matters with few, large resources.
+        let at_share = takers.iter().filter(|node| count(node) == share);
+        let room: BTreeMap<_, _> = at_share.map(|node| (*node, 1)).collect();
+        (busy > 0 && !room.is_empty()).then_some(Surplus { idle: busy, busy, room })
     }
 
     /// Whether to rebalance, which starts once `busy` is positive. Updates `pace`, the number of moves per round.
@@ -101,11 +108,13 @@ pub(super) struct Movable {
 
 impl OwnershipState {
     /// Runs the rebalancing loop. It starts moving resources well above the fair share and stops at the fair share.
+    ///
+    /// Each kind is balanced separately: a query can hold gigabytes, and an idle subscription almost nothing.
     pub(super) async fn spread(&self) {
         let mut round = interval_at(Instant::now() + REBALANCE_INTERVAL, REBALANCE_INTERVAL);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Moves per round; 0 while the node is balanced.
-        let mut pace = 0;
+        // Moves per round for each kind; 0 while that kind is balanced.
+        let mut paces = Kind::ALL.map(|kind| (kind, 0));
         loop {
             round.tick().await;
             if self.draining.load(Ordering::Acquire) || !self.session.term().is_valid() {
@@ -116,13 +125,17 @@ impl OwnershipState {
             }
             self.give(self.misplaced(), "nodes that can serve them").await;
             let takers = self.takers();
-            let surplus = Surplus::of(self.me(), &takers, &self.table().counts());
-            let chosen = match surplus.filter(|surplus| surplus.should_continue(&mut pace)) {
-                Some(surplus) => surplus.choose(self.movable(&takers), pace),
-                None => Vec::new(),
-            };
-            if chosen.is_empty() {
-                pace = 0;
+            let mut chosen = Vec::new();
+            for (kind, pace) in &mut paces {
+                let surplus = Surplus::of(self.me(), &takers, &self.table().counts(*kind));
+                let of_kind = match surplus.filter(|surplus| surplus.should_continue(pace)) {
+                    Some(surplus) => surplus.choose(self.movable(*kind, &takers), *pace),
+                    None => Vec::new(),
+                };
+                if of_kind.is_empty() {
+                    *pace = 0;
+                }
+                chosen.extend(of_kind);
             }
             self.give(chosen, "less loaded nodes").await;
         }
@@ -151,9 +164,10 @@ impl OwnershipState {
         given.filter_map(|(to, resource)| Some((resource, to?))).collect()
     }
 
-    /// Returns the resources that may move for load balancing.
-    fn movable(&self, takers: &[NodeId]) -> impl Iterator<Item = Movable> {
-        let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
+    /// Returns the resources of one kind that may move for load balancing.
+    fn movable(&self, kind: Kind, takers: &[NodeId]) -> impl Iterator<Item = Movable> {
+        let mine: Vec<Resource> =
+            self.table().of(self.me()).filter(|one| one.kind == kind).cloned().collect();
         mine.into_iter().filter(|resource| self.may_move(resource)).map(|resource| Movable {
             idle: self.handler(resource.kind).is_none_or(|handler| handler.is_idle(&resource.id)),
             takers: self.capable(&resource, takers),
@@ -261,7 +275,6 @@ impl Drop for HandoverGuard<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ownership::Kind;
     use hstream_testkit::sample;
     use proptest::prelude::*;
 
@@ -302,6 +315,8 @@ mod tests {
             counts(&[(2, 10), (3, 10)]),
             "the resources of a departed node do not count"
         );
+        assert_eq!(to(1, &[(1, 5), (2, 3), (3, 3)]), counts(&[(2, 1), (3, 1)]), "the remainder is spread");
+        assert_eq!(to(1, &[(1, 4), (2, 4), (3, 3)]), counts(&[]));
         let drains = Surplus::of(NodeId(1), &nodes(&[2, 3]), &counts(&[(1, 30)]));
         assert_eq!(drains, None, "who drains does that otherwise");
         assert_eq!(Surplus::of(NodeId(1), &[], &counts(&[(1, 30)])), None);

@@ -1,7 +1,7 @@
 //! The in-memory mirror of the owner records.
 
 use super::record::OwnerRecord;
-use super::resource::Resource;
+use super::resource::{Kind, Resource};
 use crate::NodeId;
 use hstream_store::{Mirror, StoreError, Versioned};
 use std::collections::BTreeMap;
@@ -38,10 +38,10 @@ impl Table {
         self.0.iter().filter(move |(_, (record, _))| record.node == node).map(|(resource, _)| resource)
     }
 
-    /// Counts the resources assigned to each node.
-    pub(super) fn counts(&self) -> BTreeMap<NodeId, usize> {
+    /// Counts the resources of one kind that are assigned to each node.
+    pub(super) fn counts(&self, kind: Kind) -> BTreeMap<NodeId, usize> {
         let mut counts = BTreeMap::new();
-        for (record, _) in self.0.values() {
+        for (_, (record, _)) in self.0.iter().filter(|(resource, _)| resource.kind == kind) {
             *counts.entry(record.node).or_default() += 1;
         }
         counts

@@ -10,6 +10,7 @@
 //! | `rejected` | a record that a destination rejects |
 //! | `spec` | the specification of a program |
 //! | `catalog`, `offered`, `configured` | a source's catalog; one entry; the streams of a run |
+//! | `field_type` | the declared type of a field |
 //! | `primary_key` | derives the partition key of a record |
 //! | `write` | writes states and stream statuses for destinations |
 //! | `command` | runs `spec`, `check` and `discover` |
@@ -19,6 +20,7 @@ pub mod catalog;
 pub mod command;
 pub mod configured;
 pub mod damaged;
+pub(crate) mod field_type;
 pub mod message;
 mod numbers;
 mod object;

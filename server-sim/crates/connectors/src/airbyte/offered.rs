@@ -3,6 +3,7 @@
 use super::damaged::Damaged;
 use super::stream_name::StreamName;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 /// An entry of a catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,15 @@ pub struct AirbyteStream {
 }
 
 impl AirbyteStream {
+    /// Returns the `properties` of the stream's JSON Schema. Empty if it has none.
+    pub(crate) fn properties(&self) -> Map<String, Value> {
+        let mut entry: Value = serde_json::from_str(&self.text).unwrap_or_default();
+        match entry.pointer_mut("/json_schema/properties").map(Value::take) {
+            Some(Value::Object(properties)) => properties,
+            _ => Map::new(),
+        }
+    }
+
     /// Parses a catalog entry.
     ///
     /// # Errors

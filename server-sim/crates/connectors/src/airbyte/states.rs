@@ -108,6 +108,26 @@ impl States {
         vec![(whole(), self.whole.as_ref().map(|state| state.text.clone()).unwrap_or_default())]
     }
 
+    /// Returns the streams that have a state of their own.
+    pub(crate) fn streams(&self) -> Vec<&StreamName> {
+        match self.whole.as_ref().map(|state| &state.scope) {
+            Some(Scope::Global { streams, .. }) => {
+                streams.iter().filter(|part| part.state.is_some()).map(|part| &part.stream).collect()
+            }
+            _ => self.streams.keys().collect(),
+        }
+    }
+
+    /// Returns whether one opaque state covers all streams.
+    pub(crate) fn is_legacy(&self) -> bool {
+        matches!(self.whole, Some(State { scope: Scope::Legacy(_), .. }))
+    }
+
+    /// Discards a GLOBAL or LEGACY state, and returns the values to store.
+    pub(crate) fn forget_whole(&mut self) -> Changes {
+        self.whole.take().map(|_| (whole(), Bytes::new())).into_iter().collect()
+    }
+
     /// Returns the contents of the `--state` file, or `None` if the source starts from the
     /// beginning without that argument.
     pub fn file(&self) -> Option<Vec<u8>> {

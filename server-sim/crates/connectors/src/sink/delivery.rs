@@ -28,6 +28,9 @@ impl StreamContext {
     /// Delivery cannot continue. The offsets confirmed so far are kept.
     pub async fn deliver(&self) -> Result<(), Failure> {
         let mut schema = Schema::new(&self.run.settings.schema, self.primary_key(), self.columns().await?);
+        if self.run.settings.view.is_some() {
+            schema.expect_changes();
+        }
         if !schema.is_unknown() {
             schema.settle().map_err(Failure::lasting)?;
         }

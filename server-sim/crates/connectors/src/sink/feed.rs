@@ -8,7 +8,7 @@ use super::schema::Schema;
 use super::stall_timer::StallTimer;
 use super::stream_context::StreamContext;
 use super::waits::{Next, Wait};
-use crate::airbyte::{Status, StreamName};
+use crate::airbyte::Status;
 use crate::process::Input;
 use crate::run::Failure;
 use hstream_records::followers::{TailEvent, Tailer};
@@ -100,7 +100,7 @@ impl<'a> Feed<'a> {
             stall_timer,
             limits: Limits::new(&settings.state_every, &settings.rotate_after),
             shards,
-            lines: Lines::new(StreamName::new(&stream_context.stream.name), schema),
+            lines: Lines::new(stream_context.exported_name(), schema),
             batch: None,
             buffer: Vec::new(),
             at_once: MIN_WRITE_BYTES,

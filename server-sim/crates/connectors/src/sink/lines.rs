@@ -3,11 +3,12 @@
 //! No other message is sent, because some destinations fail on them.
 
 use super::pending_states::{Offsets, StateId};
-use super::schema::{DATA, ENCODING, Form, ORDER, PAYLOAD, RECORD_ID, Schema, Undeclared};
+use super::schema::{DATA, DELETED_AT, ENCODING, Form, ORDER, PAYLOAD, RECORD_ID, Schema, Undeclared};
 use crate::airbyte::write::{self, Json, put_line};
 use crate::airbyte::{Status, StreamName};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use chrono::{DateTime, SecondsFormat};
 use hstream_records::content::Content;
 use hstream_store::{Lsn, ShardId};
 use std::fmt::Write as _;
@@ -28,6 +29,8 @@ pub(super) struct Lines {
     id: usize,
     /// The batch's prefix of the [`ORDER`] field.
     order: String,
+    /// The append time of the batch.
+    time_ms: u64,
     scratch: Vec<u8>,
     /// The current record without its type labels.
     plain: String,
@@ -42,6 +45,7 @@ impl Lines {
             data: 0,
             id: 0,
             order: String::new(),
+            time_ms: 0,
             scratch: Vec::new(),
             plain: String::new(),
         }
@@ -49,6 +53,7 @@ impl Lines {
 
     /// Starts a batch. `latest_ms` is the highest append time of the shard up to this batch.
     pub fn batch(&mut self, shard: ShardId, lsn: Lsn, time_ms: u64, latest_ms: u64) {
+        self.time_ms = time_ms;
         self.head.clear();
         self.head.extend_from_slice(br#"{"type":"RECORD","record":{"stream":"#);
         json_text(&mut self.head, &self.stream.name);
@@ -75,8 +80,9 @@ impl Lines {
         schema: &Schema,
         out: &mut Vec<u8>,
     ) -> Result<(), Undeclared> {
-        let Lines { ordered, head, data, id, order, scratch, plain, .. } = self;
+        let Lines { ordered, head, data, id, order, time_ms, scratch, plain, .. } = self;
         let form = schema.without_labels(schema.form(Content::read(record, scratch))?, plain);
+        let deleted_ms = schema.is_deletion(&form).then_some(*time_ms);
         let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
         if let Form::Object(text, Some(position)) = form {
             out.extend_from_slice(envelope);
@@ -90,7 +96,7 @@ impl Lines {
                 out.truncate(out.trim_ascii_end().len() - 1);
                 put(out, format_args!(",{order}{index:010}\"}}"));
             }
-            out.extend_from_slice(b"}}\n");
+            end_record(out, deleted_ms);
             return Ok(());
         }
         out.extend_from_slice(head);
@@ -123,7 +129,7 @@ impl Lines {
                 put(out, format_args!(r#","{PAYLOAD}":"{text}","{ENCODING}":"base64"}}"#));
             }
         }
-        out.extend_from_slice(b"}}\n");
+        end_record(out, deleted_ms);
         Ok(())
     }
 
@@ -144,6 +150,19 @@ impl Lines {
     pub fn status(&self, status: Status, now_ms: u64, out: &mut Vec<u8>) {
         write::stream_status(out, &self.stream, status, i64::try_from(now_ms).unwrap_or(i64::MAX));
     }
+}
+
+/// Closes a record message whose data is complete. A deletion gets its time as the last field of the data.
+fn end_record(out: &mut Vec<u8>, deleted_ms: Option<u64>) {
+    if let Some(time_ms) = deleted_ms {
+        let time = i64::try_from(time_ms).ok().and_then(DateTime::from_timestamp_millis).unwrap_or_default();
+        out.truncate(out.trim_ascii_end().len() - 1);
+        put(
+            out,
+            format_args!(r#","{DELETED_AT}":"{}"}}"#, time.to_rfc3339_opts(SecondsFormat::Millis, true)),
+        );
+    }
+    out.extend_from_slice(b"}}\n");
 }
 
 fn put(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {

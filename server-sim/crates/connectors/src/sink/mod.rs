@@ -14,6 +14,7 @@
 //! | `feed`, `state_acks` | write the input; read the output |
 //! | `pending_states` | tracks unconfirmed states |
 //! | `offsets`, `delivered` | store confirmed offsets; read them at node start |
+//! | `lag` | measures the records after the stored offsets |
 //! | `batch_cursor` | iterates over the records of a batch |
 //! | `lines` | encodes the input messages |
 //! | `schema`, `columns`, `json_fields` | the declared schema; type inference; JSON iteration |
@@ -27,6 +28,7 @@ mod delivered;
 mod delivery;
 mod feed;
 mod json_fields;
+mod lag;
 mod limits;
 mod lines;
 mod offsets;
@@ -44,6 +46,8 @@ mod tests;
 mod waits;
 
 pub use delivered::delivered;
+pub use lag::SinkLag;
+pub(crate) use lag::lags;
 pub use offsets::begin;
 pub use stream_selection::{MAX_STREAMS, objection};
 

@@ -3,6 +3,7 @@
 use super::columns::{Columns, MAX_COLUMNS};
 use super::json_fields::{Malformed, is_portable, members};
 use crate::settings;
+use crate::view_feed::CHANGE_COLUMN;
 use hstream_records::content::Content;
 use hstream_records::labels;
 use hstreamdb_proto::label::has_label;
@@ -19,6 +20,8 @@ pub(super) const PAYLOAD: &str = "_payload";
 pub(super) const ENCODING: &str = "_payload_encoding";
 /// The field that holds the record in single-column mode.
 pub(super) const DATA: &str = "data";
+/// The field by which Airbyte destinations recognise a deleted row: the time of the deletion.
+pub(super) const DELETED_AT: &str = "_ab_cdc_deleted_at";
 
 /// The schema of one stream.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,10 +29,12 @@ pub(super) struct Schema {
     kind: Kind,
     /// The inferred columns. For the other kinds, only the fields that the server adds.
     columns: Columns,
-    /// The types that the stream's source declares for its dates and times.
+    /// The columns that the stream's source declares.
     of_source: Columns,
     /// The fields that identify a record.
     primary_key: Vec<String>,
+    /// Whether the records are the changes of a view.
+    has_changes: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -70,12 +75,35 @@ impl Schema {
             Kind::SingleColumn => Columns::one_object(DATA),
             Kind::Given(_) => Columns::default(),
         };
-        Schema { kind, columns, of_source: Columns::default(), primary_key: primary_key.to_vec() }
+        Schema {
+            kind,
+            columns,
+            of_source: Columns::default(),
+            primary_key: primary_key.to_vec(),
+            has_changes: false,
+        }
     }
 
-    /// Uses the date and time formats in the `properties` of the source's schema for new columns.
+    /// Declares that the records are the changes of a view, which include deletions.
+    pub fn expect_changes(&mut self) {
+        self.has_changes = true;
+    }
+
+    /// Returns whether a record is a change that deletes its row.
+    pub fn is_deletion(&self, form: &Form<'_>) -> bool {
+        const DELETE: &str = r#""delete""#;
+        let Form::Object(text, _) = form else { return false };
+        let mut is_deletion = false;
+        if self.has_changes && text.contains(DELETE) {
+            // The object was validated earlier.
+            let _ = members(text, |name, value| is_deletion |= name == CHANGE_COLUMN && value == DELETE);
+        }
+        is_deletion
+    }
+
+    /// Uses the types in the `properties` of the source's schema for new columns.
     pub fn prefer(&mut self, properties: &Map<String, Value>) {
-        self.of_source = Columns::times_of(properties);
+        self.of_source = Columns::declared(properties);
     }
 
     /// Returns whether records must be sampled before the schema can be declared.
@@ -196,6 +224,12 @@ impl Schema {
     /// There are too many columns, or the primary key is not among them. The user must change the
     /// settings.
     pub fn settle(&mut self) -> Result<(), String> {
+        // A declared field gets its column before it has a value, if all such fields fit.
+        let mut complete = self.columns.clone();
+        complete.add(self.of_source.clone());
+        if complete.len() <= MAX_COLUMNS {
+            self.columns = complete;
+        }
         self.columns.settle();
         if self.columns.len() > MAX_COLUMNS {
             return Err(format!(
@@ -228,6 +262,11 @@ impl Schema {
         properties.insert(RECORD_ID.to_owned(), text());
         if !self.primary_key.is_empty() {
             properties.insert(ORDER.to_owned(), text());
+        }
+        if self.has_changes {
+            properties.insert(CHANGE_COLUMN.to_owned(), text());
+            let time = json!({"type": ["null", "string"], "format": "date-time", "airbyte_type": "timestamp_with_timezone"});
+            properties.entry(DELETED_AT).or_insert(time);
         }
         properties
     }

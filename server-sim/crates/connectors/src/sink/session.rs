@@ -10,7 +10,7 @@ use super::state_acks::listen;
 use super::stream_context::StreamContext;
 use super::waits::Wait;
 use crate::airbyte::rejected::REPORTING;
-use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, StreamName};
+use crate::airbyte::{ConfiguredCatalog, ConfiguredStream};
 use crate::process::{Exit, Process};
 use crate::run::Failure;
 use crate::task_log::Level;
@@ -71,13 +71,13 @@ pub(super) async fn session(
 }
 
 async fn launch(stream_context: &StreamContext, schema: &Schema) -> Result<Process, Failure> {
-    let StreamContext { run, stream, folder, .. } = stream_context;
+    let StreamContext { run, folder, .. } = stream_context;
     let json =
         to_raw_value(&schema.json()).map_err(|error| Failure::lasting(format!("the schema: {error}")))?;
     let key = schema.primary_key();
     let cursor = if key.is_empty() { RECORD_ID } else { ORDER };
     let configured = ConfiguredStream::for_destination(
-        StreamName::new(&stream.name),
+        stream_context.exported_name(),
         &json,
         key.iter().map(|name| vec![name.clone()]).collect(),
         vec![cursor.to_owned()],

@@ -68,7 +68,7 @@ pub(super) async fn listen(
 }
 
 async fn echo(stream_context: &StreamContext, state: &State) -> Result<(), Failure> {
-    let news = mark(&stream_context.stream.name, state)
+    let news = mark(&stream_context.exported_name().name, state)
         .ok_or(NeverSent)
         .and_then(|mark| stream_context.confirmed.pending_states().echo(mark));
     let Ok(news) = news else {

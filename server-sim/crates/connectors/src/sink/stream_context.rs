@@ -4,6 +4,7 @@ use super::offsets::{self, Confirmed};
 use super::pending_states::PendingStates;
 use super::stream_selection;
 use super::waits::{Wait, Waits};
+use crate::airbyte::StreamName;
 use crate::error_stream::{ErrorEntry, ErrorStream};
 use crate::fencing::Fencing;
 use crate::process::TaskFolder;
@@ -87,6 +88,11 @@ impl StreamContext {
             rejected: AtomicU64::new(0),
             behind_state: AtomicU64::new(0),
         })
+    }
+
+    /// Returns the name that the destination sees, and usually gives to its table.
+    pub fn exported_name(&self) -> StreamName {
+        StreamName::new(self.run.settings.view.as_ref().unwrap_or(&self.stream.name))
     }
 
     /// Reports why this stream is idle, or with `None` that it is sending again.

@@ -1,7 +1,8 @@
 //! The data that a source's task stores between runs, apart from the source's states.
 
 use super::name::Names;
-use crate::airbyte::Catalog;
+use crate::airbyte::{Catalog, States};
+use crate::registry::Program;
 use crate::run::Failure;
 use bytes::Bytes;
 use hstream_store::{MetaStore, StoreError};
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use xxhash_rust::xxh3::Xxh3Default;
 
 const RUNS: &str = "runs";
 const OFFERED: &str = "offered";
@@ -73,9 +75,12 @@ impl DiscoveredStreams {
         Ok(saved.put(vec![(OFFERED.to_owned(), self.text().into())]).await?)
     }
 
-    /// Returns the entry that clears the cache, so that the next run calls `discover`.
-    pub fn forget() -> (String, Bytes) {
-        (OFFERED.to_owned(), Bytes::new())
+    /// Returns the entry that makes the next run call `discover`. The catalog stays, because sinks
+    /// take their column types from it.
+    pub async fn expire(saved: &CheckpointStore) -> Result<(String, Bytes), Failure> {
+        let offered = saved.get(OFFERED).await?.and_then(|stored| DiscoveredStreams::parse(&stored));
+        let expired = offered.map(|offered| DiscoveredStreams { at_ms: 0, ..offered }.text());
+        Ok((OFFERED.to_owned(), expired.unwrap_or_default().into()))
     }
 
     /// Encodes the original catalog with the two extra fields.
@@ -96,6 +101,25 @@ impl DiscoveredStreams {
     }
 }
 
+/// Returns a fingerprint of the program, its arguments and its configuration.
+pub(super) fn fingerprint(program: &Program, config: &[u8]) -> String {
+    let mut hash = Xxh3Default::new();
+    for part in [program.path.as_os_str().as_encoded_bytes(), config] {
+        hash.update(part);
+        hash.update(&[0]);
+    }
+    for argument in &program.arguments {
+        hash.update(argument.as_bytes());
+        hash.update(&[0]);
+    }
+    format!("{:032x}", hash.digest128())
+}
+
+/// Loads the states from which the next run resumes.
+pub(super) async fn load_states(saved: &CheckpointStore) -> Result<States, Failure> {
+    Ok(States::restore(saved.list(States::PREFIX).await?.into_iter().map(|(_, state)| state)))
+}
+
 /// Returns the `properties` that the source with the checkpoint prefix `task` declares for a target
 /// stream, or `None` if it does not write that stream. Works on any node.
 ///
@@ -112,9 +136,7 @@ pub(crate) async fn declared_properties(
     let offered = list(meta, task, OFFERED).await?.pop();
     Ok(offered.and_then(|(_, stored)| {
         let catalog = DiscoveredStreams::parse(&stored)?.catalog;
-        let stream = catalog.streams.iter().find(|stream| stream.name == name)?;
-        let entry: Value = serde_json::from_str(&stream.text).ok()?;
-        entry.pointer("/json_schema/properties")?.as_object().cloned()
+        Some(catalog.streams.iter().find(|stream| stream.name == name)?.properties())
     }))
 }
 

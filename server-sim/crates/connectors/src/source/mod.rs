@@ -8,6 +8,7 @@
 //! | `plan` | selects the streams and their start states |
 //! | `cursors` | applies the user's cursor fields |
 //! | `checkpoint` | bookkeeping across runs |
+//! | `listing`, `positions` | describe the streams to users; find and discard their states |
 //! | `name`, `target` | name and open the target streams |
 //! | `reading` | processes the source's messages |
 //! | `append` | appends a batch to the log |
@@ -19,10 +20,12 @@ mod append;
 mod checkpoint;
 mod cursors;
 mod idle_timer;
+mod listing;
 mod name;
 mod outcome;
 mod pending_states;
 mod plan;
+mod positions;
 mod reading;
 mod saver;
 mod target;
@@ -30,6 +33,8 @@ mod target;
 mod tests;
 
 pub(crate) use checkpoint::declared_properties;
+pub(crate) use listing::{cached_catalog, check_selection, list_streams};
+pub(crate) use positions::Positions;
 
 use super::airbyte::{ConfiguredCatalog, States};
 use super::process::Process;
@@ -135,7 +140,7 @@ async fn run_to_end(run: &Run) -> Result<End, Failure> {
         run.log.line(Level::WARN, &warning);
         run.progress.note(warning);
         // The source may have skipped a stream that it no longer offers.
-        changes.push(DiscoveredStreams::forget());
+        changes.push(DiscoveredStreams::expire(&run.saved).await?);
     }
     reading.save(changes).await?;
     Ok(End::Completed)

@@ -70,6 +70,18 @@ impl Names {
         Some(StreamName { namespace: named.namespace.clone(), name: named.name.clone() })
     }
 
+    /// Returns the source's streams that have a target.
+    pub fn origins(&self) -> Vec<StreamName> {
+        let name =
+            |named: &Named| StreamName { namespace: named.namespace.clone(), name: named.name.clone() };
+        self.streams.iter().map(name).collect()
+    }
+
+    /// Returns the target name of a stream, if one is assigned.
+    pub fn target(&self, stream: &StreamName) -> Option<&str> {
+        self.find(stream).map(|named| named.stream.as_str())
+    }
+
     fn find(&self, stream: &StreamName) -> Option<&Named> {
         self.streams.iter().find(|known| known.name == stream.name && known.namespace == stream.namespace)
     }

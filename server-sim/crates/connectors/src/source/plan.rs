@@ -4,7 +4,7 @@
 //! once a day, after a change of program or configuration, or after a run that did not complete or
 //! skipped a stream. New streams and fields are noticed then.
 
-use super::checkpoint::{Checkpoint, DiscoveredStreams};
+use super::checkpoint::{Checkpoint, DiscoveredStreams, fingerprint, load_states};
 use super::cursors;
 use super::reading::configure;
 use crate::airbyte::{self, Catalog, ConfiguredCatalog, States, StreamName, SyncMode};
@@ -13,7 +13,6 @@ use bytes::Bytes;
 use hstream_store::now_ms;
 use std::time::Duration;
 use tokio::time::sleep;
-use xxhash_rust::xxh3::Xxh3Default;
 
 /// Time that `discover` may still take after a stop request.
 const STOP_GRACE: Duration = Duration::from_secs(15);
@@ -39,8 +38,7 @@ impl Plan {
         let catalog = offered.select(&run.settings.streams, u64::from(run.number));
         let mut catalog = catalog.map_err(wrong)?;
         let cursors = cursors::set(&mut catalog, &run.settings.cursor).map_err(wrong)?;
-        let stored = run.saved.list(States::PREFIX).await?;
-        let mut states = States::restore(stored.into_iter().map(|(_, state)| state));
+        let mut states = load_states(&run.saved).await?;
         // A state is invalid once the cursor field has changed.
         let moved = catalog.streams.iter().map(|stream| &stream.stream.name).filter(|name| {
             let name = name.to_string();
@@ -89,7 +87,8 @@ fn whole(catalog: &ConfiguredCatalog) -> impl Iterator<Item = &StreamName> {
 /// Returns the current configuration and the catalog, from the cache or from `discover`.
 async fn offered(run: &Run, completed: bool) -> Result<(Bytes, Catalog), Failure> {
     if completed
-        && let Some(catalog) = DiscoveredStreams::load(&run.saved, &asked(run, &run.config), now_ms()).await?
+        && let Some(catalog) =
+            DiscoveredStreams::load(&run.saved, &fingerprint(&run.program, &run.config), now_ms()).await?
     {
         return Ok((run.config.clone(), catalog));
     }
@@ -108,21 +107,7 @@ async fn offered(run: &Run, completed: bool) -> Result<(Bytes, Catalog), Failure
     }
     let catalog = answer?;
     let config = config.unwrap_or_else(|| run.config.clone());
-    let offered = DiscoveredStreams { asked: asked(run, &config), at_ms: now_ms(), catalog };
+    let offered = DiscoveredStreams { asked: fingerprint(&run.program, &config), at_ms: now_ms(), catalog };
     offered.save(&run.saved).await?;
     Ok((config, offered.catalog))
-}
-
-/// Returns a fingerprint of the program, its arguments and its configuration.
-fn asked(run: &Run, config: &[u8]) -> String {
-    let mut hash = Xxh3Default::new();
-    for part in [run.program.path.as_os_str().as_encoded_bytes(), config] {
-        hash.update(part);
-        hash.update(&[0]);
-    }
-    for argument in &run.program.arguments {
-        hash.update(argument.as_bytes());
-        hash.update(&[0]);
-    }
-    format!("{:032x}", hash.digest128())
 }

@@ -5,7 +5,7 @@ use super::{
     rows::{ColumnType, ConversionError},
 };
 use crate::{
-    catalog::{Mode, RECORD_ID, Stream},
+    catalog::{CHANGE, DELETE, Mode, RECORD_ID, Stream},
     columns::Columns,
     failure::{Failure, Result},
     name::{fit_to_limit, quoted, with_checksum},
@@ -41,6 +41,8 @@ struct Route {
     copy: Statement,
     /// Merges the temporary table into the real one. `None` if COPY writes to the real table.
     merge: Option<Statement>,
+    /// Removes the merged rows that are deletions. `None` if the records cannot have any.
+    delete: Option<Statement>,
 }
 
 pub struct Table {
@@ -366,8 +368,8 @@ impl Table {
             }
             Err(error) => return Err(self.refused(&error, rows, doing)),
         }
-        if let Some(merge) = &route.merge {
-            client.execute(merge, &[]).map_err(|error| self.refused(&error, rows, doing))?;
+        for statement in route.merge.iter().chain(&route.delete) {
+            client.execute(statement, &[]).map_err(|error| self.refused(&error, rows, doing))?;
         }
         Ok(())
     }
@@ -462,6 +464,7 @@ impl Table {
             return Ok(Route {
                 copy: client.prepare(&format!("COPY {table} ({all}) FROM STDIN"))?,
                 merge: None,
+                delete: None,
             });
         }
         let waiting = format!("pg_temp.{}", self.waiting);
@@ -476,7 +479,23 @@ impl Table {
             columns.join(", ")
         ))?;
         let copy = client.prepare(&format!("COPY {waiting} FROM STDIN"))?;
-        Ok(Route { copy, merge: Some(client.prepare(&self.merge(&waiting, &names))?) })
+        let delete = self.delete(&waiting, &names).map(|sql| client.prepare(&sql)).transpose()?;
+        Ok(Route { copy, merge: Some(client.prepare(&self.merge(&waiting, &names))?), delete })
+    }
+
+    /// Builds the statement that removes rows whose latest version is a deletion.
+    fn delete(&self, waiting: &str, names: &[String]) -> Option<String> {
+        let Identity::Key { columns, .. } = &self.identity else { return None };
+        let change = self.columns.of_field(CHANGE)?;
+        let key: Vec<String> =
+            columns.iter().map(|column| format!("kept.{} = sent.c{column}", names[*column])).collect();
+        Some(format!(
+            "DELETE FROM {} AS kept USING {waiting} AS sent
+             WHERE sent.c{change} = '{DELETE}' AND kept.{} = '{DELETE}' AND {}",
+            self.sql,
+            names[change],
+            key.join(" AND ")
+        ))
     }
 
     /// Builds the upsert from the temporary table. An existing row is updated only if it differs,

@@ -5,7 +5,7 @@ use super::{
     values::Affinity,
 };
 use crate::{
-    catalog::{Mode, RECORD_ID, Stream},
+    catalog::{CHANGE, DELETE, Mode, RECORD_ID, Stream},
     columns::Columns,
     failure::{Failure, Result},
     name::{fit_to_limit, quoted, with_checksum},
@@ -258,7 +258,7 @@ impl<'a> Table<'a> {
                 }
             }
             match self.insert(record) {
-                Ok(None) => return Ok(()),
+                Ok(None) => return self.apply_deletion(record),
                 Ok(Some(column)) => self.untype(column)?,
                 Err(Refused { failure, is_of_a_row: true }) => {
                     return self.rejection_policy.reject(self.columns.id(record), failure);
@@ -266,6 +266,26 @@ impl<'a> Table<'a> {
                 Err(Refused { failure, .. }) => return Err(failure),
             }
         }
+    }
+
+    /// Removes the row of a record that was just inserted, if the row's latest version is a deletion.
+    fn apply_deletion(&self, record: &str) -> Result<()> {
+        let Mode::Latest { .. } = self.mode else { return Ok(()) };
+        let is_deletion = |change: &usize| {
+            self.columns.value(record, *change).is_some_and(|text| text.trim_matches('"') == DELETE)
+        };
+        let Some(change) = self.columns.of_field(CHANGE).filter(is_deletion) else { return Ok(()) };
+        let (table, change) = (quoted(&self.name), quoted(&self.columns.names()[change]));
+        let (key, values) = (self.unique_names(), vec!["?"; self.unique.len()].join(", "));
+        let doing = format!("delete from the table {table}");
+        let sql = format!("DELETE FROM {table} WHERE ({key}) = ({values}) AND {change} = '{DELETE}'");
+        let mut statement = self.connection.prepare(&sql).reason(&doing)?;
+        for (position, column) in self.unique.iter().enumerate() {
+            let json = self.columns.stored_value(record, *column);
+            let value = self.affinities[*column].value(json.as_deref(), &mut 0);
+            statement.raw_bind_parameter(position + 1, value).reason(&doing)?;
+        }
+        statement.raw_execute().map(drop).reason(&doing)
     }
 
     /// Inserts a record. If a column would alter its value, returns that column and inserts

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 const FIRST_LINE: &[u8; 17] = b"hstream backup 1\n";
@@ -39,6 +39,16 @@ pub(super) struct Stored {
 /// Returns the current time in nanoseconds since the Unix epoch.
 pub(super) fn now_ns() -> i64 {
     i64::try_from(now_ms()).unwrap_or_default().saturating_mul(1_000_000)
+}
+
+/// Creates the folder with owner-only access. An existing folder must be empty.
+pub(super) fn create_folder(folder: &Path) -> Result<(), BackupError> {
+    let failed = BackupError::file(folder);
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(&failed)?;
+    match std::fs::read_dir(folder).map_err(failed)?.next() {
+        None => Ok(()),
+        Some(_) => Err(BackupError::Occupied { folder: folder.to_owned() }),
+    }
 }
 
 /// The size and checksum of a file.

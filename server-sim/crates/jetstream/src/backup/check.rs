@@ -1,8 +1,8 @@
-//! Verifies a backup and determines which messages to restore.
+//! Verifies a backup of a NATS store and determines which messages to restore.
 
-use super::archive::{ArchiveReader, FileDigest, Stored};
+use super::archive::Stored;
 use super::error::BackupError;
-use super::manifest::{Manifest, ManifestEntry};
+use super::manifest::Manifest;
 use super::part::{Part, shard_of};
 use crate::log::directory;
 use crate::log::frame_header::{FrameHeader, HEADER};
@@ -14,7 +14,6 @@ use std::path::Path;
 /// A backup whose files have all been read and verified.
 #[derive(Debug)]
 pub(super) struct VerifiedBackup {
-    pub manifest: Manifest,
     pub parts: BTreeMap<Part, LiveMessages>,
 }
 
@@ -38,8 +37,7 @@ impl VerifiedBackup {
     ///
     /// # Errors
     /// [`BackupError::Unusable`] or [`BackupError::Damaged`].
-    pub fn read(folder: &Path) -> Result<VerifiedBackup, BackupError> {
-        let manifest = Manifest::read(folder)?;
+    pub fn read(folder: &Path, manifest: &Manifest) -> Result<VerifiedBackup, BackupError> {
         let unusable = |reason: String| BackupError::Unusable { folder: folder.to_owned(), reason };
         let mut files = BTreeMap::new();
         for listed in &manifest.files {
@@ -51,7 +49,7 @@ impl VerifiedBackup {
         let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
         let (mut shards, mut values) =
             (HashSet::new(), LiveMessages { last: metadata.last, ..LiveMessages::default() });
-        read(folder, metadata, |message| {
+        metadata.verify(folder, |message| {
             values.count(message);
             let found = directory::shards_in(&message.subject, &message.payload);
             shards.extend(found.map_err(|error| BackupError::damaged(&folder.join(&metadata.name), error))?);
@@ -61,7 +59,7 @@ impl VerifiedBackup {
         for (part, listed) in files {
             let mut counting =
                 LiveMessages { last: listed.last, shards: shards.clone(), ..LiveMessages::default() };
-            read(folder, listed, |message| {
+            listed.verify(folder, |message| {
                 counting.floors.extend(removed(part, message));
                 if counting.has(part, message) {
                     counting.count(message);
@@ -71,7 +69,7 @@ impl VerifiedBackup {
             parts.insert(part, counting);
         }
         parts.insert(Part::Metadata, values);
-        Ok(VerifiedBackup { manifest, parts })
+        Ok(VerifiedBackup { parts })
     }
 }
 
@@ -85,6 +83,7 @@ impl LiveMessages {
     pub fn has(&self, part: Part, message: &Stored) -> bool {
         let exists = || shard_of(&message.subject).is_some_and(|shard| self.shards.contains(&shard));
         part == Part::Metadata
+            || message.subject == crate::log::lane::ORIGIN
             || (exists() && self.floors.get(&message.subject).is_none_or(|floor| message.seq >= *floor))
     }
 }
@@ -104,31 +103,4 @@ fn removed(part: Part, message: &Stored) -> Option<(String, u64)> {
 pub(super) fn header<'a>(headers: &'a [u8], name: &str) -> Option<&'a str> {
     let lines = std::str::from_utf8(headers).ok()?.split("\r\n");
     lines.filter_map(|line| line.split_once(':')).find_map(|(key, value)| (key == name).then(|| value.trim()))
-}
-
-/// Reads a whole file and checks it against the manifest.
-fn read(
-    folder: &Path,
-    listed: &ManifestEntry,
-    mut each: impl FnMut(&Stored) -> Result<(), BackupError>,
-) -> Result<(), BackupError> {
-    let path = folder.join(&listed.name);
-    let damaged = |reason: &str| Err(BackupError::damaged(&path, reason));
-    let mut file = ArchiveReader::open(&path)?;
-    let (mut messages, mut last) = (0, 0);
-    while let Some(message) = file.next()? {
-        if message.seq <= last {
-            return damaged("its messages are out of order");
-        }
-        (messages, last) = (messages + 1, message.seq);
-        each(&message)?;
-    }
-    let FileDigest { bytes, sha256 } = file.finish()?;
-    if (bytes, &sha256) != (listed.bytes, &listed.sha256) {
-        return damaged("its checksum does not match the manifest");
-    }
-    if messages != listed.messages || last > listed.last {
-        return damaged("its messages do not match the manifest");
-    }
-    Ok(())
 }

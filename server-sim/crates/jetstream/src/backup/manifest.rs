@@ -1,8 +1,7 @@
 //! The manifest that lists a backup's files. It is written last, so a backup without one is incomplete.
 
-use super::archive::FileDigest;
+use super::archive::{ArchiveReader, FileDigest, Stored};
 use super::error::BackupError;
-use super::part::Part;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -10,8 +9,26 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 const NAME: &str = "manifest.json";
-/// Version of the backup format. A release rejects backups with a higher version.
-const FORMAT: u32 = 1;
+/// The highest version of the backup format. A release rejects backups with a higher version.
+const FORMAT: u32 = 2;
+
+/// The summary of a finished backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Written {
+    /// The time of the snapshot point, in RFC 3339 format.
+    pub taken: String,
+    /// Total size of the files in bytes.
+    pub bytes: u64,
+}
+
+/// The kind of store that was backed up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Origin {
+    #[default]
+    Nats,
+    Embedded,
+}
 
 /// The content of `manifest.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,8 +37,13 @@ pub(super) struct Manifest {
     pub release: String,
     /// The time of the snapshot point, in RFC 3339 format.
     pub taken: String,
-    /// The name of the store.
+    /// The name of a NATS store.
     pub store: String,
+    #[serde(default)]
+    pub origin: Origin,
+    /// The streams whose records were unreachable and are missing in whole or in part.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incomplete_streams: Vec<String>,
     pub files: Vec<ManifestEntry>,
 }
 
@@ -39,7 +61,7 @@ pub(super) struct ManifestEntry {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Written<T> {
+struct Envelope<T> {
     hstream_backup: u32,
     #[serde(flatten)]
     manifest: T,
@@ -50,16 +72,56 @@ struct Written<T> {
 struct Any {}
 
 impl ManifestEntry {
-    pub fn new(part: Part, sum: FileDigest, messages: u64, last: u64) -> ManifestEntry {
-        ManifestEntry { name: part.file(), bytes: sum.bytes, sha256: sum.sha256, messages, last }
+    pub fn new(name: String, sum: FileDigest, messages: u64, last: u64) -> ManifestEntry {
+        ManifestEntry { name, bytes: sum.bytes, sha256: sum.sha256, messages, last }
+    }
+
+    /// Reads the whole file and checks it against this entry.
+    pub fn verify(
+        &self,
+        folder: &Path,
+        mut each: impl FnMut(&Stored) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        let path = folder.join(&self.name);
+        let damaged = |reason: &str| Err(BackupError::damaged(&path, reason));
+        let mut file = ArchiveReader::open(&path)?;
+        let (mut messages, mut last) = (0, 0);
+        while let Some(message) = file.next()? {
+            if message.seq <= last {
+                return damaged("its messages are out of order");
+            }
+            (messages, last) = (messages + 1, message.seq);
+            each(&message)?;
+        }
+        let FileDigest { bytes, sha256 } = file.finish()?;
+        if (bytes, &sha256) != (self.bytes, &self.sha256) {
+            return damaged("its checksum does not match the manifest");
+        }
+        if messages != self.messages || last > self.last {
+            return damaged("its messages do not match the manifest");
+        }
+        Ok(())
     }
 }
 
 impl Manifest {
+    /// Returns the manifest of a complete backup of a NATS store, written by this release.
+    pub fn new(taken: String, store: String, files: Vec<ManifestEntry>) -> Manifest {
+        let release = env!("CARGO_PKG_VERSION").to_owned();
+        Manifest { release, taken, store, origin: Origin::Nats, incomplete_streams: Vec::new(), files }
+    }
+
+    /// Returns the total size of the files in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().map(|file| file.bytes).sum()
+    }
+
     /// Writes the manifest atomically and syncs it. The other files must already be synced.
-    pub fn write(&self, folder: &Path) -> Result<(), BackupError> {
+    pub fn write(&self, folder: &Path) -> Result<Written, BackupError> {
         let (path, new) = (folder.join(NAME), folder.join(format!("{NAME}.new")));
-        let written = Written { hstream_backup: FORMAT, manifest: self };
+        // Earlier releases can restore the backups of a NATS store.
+        let hstream_backup = if self.origin == Origin::Nats { 1 } else { FORMAT };
+        let written = Envelope { hstream_backup, manifest: self };
         let write = || {
             let text = serde_json::to_vec_pretty(&written)?;
             let mut file =
@@ -69,7 +131,8 @@ impl Manifest {
             std::fs::rename(&new, &path)?;
             File::open(folder)?.sync_all()
         };
-        write().map_err(BackupError::file(&path))
+        write().map_err(BackupError::file(&path))?;
+        Ok(Written { taken: self.taken.clone(), bytes: self.bytes() })
     }
 
     /// Reads the manifest of a backup.
@@ -82,7 +145,7 @@ impl Manifest {
             )),
             _ => BackupError::file(&path)(error),
         })?;
-        let Ok(Written { hstream_backup: format, manifest: Any {} }) = serde_json::from_slice(&text) else {
+        let Ok(Envelope { hstream_backup: format, manifest: Any {} }) = serde_json::from_slice(&text) else {
             return Err(unusable(format!("its {NAME} does not describe an HStreamDB backup")));
         };
         if format > FORMAT {
@@ -90,7 +153,7 @@ impl Manifest {
                 "a later release has written it (format {format}, this one knows {FORMAT}); use that release"
             )));
         }
-        let read: Written<Manifest> =
+        let read: Envelope<Manifest> =
             serde_json::from_slice(&text).map_err(|error| BackupError::damaged(&path, error))?;
         Ok(read.manifest)
     }

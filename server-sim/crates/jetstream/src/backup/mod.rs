@@ -6,6 +6,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
+//! | `survey` | connects to a store and finds its unreachable lanes |
 //! | `source` | runs a backup: copy passes and the snapshot point |
 //! | `progress` | the progress of a running backup |
 //! | `stream_copy` | copies one stream into its file |
@@ -18,9 +19,11 @@
 //! | `peers`, `space` | finds the peers; checks their storage and the account's |
 //! | `transfer`, `image`, `upload` | turns a file into a stream; builds a NATS snapshot; uploads it |
 //! | `replicas`, `placement` | verifies the replicas of a stream; spreads lanes with one replica |
+//! | `embedded` | backups of an embedded store, and their conversion to streams |
 
 mod archive;
 mod check;
+mod embedded;
 mod error;
 mod image;
 mod manifest;
@@ -34,6 +37,7 @@ mod restore;
 mod source;
 mod space;
 mod stream_copy;
+mod survey;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -41,10 +45,13 @@ mod transfer;
 mod upload;
 
 pub use crate::account::format_bytes;
+pub use embedded::{AdaptValue, EmbeddedBackup};
 pub use error::BackupError;
+pub use manifest::Written;
 pub use progress::Progress;
 pub use restore::{Report, Restore, Restored};
-pub use source::{Backup, SnapshotPoint, Written};
+pub use source::{Backup, SnapshotPoint};
+pub use survey::Survey;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `SnapshotPoint`")]

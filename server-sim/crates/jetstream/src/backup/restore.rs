@@ -1,7 +1,9 @@
 //! Restores a backup into an empty store.
 
 use super::check::VerifiedBackup;
+use super::embedded::{self, AdaptValue, VerifiedExport};
 use super::error::BackupError;
+use super::manifest::{Manifest, Origin};
 use super::marker::{self, Marker};
 use super::part::Part;
 use super::peers::Peers;
@@ -12,6 +14,7 @@ use super::target::{POLL_INTERVAL, Target};
 use super::transfer::{Content, Transfer};
 use crate::JetStreamOptions;
 use crate::account::format_bytes;
+use hstream_store::disk::LocalDisk;
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -34,7 +37,15 @@ const USAGE_DELAY: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Restore {
     folder: PathBuf,
-    checked: VerifiedBackup,
+    manifest: Manifest,
+    verified: Verified,
+    adapt: AdaptValue,
+}
+
+#[derive(Debug)]
+enum Verified {
+    Nats(VerifiedBackup),
+    Embedded(VerifiedExport),
 }
 
 /// The result of a restore.
@@ -55,22 +66,65 @@ impl Restore {
     /// # Errors
     /// [`BackupError`] if the backup is unreadable, incomplete, corrupt or from a later release.
     pub fn check(folder: &Path) -> Result<Restore, BackupError> {
-        Ok(Restore { folder: folder.to_owned(), checked: VerifiedBackup::read(folder)? })
+        let manifest = Manifest::read(folder)?;
+        let verified = match manifest.origin {
+            Origin::Nats => Verified::Nats(VerifiedBackup::read(folder, &manifest)?),
+            Origin::Embedded => Verified::Embedded(VerifiedExport::read(folder, &manifest)?),
+        };
+        Ok(Restore { folder: folder.to_owned(), manifest, verified, adapt: |_, value, _| Some(value) })
+    }
+
+    /// Sets the function that adapts the metadata of an embedded store to NATS. By default the values are unchanged.
+    #[must_use]
+    pub fn adapting(self, adapt: AdaptValue) -> Restore {
+        Restore { adapt, ..self }
+    }
+
+    /// Returns whether this is a backup of an embedded store.
+    pub fn is_embedded(&self) -> bool {
+        self.manifest.origin == Origin::Embedded
+    }
+
+    /// Returns the streams whose records were unreachable during the backup, and are missing in whole or in part.
+    pub fn incomplete_streams(&self) -> &[String] {
+        &self.manifest.incomplete_streams
+    }
+
+    /// Returns the number of batches that an embedded store had lost to damage before the backup.
+    pub fn lost_batches(&self) -> u64 {
+        match &self.verified {
+            Verified::Nats(_) => 0,
+            Verified::Embedded(export) => export.lost_batches(),
+        }
     }
 
     /// Returns the time of the backup's snapshot point, in RFC 3339 format.
     pub fn taken(&self) -> &str {
-        &self.checked.manifest.taken
+        &self.manifest.taken
     }
 
     /// Returns the release that wrote the backup.
     pub fn release(&self) -> &str {
-        &self.checked.manifest.release
+        &self.manifest.release
     }
 
     /// Returns the total size of the files in bytes.
     pub fn bytes(&self) -> u64 {
-        self.checked.manifest.files.iter().map(|file| file.bytes).sum()
+        self.manifest.bytes()
+    }
+
+    /// Restores a backup of an embedded store into a new data directory. This blocks the calling thread.
+    ///
+    /// # Errors
+    /// [`BackupError`] for a backup of a NATS store, or if the directory has data or cannot be written. No server starts on
+    /// a partly written directory, and the next restore replaces its files.
+    pub fn put_into_directory(&self, directory: &Path) -> Result<(), BackupError> {
+        let Verified::Embedded(export) = &self.verified else {
+            let reason =
+                "it is a backup of a NATS store, and needs a --store instead of a data directory".to_owned();
+            return Err(BackupError::Unusable { folder: self.folder.clone(), reason });
+        };
+        export.restore(&LocalDisk::open(directory)?)
     }
 
     /// Restores the backup into an empty store, and returns once all replicas on running peers are complete.
@@ -98,28 +152,31 @@ impl Restore {
         let target = Target::connect(options, stop).await?;
         let usual = if target.connection.is_clustered() { DEFAULT_REPLICAS } else { 1 };
         let replicas = u32::try_from(options.replicas.unwrap_or(usual)).unwrap_or(1);
-        let transfers = self.transfers(&target, replicas);
-        let restoration = Restoration { target: &target, transfers, replicas, report };
-        let restored = Box::pin(restoration.run()).await;
+        let restored = match self.transfers(&target, replicas) {
+            Ok(transfers) => {
+                Box::pin(Restoration { target: &target, transfers, replicas, report }.run()).await
+            }
+            Err(error) => Err(error),
+        };
         target.connection.close().await;
         restored
     }
 
     /// The streams in the order of restoring. The metadata come last, so a node never finds them without their records. Replicated
     /// streams come first and large ones before small ones, because the later ones can go to whichever peer has storage left.
-    fn transfers(&self, target: &Target, replicas: u32) -> Vec<Transfer<'_>> {
-        let transfers = self.checked.parts.iter().map(|(part, counting)| Transfer {
-            part: *part,
-            stream: part.stream(&target.connection, &target.jetstream, replicas),
-            path: self.folder.join(part.file()),
-            counting,
-        });
-        let mut transfers: Vec<_> = transfers.collect();
+    fn transfers(&self, target: &Target, replicas: u32) -> Result<Vec<Transfer<'_>>, BackupError> {
+        let mut transfers = match &self.verified {
+            Verified::Nats(backup) => Vec::from_iter(backup.parts.iter().map(|(part, live)| {
+                let stream = part.stream(&target.connection, &target.jetstream, replicas);
+                Transfer::of_file(*part, stream, self.folder.join(part.file()), live)
+            })),
+            Verified::Embedded(export) => embedded::transfers(export, target, replicas, self.adapt)?,
+        };
         transfers.sort_by_key(|transfer| {
             let Demand { replicas, bytes } = transfer.demand();
             (transfer.part == Part::Metadata, Reverse((replicas, bytes)))
         });
-        transfers
+        Ok(transfers)
     }
 }
 

@@ -1,23 +1,23 @@
 //! Backs up a store while its nodes keep serving.
 
-use super::archive::{ArchiveWriter, Stored, now_ns};
+use super::archive::{ArchiveWriter, Stored, create_folder, now_ns};
 use super::error::BackupError;
-use super::manifest::{Manifest, ManifestEntry};
-use super::part::{Part, connect, exists, shard_of};
+use super::manifest::{Manifest, ManifestEntry, Written};
+use super::part::{Part, shard_of};
 use super::progress::Progress;
 use super::stream_copy::StreamCopy;
+use super::survey::Survey;
 use crate::JetStreamOptions;
 use crate::connection::Connection;
 use crate::log::api::JetStreamApi;
 use crate::log::directory;
+use crate::log::responses::unreachable;
 use crate::meta::JetStreamMeta;
-use crate::opening::{OpenStep, retry_open};
 use bytes::Bytes;
 use chrono::{SecondsFormat, Utc};
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::{MetaStore, ShardId, Versioned};
 use std::collections::{BTreeMap, HashSet};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,6 +33,9 @@ pub struct Backup {
     folder: PathBuf,
     progress: Arc<Progress>,
     parts: BTreeMap<Part, StreamCopy>,
+    /// The lanes that are stored as empty ones.
+    skipped: Vec<Part>,
+    incomplete_streams: Vec<String>,
 }
 
 /// The consistent state that a backup captures: a copy of the metadata and the end of each stream just after it.
@@ -42,15 +45,6 @@ pub struct SnapshotPoint {
     metadata: Vec<(String, Versioned)>,
     /// The ends of the streams before, at and after the snapshot point.
     ends: [BTreeMap<Part, u64>; 3],
-}
-
-/// The summary of a finished backup.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
-    /// The time of the snapshot point, in RFC 3339 format.
-    pub taken: String,
-    /// Total size of the files in bytes.
-    pub bytes: u64,
 }
 
 impl std::fmt::Debug for Backup {
@@ -65,24 +59,31 @@ impl Backup {
     /// # Errors
     /// [`BackupError`] if the store is unreachable or holds no cluster, or if the folder is unusable or not empty.
     pub async fn begin(options: &JetStreamOptions, folder: &Path) -> Result<Backup, BackupError> {
-        let (connection, jetstream) = connect(options).await?;
-        let no_cluster = || BackupError::NoCluster { url: connection.url().to_string() };
-        // Opening missing metadata would create a new store.
-        if !exists(&connection, &jetstream).await? {
-            return Err(no_cluster());
+        let survey = Survey::of(options).await?;
+        if !survey.unreachable.is_empty() {
+            return Err(unreachable(&survey.unreachable_lanes().join(", "), "no answer in time").into());
         }
-        let step = OpenStep::new("reading the metadata");
-        let meta = retry_open(options, &step, || JetStreamMeta::open(connection.clone(), Some(1))).await?;
-        if meta.get(directory::LANES).await?.is_none() {
-            return Err(no_cluster());
-        }
-        make(folder)?;
-        let (folder, progress) = (folder.to_owned(), Arc::default());
-        let mut backup = Backup { connection, meta, jetstream, folder, progress, parts: BTreeMap::new() };
+        Backup::begin_with(survey, folder, Vec::new()).await
+    }
+
+    /// Like [`Backup::begin`], but stores the unreachable lanes as empty ones. The manifest lists `incomplete_streams`,
+    /// the names of the streams that have shards in them.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the store fails, or if the folder is unusable or not empty.
+    pub async fn begin_with(
+        survey: Survey,
+        folder: &Path,
+        incomplete_streams: Vec<String>,
+    ) -> Result<Backup, BackupError> {
+        create_folder(folder)?;
+        let Survey { connection, meta, jetstream, bytes, unreachable } = survey;
+        let progress = Arc::new(Progress { total: bytes.into(), ..Progress::default() });
+        let (folder, parts, skipped) =
+            (folder.to_owned(), BTreeMap::new(), unreachable.into_keys().collect());
+        let mut backup =
+            Backup { connection, meta, jetstream, folder, progress, parts, skipped, incomplete_streams };
         backup.find_parts().await?;
-        for copy in backup.parts.values() {
-            backup.progress.total.fetch_add(copy.bytes().await?, Ordering::Relaxed);
-        }
         Ok(backup)
     }
 
@@ -162,26 +163,34 @@ impl Backup {
     /// # Errors
     /// [`BackupError`] if a file cannot be written.
     pub async fn finish(self, moment: SnapshotPoint) -> Result<Written, BackupError> {
-        let Backup { connection, meta, folder, parts, .. } = self;
+        let Backup { connection, meta, folder, parts, skipped, incomplete_streams, .. } = self;
         let SnapshotPoint { taken, metadata, ends: [_, ends, _] } = moment;
         let mut files = Vec::with_capacity(parts.len() + 1);
         for (part, copy) in parts {
             files.push(copy.finish(ends.get(&part).copied().unwrap_or_default())?);
         }
+        for part in skipped {
+            files.push(ManifestEntry::new(
+                part.file(),
+                ArchiveWriter::create(&folder.join(part.file()))?.finish()?,
+                0,
+                0,
+            ));
+        }
         files.push(write_metadata(&folder, metadata)?);
-        let bytes = files.iter().map(|file| file.bytes).sum();
-        let (release, store) = (env!("CARGO_PKG_VERSION").to_owned(), connection.name().to_owned());
-        Manifest { release, taken: taken.clone(), store, files }.write(&folder)?;
+        let manifest =
+            Manifest { incomplete_streams, ..Manifest::new(taken, connection.name().to_owned(), files) };
+        let written = manifest.write(&folder)?;
         meta.close();
         connection.close().await;
-        Ok(Written { taken, bytes })
+        Ok(written)
     }
 
     /// Creates a file for each stream that has none yet.
     async fn find_parts(&mut self) -> Result<(), BackupError> {
         let lanes = directory::lanes(&*self.meta).await?;
-        for part in lanes.into_iter().map(Part::Lane).chain([Part::Producers]) {
-            if !self.parts.contains_key(&part) {
+        for part in lanes.into_keys().map(Part::Lane).chain([Part::Producers]) {
+            if !self.parts.contains_key(&part) && !self.skipped.contains(&part) {
                 let stream = part.stream(&self.connection, &self.jetstream, 1);
                 let (jetstream, progress) = (self.jetstream.clone(), self.progress.clone());
                 let copy = StreamCopy::new(part, stream, jetstream, &self.folder, progress)?;
@@ -212,16 +221,6 @@ impl Backup {
     }
 }
 
-/// Creates the folder with owner-only access. An existing folder must be empty.
-fn make(folder: &Path) -> Result<(), BackupError> {
-    let failed = BackupError::file(folder);
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(&failed)?;
-    match std::fs::read_dir(folder).map_err(failed)?.next() {
-        None => Ok(()),
-        Some(_) => Err(BackupError::Occupied { folder: folder.to_owned() }),
-    }
-}
-
 fn write_metadata(
     folder: &Path,
     mut metadata: Vec<(String, Versioned)>,
@@ -233,5 +232,5 @@ fn write_metadata(
     for (subject, Versioned { version: seq, value: payload }) in metadata {
         file.write(&Stored { seq, time_ns, subject, headers: Bytes::new(), payload })?;
     }
-    Ok(ManifestEntry::new(Part::Metadata, file.finish()?, messages, last))
+    Ok(ManifestEntry::new(Part::Metadata.file(), file.finish()?, messages, last))
 }

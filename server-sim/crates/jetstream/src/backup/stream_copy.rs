@@ -12,7 +12,6 @@ use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
 use chrono::DateTime;
 use hstream_store::StoreError;
-use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -63,14 +62,6 @@ impl StreamCopy {
 
     pub fn part(&self) -> Part {
         self.part
-    }
-
-    /// Returns the size of the stream in bytes.
-    pub async fn bytes(&self) -> Result<u64, BackupError> {
-        let info = self.jetstream.api(&format!("STREAM.INFO.{}", self.stream.name), &json!({})).await;
-        let info = info.map_err(|failure| failure.into_error(&format!("the stream {}", self.stream.name)))?;
-        let bytes = info.get("state").and_then(|state| state.get("bytes")).and_then(Value::as_u64);
-        Ok(bytes.unwrap_or_default())
     }
 
     /// Stores an end mark and returns its sequence, which is above that of every earlier message.
@@ -142,7 +133,7 @@ impl StreamCopy {
 
     /// Ends the file. `last` is the stream's last sequence at the snapshot point.
     pub fn finish(self, last: u64) -> Result<ManifestEntry, BackupError> {
-        Ok(ManifestEntry::new(self.part, self.file.finish()?, self.messages, last))
+        Ok(ManifestEntry::new(self.part.file(), self.file.finish()?, self.messages, last))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Turns one file of a backup into a NATS stream.
+//! Turns messages from a backup into a NATS stream.
 
 use super::archive::{ArchiveReader, Stored, now_ns};
 use super::check::{LiveMessages, header};
@@ -23,12 +23,27 @@ const MESSAGE_OVERHEAD: u64 = 34;
 /// Upper bound of the headers that a restore adds to a value of the metadata.
 const MAX_METADATA_HEADERS: u64 = 256;
 
-/// A file and the stream that it becomes.
+/// Messages in sequence order.
+type Messages<'a> = Box<dyn Iterator<Item = Result<Stored, BackupError>> + Send + 'a>;
+
+/// A source of messages and the stream that they become.
 pub(super) struct Transfer<'a> {
     pub part: Part,
     pub stream: Stream,
-    pub path: PathBuf,
-    pub counting: &'a LiveMessages,
+    extent: Extent,
+    /// Starts reading from the first message. Each attempt to upload calls it.
+    open: Box<dyn Fn() -> Result<Messages<'a>, BackupError> + Send + Sync + 'a>,
+}
+
+/// The size of a stream.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Extent {
+    /// Its last sequence.
+    pub last: u64,
+    /// Upper bound of the number of messages.
+    pub messages: u64,
+    /// Upper bound of the bytes of their subjects, headers and payloads.
+    pub bytes: u64,
 }
 
 /// The expected content of an uploaded stream.
@@ -39,7 +54,42 @@ pub(super) struct Content {
     pub last_seq: u64,
 }
 
-impl Transfer<'_> {
+impl<'a> Transfer<'a> {
+    pub fn new<I>(
+        part: Part,
+        stream: Stream,
+        extent: Extent,
+        open: impl Fn() -> Result<I, BackupError> + Send + Sync + 'a,
+    ) -> Self
+    where
+        I: Iterator<Item = Result<Stored, BackupError>> + Send + 'a,
+    {
+        Transfer { part, stream, extent, open: Box::new(move || Ok(Box::new(open()?) as Messages<'a>)) }
+    }
+
+    /// Transfers the live messages of a file.
+    pub fn of_file(part: Part, stream: Stream, path: PathBuf, live: &'a LiveMessages) -> Self {
+        let extent = Extent { last: live.last, messages: live.messages, bytes: live.bytes };
+        Transfer::new(part, stream, extent, move || {
+            let mut file = ArchiveReader::open(&path)?;
+            let messages = std::iter::from_fn(move || file.next().transpose());
+            Ok(messages
+                .filter(move |message| !message.as_ref().is_ok_and(|message| !live.has(part, message))))
+        })
+    }
+
+    /// Transfers messages without headers from memory.
+    pub fn of_messages(part: Part, stream: Stream, messages: Vec<Stored>) -> Self {
+        let bytes =
+            messages.iter().map(|message| (message.subject.len() + message.payload.len()) as u64).sum();
+        let extent = Extent {
+            last: messages.last().map_or(0, |last| last.seq),
+            messages: messages.len() as u64,
+            bytes,
+        };
+        Transfer::new(part, stream, extent, move || Ok(messages.clone().into_iter().map(Ok)))
+    }
+
     /// The storage that the stream takes, at most.
     pub fn demand(&self) -> Demand {
         let added = if self.part == Part::Metadata { MAX_METADATA_HEADERS } else { 0 };
@@ -47,17 +97,17 @@ impl Transfer<'_> {
         let replicas = self.stream.config.get("num_replicas").and_then(Value::as_u64);
         Demand {
             replicas: replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(1),
-            bytes: self.counting.bytes + self.counting.messages * per_message,
+            bytes: self.extent.bytes + self.extent.messages * per_message,
         }
     }
 
     /// Creates the stream. After an error it may exist, with or without messages.
     pub async fn upload(&self, target: &Target) -> Result<Content, BackupError> {
-        let file = ArchiveReader::open(&self.path)?;
+        let messages = (self.open)()?;
         let begun = Upload::begin(&target.connection, &self.stream).await;
         let begun = begun.map_err(|reason| self.not_taken(reason))?;
         let mut upload = begun.ok_or_else(|| BackupError::NotBegun { stream: self.stream.name.clone() })?;
-        let lasting = match target.unless_stopped(self.send(file, &mut upload)).await.flatten() {
+        let lasting = match target.unless_stopped(self.send(messages, &mut upload)).await.flatten() {
             Ok(lasting) => lasting,
             Err(error) => {
                 upload.abort().await;
@@ -67,7 +117,7 @@ impl Transfer<'_> {
         // Not cancellable: the server creates the stream after the last chunk, which could be after the clean-up.
         let state = upload.end().await.map_err(|reason| self.not_taken(reason))?;
         let last_seq = match self.part {
-            Part::Lane(_) => self.counting.last + SEQUENCE_GAP,
+            Part::Lane(_) => self.extent.last + SEQUENCE_GAP,
             _ => number(&state, "last_seq"),
         };
         let content = Content { lasting, last_seq };
@@ -83,14 +133,12 @@ impl Transfer<'_> {
     }
 
     /// Sends all chunks except the empty last one, and returns the number of messages that do not expire.
-    async fn send(&self, mut file: ArchiveReader, upload: &mut Upload) -> Result<u64, BackupError> {
-        let Transfer { part, stream, counting, .. } = self;
+    async fn send(&self, messages: Messages<'a>, upload: &mut Upload) -> Result<u64, BackupError> {
+        let Transfer { part, stream, extent, .. } = self;
         let mut image = Image::new(&stream.name, &stream.config);
         let mut lasting = 0;
-        while let Some(message) = file.next()? {
-            if !counting.has(*part, &message) {
-                continue;
-            }
+        for message in messages {
+            let message = message?;
             lasting += u64::from(header(&message.headers, "Nats-TTL").is_none());
             image.add(&in_stream(*part, stream, message));
             while let Some(piece) = image.take(CHUNK_BYTES) {
@@ -98,7 +146,7 @@ impl Transfer<'_> {
             }
         }
         if let Part::Lane(_) = part {
-            image.add(&end(stream, counting.last + SEQUENCE_GAP));
+            image.add(&end(stream, extent.last + SEQUENCE_GAP));
         }
         let mut rest = image.end();
         while !rest.is_empty() {

@@ -492,7 +492,16 @@ mod tests {
 
     fn frame(id: u128, load: FrameBatches) -> FrameHeader {
         let (prev, batches) = (EMPTY_TAIL, load.batches);
-        FrameHeader::Frame(Frame { id, first: false, prev, prev_ms: 0, time_ms: 5, stamped: 0, batches })
+        FrameHeader::Frame(Frame {
+            id,
+            first: false,
+            prev,
+            prev_ms: 0,
+            time_ms: 5,
+            stamped: 0,
+            batches,
+            totals: None,
+        })
     }
 
     fn answer(waiting: oneshot::Receiver<Result<Appended>>) -> Option<Result<(Lsn, bool)>> {

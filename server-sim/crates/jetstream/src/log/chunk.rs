@@ -194,6 +194,7 @@ pub mod tests {
         let frame = Frame {
             id: 1,
             first: false,
+            totals: None,
             prev,
             prev_ms: 0,
             time_ms: seq,

@@ -9,6 +9,7 @@ use hstream_store::ShardId;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -68,9 +69,19 @@ impl Demux {
 
     /// Routes a message with the server timestamp `taken_ms`. The follower reports its position separately, with
     /// [`Demux::reached`].
-    pub fn observe(&self, subject: &str, seq: u64, frame_header: Option<&str>, taken_ms: u64) {
+    pub fn observe(
+        &self,
+        subject: &str,
+        seq: u64,
+        frame_header: Option<&str>,
+        totals: Option<&str>,
+        taken_ms: u64,
+    ) {
         self.lane.note_time(taken_ms);
         let about = self.lane.about(subject);
+        if about == Some(SubjectKind::Origin) {
+            self.lane.has_origin.store(true, Ordering::Relaxed);
+        }
         if let Some(SubjectKind::Fence(id)) = about
             && let Some(FrameHeader::Fence { producer, epoch }) =
                 frame_header.and_then(|frame_header| FrameHeader::decode(frame_header, id))
@@ -81,13 +92,14 @@ impl Demux {
         }
         if let Some(SubjectKind::Shard(id)) = about {
             let frame_header = frame_header.and_then(|frame_header| FrameHeader::decode(frame_header, id));
-            let frame_header = frame_header.map(|frame_header| frame_header::dated(frame_header, taken_ms));
+            let frame_header = frame_header
+                .map(|frame_header| frame_header::dated(frame_header.with_totals(totals, id), taken_ms));
             if frame_header.is_none() {
                 let stream = &self.lane.stream;
                 tracing::error!(stream, seq, "a message of the log is damaged, or of a newer version");
             }
             if let Some(FrameHeader::Frame(frame)) = &frame_header {
-                self.lane.jetstream.quota.observe(self.lane.id.replicas, frame.body_len());
+                self.lane.jetstream.quota.observe(self.lane.replicas(), frame.body_len());
             }
             // Ignore unreadable trim records and fences.
             if frame_header.is_some() || subject == self.lane.subject(id) {
@@ -135,7 +147,7 @@ mod tests {
         let lane = Lane::new("n.1", LaneId { replicas: 3, number: 7 }, JetStreamApi::detached().await);
         let demux = Demux::new(Arc::clone(&lane));
         let trim = FrameHeader::Trim(lsn::lsn(4, 0)).encode(9);
-        demux.observe(&lane.trim_subject(9), 12, Some(&trim), 0);
+        demux.observe(&lane.trim_subject(9), 12, Some(&trim), None, 0);
         assert_eq!(*demux.lane.position.borrow(), 0);
         demux.reached(12);
         assert_eq!(*demux.lane.position.borrow(), 12);

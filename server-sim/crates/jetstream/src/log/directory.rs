@@ -1,18 +1,22 @@
 //! The shard directory in the metadata store. Each creation call writes one entry, so it is atomic.
+//!
+//! Further keys record the lanes whose replica count was raised, and the shards that have lost their batches.
 
 use super::api::JetStreamApi;
 use super::demux::Demux;
+use super::expiry::Retention;
 use super::lane::{Lane, LaneId};
 use super::shard::Shard;
+use super::shard_ranges::{Listed, ShardRange, decode, encode, ranges, runs};
 use super::shard_state::ShardState;
 use bytes::Bytes;
 use hstream_store::{
     Expect, MetaMirror, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned,
 };
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -20,49 +24,31 @@ use tokio_util::sync::CancellationToken;
 const PREFIX: &str = "log/shards/";
 /// Key of the number of lanes per replica count. It is written once.
 pub const LANES: &str = "log/lanes";
-/// Maximum number of attempts when concurrent removals conflict on one entry.
-const MAX_REMOVE_ATTEMPTS: usize = 32;
+/// Follows that number in a store with imported shards. Releases that would misread their LSNs refuse to start, and print it.
+const IMPORTED_SUFFIX: &str = " with imported record ids (version 1), which need a later release";
+/// Key prefix of the raised replica counts. The key ends in the lane's initial count and its number, such as `1-7`.
+const REPLICAS: &str = "log/replicas/";
+/// Key prefix of the times at which shards were found lost, in Unix milliseconds. The key ends in the shard id.
+const LOST: &str = "log/lost/";
+/// Maximum number of attempts when concurrent writes conflict on one entry.
+const MAX_WRITE_ATTEMPTS: usize = 32;
 
-/// Consecutive shards with the same settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct ShardRange {
-    first: ShardId,
-    count: u64,
-    retention_secs: u32,
-    replicas: u32,
+fn number<T: std::str::FromStr>(found: &Versioned) -> Option<T> {
+    std::str::from_utf8(&found.value).ok()?.parse().ok()
 }
 
-impl ShardRange {
-    fn specs(self) -> impl Iterator<Item = ShardSpec> {
-        let ShardRange { first, count, retention_secs, replicas } = self;
-        (0..count).map(move |at| ShardSpec { shard: first.wrapping_add(at), retention_secs, replicas })
-    }
+/// Returns the metadata entry that lists new shards.
+///
+/// # Errors
+/// [`StoreError::Io`] if they cannot be encoded.
+pub fn entry(specs: &[ShardSpec]) -> Result<(String, Bytes)> {
+    let first = specs.first().map_or(0, |spec| spec.shard);
+    Ok((format!("{PREFIX}{first:020}"), encode(&runs(specs.iter().cloned()))?))
 }
 
-fn runs(specs: impl IntoIterator<Item = ShardSpec>) -> Vec<ShardRange> {
-    let mut runs: Vec<ShardRange> = Vec::new();
-    for ShardSpec { shard, retention_secs, replicas } in specs {
-        match runs.last_mut() {
-            Some(run)
-                if run.first.checked_add(run.count) == Some(shard)
-                    && (run.retention_secs, run.replicas) == (retention_secs, replicas) =>
-            {
-                run.count += 1;
-            }
-            _ => runs.push(ShardRange { first: shard, count: 1, retention_secs, replicas }),
-        }
-    }
-    runs
-}
-
-fn encode(runs: &[ShardRange]) -> Result<Bytes> {
-    let failed = |error: serde_json::Error| StoreError::Io(format!("cannot encode the shard list: {error}"));
-    serde_json::to_vec(runs).map(Bytes::from).map_err(failed)
-}
-
-fn decode(key: &str, value: &[u8]) -> Result<Vec<ShardRange>> {
-    serde_json::from_slice(value)
-        .map_err(|error| StoreError::Corrupt(format!("{key:?} is not a valid shard list: {error}")))
+/// Returns the metadata entry with the number of lanes of a store that has imported shards.
+pub fn imported_lanes_entry(count: u32) -> (String, Bytes) {
+    (LANES.to_owned(), format!("{count}{IMPORTED_SUFFIX}").into())
 }
 
 /// Returns the shards of a metadata entry, or none if it is not a directory entry.
@@ -74,20 +60,17 @@ pub fn shards_in(key: &str, value: &[u8]) -> Result<Vec<ShardId>> {
     Ok(runs.into_iter().flat_map(ShardRange::specs).map(|spec| spec.shard).collect())
 }
 
-/// Returns the lanes of all existing shards.
+/// Returns all existing shards by lane.
 ///
 /// # Errors
 /// Returns any error from the metadata store.
-pub async fn lanes(meta: &dyn MetaStore) -> Result<BTreeSet<LaneId>> {
+pub async fn lanes(meta: &dyn MetaStore) -> Result<BTreeMap<LaneId, Vec<ShardId>>> {
     let count = Lanes::count(meta, 1).await?;
-    let mut lanes = BTreeSet::new();
+    let mut lanes = BTreeMap::<LaneId, Vec<ShardId>>::new();
     for (key, found) in meta.list(PREFIX).await? {
-        lanes.extend(
-            decode(&key, &found.value)?
-                .into_iter()
-                .flat_map(ShardRange::specs)
-                .map(|spec| lane(&spec, count)),
-        );
+        for spec in decode(&key, &found.value)?.into_iter().flat_map(ShardRange::specs) {
+            lanes.entry(lane(&spec, count)).or_default().push(spec.shard);
+        }
     }
     Ok(lanes)
 }
@@ -120,7 +103,7 @@ impl Lanes {
         loop {
             if let Some(found) = meta.get(LANES).await? {
                 let text = std::str::from_utf8(&found.value).unwrap_or_default();
-                let count = text.parse().ok().filter(|count| *count > 0);
+                let count = text.trim_end_matches(IMPORTED_SUFFIX).parse().ok().filter(|count| *count > 0);
                 return count.ok_or_else(|| {
                     StoreError::Corrupt(format!("{LANES:?} is not a valid number of lanes: {text:?}"))
                 });
@@ -147,7 +130,10 @@ impl Lanes {
     }
 
     fn demux(&self, spec: &ShardSpec) -> Arc<Demux> {
-        let id = lane(spec, self.count);
+        self.by_id(lane(spec, self.count))
+    }
+
+    fn by_id(&self, id: LaneId) -> Arc<Demux> {
         let mut lanes = self.lanes.lock();
         let new = || Demux::new(Lane::new(&self.namespace, id, self.jetstream.clone()));
         Arc::clone(lanes.entry(id).or_insert_with(new))
@@ -165,19 +151,44 @@ pub struct ShardDirectory {
     lanes: Arc<Lanes>,
     shards: HashMap<ShardId, Arc<Shard>>,
     calls: BTreeMap<String, Vec<ShardRange>>,
+    lost_ms: HashMap<ShardId, u64>,
+    /// A store that was restored onto fewer servers cannot keep a higher recorded count.
+    max_replicas: u32,
+}
+
+impl ShardDirectory {
+    fn apply_replicas(&self, lane: &str, value: Option<&Versioned>) -> Option<()> {
+        let (replicas, index) = lane.split_once('-')?;
+        let id = LaneId { replicas: replicas.parse().ok()?, number: index.parse().ok()? };
+        let raised = value.and_then(number::<u32>).unwrap_or(0).min(self.max_replicas);
+        self.lanes.by_id(id).lane.raised_replicas.store(raised, Ordering::Relaxed);
+        Some(())
+    }
 }
 
 impl Mirror for ShardDirectory {
     type Error = StoreError;
 
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<()> {
+        if let Some(lane) = key.strip_prefix(REPLICAS) {
+            self.apply_replicas(lane, value);
+            return Ok(());
+        }
+        if let Some(shard) = key.strip_prefix(LOST) {
+            match (shard.parse(), value.and_then(number)) {
+                (Ok(shard), Some(time_ms)) => self.lost_ms.insert(shard, time_ms),
+                (Ok(shard), None) => self.lost_ms.remove(&shard),
+                (Err(_), _) => None,
+            };
+            return Ok(());
+        }
         let new = match value {
             Some(value) => decode(key, &value.value)?,
             None => Vec::new(),
         };
         let old = self.calls.remove(key).unwrap_or_default();
-        let stay: HashMap<ShardId, ShardSpec> =
-            new.iter().flat_map(|run| run.specs()).map(|spec| (spec.shard, spec)).collect();
+        let stay: HashMap<ShardId, Listed> =
+            new.iter().flat_map(|run| run.listed()).map(|listed| (listed.0.shard, listed)).collect();
         for spec in old.into_iter().flat_map(ShardRange::specs).filter(|spec| !stay.contains_key(&spec.shard))
         {
             if let Some(shard) = self.shards.remove(&spec.shard) {
@@ -185,13 +196,14 @@ impl Mirror for ShardDirectory {
                 shard.delete();
             }
         }
-        for (id, spec) in stay {
-            if !self.shards.contains_key(&id) {
+        for (id, (spec, change)) in stay {
+            let retention = Retention { secs: spec.retention_secs, change };
+            let shard = self.shards.entry(id).or_insert_with(|| {
                 let demux = self.lanes.followed(&spec);
                 let lane = Arc::clone(&demux.lane);
-                let shard = demux.enter(id, |known: ShardState| Shard::new(spec, lane, known));
-                self.shards.insert(id, shard);
-            }
+                demux.enter(id, |known: ShardState| Shard::new(spec, lane, known))
+            });
+            shard.set_retention(retention);
         }
         if !new.is_empty() {
             self.calls.insert(key.to_owned(), new);
@@ -212,10 +224,15 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any error from the metadata store.
-    pub async fn open(meta: Arc<dyn MetaStore>, lanes: Arc<Lanes>) -> Result<Directory> {
-        let present =
-            ShardDirectory { lanes: Arc::clone(&lanes), shards: HashMap::new(), calls: BTreeMap::new() };
-        Ok(Directory { present: MetaMirror::open(meta, &[PREFIX], present).await?, lanes })
+    pub async fn open(meta: Arc<dyn MetaStore>, lanes: Arc<Lanes>, max_replicas: u32) -> Result<Directory> {
+        let present = ShardDirectory {
+            lanes: Arc::clone(&lanes),
+            shards: HashMap::new(),
+            calls: BTreeMap::new(),
+            lost_ms: HashMap::new(),
+            max_replicas,
+        };
+        Ok(Directory { present: MetaMirror::open(meta, &[PREFIX, REPLICAS, LOST], present).await?, lanes })
     }
 
     /// Looks up a shard in this node's mirror.
@@ -247,9 +264,7 @@ impl Directory {
         for (key, found) in self.present.meta().list(PREFIX).await? {
             listed.extend(decode(&key, &found.value)?);
         }
-        let has = |id: &ShardId| {
-            listed.iter().any(|run| id.checked_sub(run.first).is_some_and(|at| at < run.count))
-        };
+        let has = |id: &ShardId| listed.iter().any(|run| run.contains(*id));
         Ok(ids.into_iter().filter(|id| !has(id)).collect())
     }
 
@@ -259,8 +274,8 @@ impl Directory {
     /// [`StoreError::ShardExists`], or another metadata error.
     pub async fn add(&self, specs: &[ShardSpec]) -> Result<()> {
         let Some(first) = specs.first() else { return Ok(()) };
-        let key = format!("{PREFIX}{:020}", first.shard);
-        match self.present.put(&key, encode(&runs(specs.iter().cloned()))?, Expect::Absent).await {
+        let (key, value) = entry(specs)?;
+        match self.present.put(&key, value, Expect::Absent).await {
             Ok(_) => Ok(()),
             Err(StoreError::Conflict { .. }) => Err(StoreError::ShardExists(first.shard)),
             Err(error) => Err(error),
@@ -273,27 +288,99 @@ impl Directory {
     /// Returns any error from the metadata store. Some shards may already have been removed.
     pub async fn remove(&self, ids: &[ShardId]) -> Result<Vec<Arc<Shard>>> {
         let gone: Vec<Arc<Shard>> = ids.iter().filter_map(|id| self.find(*id)).collect();
+        self.rewrite(ids, |_| None).await.map(|()| gone)
+    }
+
+    /// Changes the retention of shards.
+    ///
+    /// # Errors
+    /// Returns any error from the metadata store. Some shards may already have been changed.
+    pub async fn change_retention(
+        &self,
+        ids: &[ShardId],
+        changed: impl Fn(Retention) -> Retention + Sync,
+    ) -> Result<()> {
+        self.rewrite(ids, |(spec, change)| {
+            let Retention { secs, change } = changed(Retention { secs: spec.retention_secs, change });
+            Some((ShardSpec { retention_secs: secs, ..spec }, change))
+        })
+        .await
+    }
+
+    /// Records that a lane has at least this many replicas.
+    pub async fn record_replicas(&self, lane: LaneId, replicas: u32) -> Result<()> {
+        let key = format!("{REPLICAS}{}-{}", lane.replicas, lane.number);
+        for _ in 0..MAX_WRITE_ATTEMPTS {
+            let found = self.present.fetch(&key).await?;
+            if found.as_ref().and_then(number) >= Some(replicas) {
+                return Ok(());
+            }
+            let expect = found.map_or(Expect::Absent, |found| Expect::Version(found.version));
+            match self.present.put(&key, replicas.to_string().into(), expect).await {
+                Err(StoreError::Conflict { .. }) => {}
+                outcome => return outcome.map(|_| ()),
+            }
+        }
+        Err(StoreError::Conflict { key })
+    }
+
+    /// Returns when a shard was found to have lost all its batches, in Unix milliseconds.
+    pub fn lost_ms(&self, id: ShardId) -> Option<u64> {
+        self.present.read().lost_ms.get(&id).copied()
+    }
+
+    /// Records that a shard has lost all its batches.
+    pub async fn record_loss(&self, id: ShardId, now_ms: u64) -> Result<()> {
+        self.present.put(&format!("{LOST}{id}"), now_ms.to_string().into(), Expect::Any).await.map(|_| ())
+    }
+
+    /// Removes the record of a shard's loss, if it has one.
+    pub async fn forget_loss(&self, id: ShardId) -> Result<()> {
+        if self.lost_ms(id).is_none() {
+            return Ok(());
+        }
+        let key = format!("{LOST}{id}");
+        self.present.delete(&key, Expect::Any).await?;
+        self.present.fetch(&key).await.map(|_| ())
+    }
+
+    /// Removes the records of the losses of deleted shards.
+    pub async fn forget_deleted_losses(&self) -> Result<()> {
+        let deleted: Vec<ShardId> = {
+            let present = self.present.read();
+            present.lost_ms.keys().copied().filter(|id| !present.shards.contains_key(id)).collect()
+        };
+        for id in deleted {
+            self.forget_loss(id).await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces each of these shards with the result of `change`. `None` removes the shard.
+    async fn rewrite(&self, ids: &[ShardId], change: impl Fn(Listed) -> Option<Listed> + Sync) -> Result<()> {
         let keys: Vec<String> = {
             let present = self.present.read();
-            let has = |runs: &[ShardRange]| {
-                runs.iter().any(|run| {
-                    ids.iter().any(|id| id.checked_sub(run.first).is_some_and(|at| at < run.count))
-                })
-            };
+            let has = |runs: &[ShardRange]| runs.iter().any(|run| ids.iter().any(|id| run.contains(*id)));
             present.calls.iter().filter(|(_, runs)| has(runs)).map(|(key, _)| key.clone()).collect()
         };
         let ids: HashSet<ShardId> = ids.iter().copied().collect();
+        let change =
+            |listed: Listed| if ids.contains(&listed.0.shard) { change(listed) } else { Some(listed) };
         for key in keys {
-            self.remove_from(&key, &ids).await?;
+            self.rewrite_entry(&key, &change).await?;
         }
-        Ok(gone)
+        Ok(())
     }
 
-    async fn remove_from(&self, key: &str, ids: &HashSet<ShardId>) -> Result<()> {
-        for _ in 0..MAX_REMOVE_ATTEMPTS {
+    async fn rewrite_entry(
+        &self,
+        key: &str,
+        change: &(dyn Fn(Listed) -> Option<Listed> + Sync),
+    ) -> Result<()> {
+        for _ in 0..MAX_WRITE_ATTEMPTS {
             let Some(found) = self.present.fetch(key).await? else { return Ok(()) };
             let old = decode(key, &found.value)?;
-            let left = runs(old.iter().flat_map(|run| run.specs()).filter(|spec| !ids.contains(&spec.shard)));
+            let left = ranges(old.iter().flat_map(|run| run.listed()).filter_map(change));
             let expect = Expect::Version(found.version);
             let outcome = if left.is_empty() {
                 self.present.delete(key, expect).await
@@ -308,35 +395,5 @@ impl Directory {
             }
         }
         Err(StoreError::Conflict { key: key.to_owned() })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn spec(shard: ShardId, retention_secs: u32) -> ShardSpec {
-        ShardSpec { shard, retention_secs, replicas: 1 }
-    }
-
-    #[test]
-    fn shards_that_follow_each_other_are_written_as_one() {
-        let specs: Vec<ShardSpec> = (5..10_005).map(|id| spec(id, 60)).collect();
-        let runs = runs(specs.clone());
-        assert_eq!(runs.len(), 1);
-        let value = encode(&runs).unwrap();
-        assert!(value.len() < 100);
-        let back: Vec<ShardSpec> =
-            decode("k", &value).unwrap().into_iter().flat_map(ShardRange::specs).collect();
-        assert_eq!(back, specs);
-    }
-
-    #[test]
-    fn shards_that_differ_or_leave_a_hole_are_kept_apart() {
-        let specs = vec![spec(1, 0), spec(2, 0), spec(3, 9), spec(5, 9), spec(u64::MAX, 9)];
-        let runs = runs(specs.clone());
-        assert_eq!(runs.len(), 4);
-        assert_eq!(runs.into_iter().flat_map(ShardRange::specs).collect::<Vec<_>>(), specs);
-        assert!(decode("k", b"{").is_err());
     }
 }

@@ -36,8 +36,8 @@ pub(super) struct Engine {
     pub(super) room: Arc<Semaphore>,
     pub(super) closed: AtomicBool,
     pub(super) end: CancellationToken,
-    /// Limits concurrent lag backfills.
-    pub(super) backfill_permits: Arc<Semaphore>,
+    /// Limits concurrent lookups of positions for their lag.
+    pub(super) lookup_permits: Arc<Semaphore>,
     /// The requested replica counts that have already caused a warning.
     pub(super) warned_replicas: Mutex<HashSet<u32>>,
     pub(super) notice: DiskFullLog,

@@ -63,7 +63,7 @@ impl Fences {
     /// # Errors
     /// [`StampError::Fenced`].
     pub fn check(&self, shard: ShardId, stamp: &ProducerStamp) -> Result<(), StampError> {
-        self.find(shard, stamp.id).map_or(Ok(()), |fence| fence.check(stamp))
+        self.find(shard, stamp.producer()).map_or(Ok(()), |fence| fence.check(stamp))
     }
 }
 
@@ -73,7 +73,7 @@ impl Fence {
     /// # Errors
     /// [`StampError::Fenced`].
     pub fn check(&self, stamp: &ProducerStamp) -> Result<(), StampError> {
-        if stamp.id == self.producer && stamp.epoch < self.epoch {
+        if stamp.producer() == self.producer && stamp.epoch < self.epoch {
             return Err(StampError::Fenced { current: self.epoch, got: stamp.epoch });
         }
         Ok(())
@@ -81,7 +81,7 @@ impl Fence {
 
     /// Whether any of these batches belongs to this fence's producer.
     pub fn is_about(&self, batches: &[Batch]) -> bool {
-        batches.iter().any(|batch| batch.stamp.is_some_and(|stamp| stamp.id == self.producer))
+        batches.iter().any(|batch| batch.stamp.is_some_and(|stamp| stamp.producer() == self.producer))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes producer fences.
+//! Writes producer fences, and reads what the fenced producers have stored.
 
 use super::api::PublishError;
 use super::engine::Engine;
@@ -9,10 +9,28 @@ use super::responses::unreachable;
 use super::shard::Shard;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use bytes::Bytes;
+use hstream_store::named_producer::NamedPosition;
 use hstream_store::{Result, StampError};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 impl Engine {
+    /// Returns the last batch of each named producer in a shard, including those that other nodes have appended.
+    pub async fn named_positions(&self, shard: &Shard) -> Result<Vec<NamedPosition>> {
+        let load = async {
+            shard.lane.catch_up().await?;
+            loop {
+                self.load_stamps(shard).await?;
+                // The table is dropped if the node misses a message.
+                let table = shard.live()?.writer().table();
+                if let Some(table) = table {
+                    return Ok(table.named_positions());
+                }
+            }
+        };
+        let late = |_| unreachable("reading the named producers", "no answer in time");
+        timeout(self.settings.timeout, load).await.map_err(late)?
+    }
+
     /// Claims an epoch for a producer in a shard, which fences its lower epochs.
     pub async fn fence(&self, shard: &Shard, producer: u128, epoch: u32) -> Result<()> {
         let (lane, id) = (&shard.lane, shard.spec.shard);

@@ -6,6 +6,7 @@
 use super::demux::Demux;
 use super::frame_header::HEADER;
 use super::lane::Lane;
+use super::totals;
 use crate::backoff::FIRST_DELAY;
 use async_nats::jetstream::Message as JetStreamMessage;
 use async_nats::{Message, StatusCode, Subscriber};
@@ -226,9 +227,9 @@ fn take(demux: &Demux, message: Message, expected: u64) -> Result<(u64, u64), St
     if delivered != expected {
         return Err("messages were lost in transit".into());
     }
-    let frame_header = message.headers.as_ref().and_then(|headers| headers.get(HEADER));
+    let header = |name: &str| Some(message.headers.as_ref()?.get(name)?.as_str());
     let taken_ms = u64::try_from(published.unix_timestamp_nanos() / 1_000_000).unwrap_or_default();
-    demux.observe(&message.subject, seq, frame_header.map(|frame_header| frame_header.as_str()), taken_ms);
+    demux.observe(&message.subject, seq, header(HEADER), header(totals::HEADER), taken_ms);
     Ok((seq, waiting))
 }
 

@@ -8,6 +8,7 @@
 //! All releases treat an unknown version or kind as corrupt.
 
 use super::lsn::{self, EMPTY_TAIL, MAX_FRAME_BATCHES};
+use super::totals::{Amount, Totals, crc};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use hstream_store::append_time::is_ahead;
@@ -47,6 +48,8 @@ pub struct Frame {
     pub stamped: u64,
     /// The batches, at least one.
     pub batches: Vec<Batch>,
+    /// The shard's totals, including this frame. They have their own NATS header, which earlier releases do not write.
+    pub totals: Option<Totals>,
 }
 
 /// One batch of a frame.
@@ -86,6 +89,12 @@ impl Frame {
         self.batches.iter().any(|batch| batch.stamp.is_some())
     }
 
+    /// Returns the records and bytes of its batches from index `first` on.
+    pub fn amount_from(&self, first: usize) -> Amount {
+        let of = |batch: &Batch| Amount { records: batch.records.into(), bytes: batch.len.into() };
+        self.batches.iter().skip(first).fold(Amount::default(), |all, batch| all + of(batch))
+    }
+
     /// Returns the total size of its batches in bytes.
     pub fn body_len(&self) -> usize {
         self.batches.iter().map(|batch| batch.len as usize).sum()
@@ -121,6 +130,14 @@ impl FrameHeader {
         let crc = crc(&out, shard);
         out.extend(crc.to_le_bytes());
         BASE64.encode(out)
+    }
+
+    /// Adds the value of the totals header to a frame. An unreadable value counts as absent.
+    pub fn with_totals(mut self, value: Option<&str>, shard: ShardId) -> FrameHeader {
+        if let FrameHeader::Frame(frame) = &mut self {
+            frame.totals = value.and_then(|value| Totals::decode(value, shard));
+        }
+        self
     }
 
     /// Decodes a header value. Returns `None` if it is corrupt, of another shard or of a later version.
@@ -225,7 +242,7 @@ fn decode_frame(input: &mut &[u8], first: bool) -> Option<Frame> {
         };
         batches.push(Batch { len, crc, records, stamp });
     }
-    Some(Frame { id, first, prev, prev_ms, time_ms, stamped, batches })
+    Some(Frame { id, first, prev, prev_ms, time_ms, stamped, batches, totals: None })
 }
 
 fn put_lsn(out: &mut Vec<u8>, lsn: Lsn) {
@@ -240,10 +257,6 @@ fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
     let (head, rest) = input.split_first_chunk::<N>()?;
     *input = rest;
     Some(*head)
-}
-
-fn crc(bytes: &[u8], shard: ShardId) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&shard.to_le_bytes()), bytes)
 }
 
 #[cfg(test)]
@@ -261,6 +274,7 @@ mod tests {
             prev_ms: 1_700_000_000_000,
             time_ms: 1_700_000_000_009,
             stamped: 7,
+            totals: None,
             batches: vec![
                 batch(1, stamp(u128::MAX, 4)),
                 batch(2, None),

@@ -1,149 +1,135 @@
-//! A compact index of a shard's record counts and times, for computing consumer lag. It performs no I/O.
+//! The running totals of a shard at some positions, for computing consumer lag. It performs no I/O.
 
 use super::frame_header::FrameHeader;
 use super::lsn;
 use super::shard_state::ShardState;
-use hstream_store::{Lag, Lsn};
+use super::totals::Amount;
+use hstream_store::{Lag, Lsn, Measured};
 use std::collections::VecDeque;
 
-/// Maximum number of spans. Older spans are merged, which bounds memory and keeps the newest exact.
-const MAX_SPANS: usize = 16;
+/// Maximum number of points of observed frames. The older half is thinned out.
+const MAX_OBSERVED: usize = 16;
+/// Maximum number of points that were looked up. The oldest is evicted.
+const MAX_LOOKED_UP: usize = 256;
 
-/// Consecutive records of one frame, or of several merged frames.
+/// The totals before one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Span {
-    first: Lsn,
-    last: Lsn,
-    records: u64,
-    /// Append times of its first and its last record.
-    first_ms: u64,
-    last_ms: u64,
-}
-
-impl Span {
-    /// Returns the span's lag after `after`, assuming evenly distributed records.
-    fn behind(&self, after: Lsn) -> Lag {
-        if after < self.first {
-            return Lag { records: self.records, oldest_ms: Some(self.first_ms) };
-        }
-        if after >= self.last {
-            return Lag::default();
-        }
-        let count = (self.last - self.first + 1) as f64;
-        let passed = (after - self.first + 1) as f64 / count;
-        let records = (self.records as f64 * (1.0 - passed)).round().max(1.0) as u64;
-        let oldest_ms = self.first_ms + (self.last_ms.saturating_sub(self.first_ms) as f64 * passed) as u64;
-        Lag { records, oldest_ms: Some(oldest_ms) }
-    }
-}
-
-/// The servers' information about the frames before the first observed one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backfill {
-    /// The position that the backfill starts after.
-    pub after: Lsn,
-    /// LSN of the first frame after that position.
-    pub first: Lsn,
-    /// Number of records in that frame.
-    pub records: u64,
-    /// Append time of that frame.
+pub struct Point {
+    /// For the positions in `from..to`, the next batch is the one with the LSN `to`.
+    pub from: Lsn,
+    pub to: Lsn,
+    /// The shard's totals before that batch.
+    pub before: Amount,
+    /// Append time of that batch.
     pub time_ms: u64,
-    /// Frames from that one on, to the end of the shard.
-    pub frames: u64,
+    /// Whether `before` is an estimate.
+    pub is_estimate: bool,
+    /// The point holds until this time even if its batch has expired.
+    pub trusted_until_ms: u64,
 }
 
-/// The record counts of a shard after some position.
+/// The known points of a shard.
 #[derive(Debug)]
 pub struct LagIndex {
-    /// The index covers everything after this LSN.
-    after: Lsn,
-    /// Append time of the batch at that LSN.
-    after_ms: u64,
-    spans: VecDeque<Span>,
-    /// Number of indexed frames and records.
-    frames: u64,
-    records: u64,
-    /// Whether a backfill is running.
-    pub is_backfilling: bool,
+    /// The origin of the totals in all points.
+    since: Lsn,
+    observed: VecDeque<Point>,
+    looked_up: VecDeque<Point>,
 }
 
 impl LagIndex {
-    /// Creates an empty index at the shard's tail.
+    /// Creates an empty index.
     pub fn at(known: &ShardState) -> Self {
-        LagIndex::from(known.tail, known.time_ms)
+        LagIndex { since: known.totals.since, observed: VecDeque::new(), looked_up: VecDeque::new() }
     }
 
-    fn from(after: Lsn, after_ms: u64) -> Self {
-        LagIndex { after, after_ms, spans: VecDeque::new(), frames: 0, records: 0, is_backfilling: false }
-    }
-
-    /// Adds the shard's next message. `known` already includes it. `missed` means that earlier messages may not have
-    /// been observed.
-    pub fn observe(
-        &mut self,
-        seq: u64,
-        frame_header: Option<&FrameHeader>,
-        missed: bool,
-        known: &ShardState,
-    ) {
-        let Some(FrameHeader::Frame(frame)) = frame_header else {
-            // No data precedes a mark, and an unreadable frame delivers no records.
-            *self = LagIndex { is_backfilling: self.is_backfilling, ..LagIndex::at(known) };
-            return;
-        };
-        if missed {
-            *self =
-                LagIndex { is_backfilling: self.is_backfilling, ..LagIndex::from(frame.prev, frame.prev_ms) };
+    /// Adds the shard's next message. `known` already includes it.
+    pub fn observe(&mut self, seq: u64, frame_header: Option<&FrameHeader>, known: &ShardState) {
+        if known.totals.since != self.since {
+            *self = LagIndex::at(known);
         }
-        let records = frame.batches.iter().map(|batch| u64::from(batch.records)).sum();
-        self.frames += 1;
-        self.records += records;
-        if self.spans.len() >= MAX_SPANS {
-            self.join();
+        let Some(FrameHeader::Frame(frame)) = frame_header else { return };
+        if self.observed.len() >= MAX_OBSERVED {
+            let mut at = 0;
+            self.observed.retain(|_| {
+                at += 1;
+                at > MAX_OBSERVED / 2 || at % 2 == 1
+            });
         }
-        let (first, last) = (lsn::lsn(seq, 0), frame.last(seq));
-        self.spans.push_back(Span { first, last, records, first_ms: frame.time_ms, last_ms: frame.time_ms });
+        self.observed.push_back(Point {
+            from: frame.prev,
+            to: lsn::lsn(seq, 0),
+            before: known.totals.amount - frame.amount_from(0),
+            time_ms: frame.time_ms,
+            is_estimate: false,
+            trusted_until_ms: 0,
+        });
     }
 
     /// Corrects the time of this node's own last frame once its server timestamp is known.
     pub fn settle(&mut self, known: &ShardState) {
-        if let Some(span) = self.spans.back_mut().filter(|span| span.last == known.tail) {
-            (span.first_ms, span.last_ms) =
-                (span.first_ms.min(known.time_ms), span.last_ms.min(known.time_ms));
+        if let Some(point) = self.observed.back_mut().filter(|point| lsn::seq(point.to) == known.last) {
+            point.time_ms = point.time_ms.min(known.time_ms);
         }
     }
 
-    /// Merges pairs of spans in the older half.
-    fn join(&mut self) {
-        let newer = self.spans.split_off(MAX_SPANS / 2);
-        let joined = self.spans.make_contiguous().chunks(2).filter_map(|pair| {
-            let (first, last) = (pair.first()?, pair.last()?);
-            let records = pair.iter().map(|span| span.records).sum();
-            Some(Span { last: last.last, records, last_ms: last.last_ms, ..*first })
-        });
-        self.spans = joined.chain(newer).collect();
-    }
-
-    /// Returns the lag after `after`, and whether the index reaches back that far.
-    pub fn behind(&self, after: Lsn) -> (Lag, bool) {
-        (self.spans.iter().map(|span| span.behind(after)).sum(), after >= self.after)
-    }
-
-    /// Extends the index backwards. The record count is estimated from the average of the known frames.
-    pub fn reach_back(&mut self, past: Backfill) {
-        if past.after >= self.after || past.first > self.after {
+    /// Adds a point that was looked up, unless the totals have started again since.
+    pub fn insert(&mut self, point: Point, since: Lsn) {
+        if since != self.since {
             return;
         }
-        let before = past.frames.saturating_sub(self.frames).max(1);
-        let known = (self.records + past.records) as f64 / (self.frames + 1) as f64;
-        let records = past.records + ((before - 1) as f64 * known) as u64;
-        let last_ms = self.after_ms.max(past.time_ms);
-        let span = Span { first: past.first, last: self.after, records, first_ms: past.time_ms, last_ms };
-        self.spans.push_front(span);
-        self.after = past.after;
-        self.after_ms = past.time_ms;
-        self.frames += before;
-        self.records += records;
+        self.looked_up.retain(|known| known.from != point.from);
+        if self.looked_up.len() >= MAX_LOOKED_UP {
+            self.looked_up.pop_front();
+        }
+        self.looked_up.push_back(point);
+    }
+
+    /// Returns the lag after `after`, and whether the index has a current point for it. Without one, the lag is an
+    /// estimate.
+    pub fn behind(
+        &self,
+        after: Lsn,
+        known: &ShardState,
+        is_current: impl Fn(&Point) -> bool,
+    ) -> (Measured, bool) {
+        let after = after.max(known.trimmed);
+        if after >= known.tail {
+            return (Measured::default(), true);
+        }
+        let covering = self.points().filter(|point| (point.from..point.to).contains(&after));
+        let best = covering.max_by_key(|point| (is_current(point), point.to, !point.is_estimate));
+        let (before, time_ms) =
+            best.map_or_else(|| self.interpolate(after, known), |point| (point.before, point.time_ms));
+        let is_indexed = best.is_some_and(is_current);
+        let is_estimate = !is_indexed || best.is_some_and(|point| point.is_estimate);
+        let Amount { records, bytes } = known.totals.amount - before;
+        // At least one batch follows the position.
+        let records = records.max(i64::from(is_estimate)).unsigned_abs();
+        let lag = Lag { records, oldest_ms: Some(time_ms) };
+        (Measured::new(lag, bytes.max(0).unsigned_abs(), is_estimate), is_indexed)
+    }
+
+    fn points(&self) -> impl Iterator<Item = &Point> {
+        self.observed.iter().chain(&self.looked_up)
+    }
+
+    /// Estimates the totals and the time at a position from the nearest points, as if the data between them were even.
+    fn interpolate(&self, after: Lsn, known: &ShardState) -> (Amount, u64) {
+        let upper = self.points().filter(|point| point.from > after).min_by_key(|point| point.from);
+        let (end, end_amount, end_ms) = match upper {
+            Some(point) => (point.from, point.before, point.time_ms),
+            None => (known.tail, known.totals.amount, known.time_ms),
+        };
+        let lower = self.points().filter(|point| point.to <= after).max_by_key(|point| point.to);
+        let (start, start_amount, start_ms) = match lower {
+            Some(point) => (point.to - 1, point.before, point.time_ms),
+            None if end_amount.records < 0 => return (end_amount, end_ms),
+            None => (self.since.min(after), Amount::default(), end_ms),
+        };
+        let passed = (after - start) as f64 / (end - start) as f64;
+        let elapsed_ms = (end_ms.saturating_sub(start_ms) as f64 * passed) as u64;
+        (start_amount + (end_amount - start_amount).times(passed), start_ms + elapsed_ms)
     }
 }
 
@@ -151,83 +137,92 @@ impl LagIndex {
 mod tests {
     use super::super::chunk::tests::part;
     use super::super::frame_header::{Frame, Mark};
+    use super::super::totals::Totals;
     use super::*;
 
-    /// Returns a frame with this many batches of two records.
-    fn frame(seq: u64, prev: u64, batches: usize, time_ms: u64) -> FrameHeader {
-        let mut frame = Frame::clone(&part(seq, prev, batches, 10).frame);
-        frame.batches.iter_mut().for_each(|batch| batch.records = 2);
-        FrameHeader::Frame(Frame { time_ms, prev_ms: time_ms - 10, ..frame })
+    /// A shard that observes messages.
+    struct Follower {
+        known: ShardState,
+        index: LagIndex,
     }
-
-    fn lag(records: u64, oldest_ms: u64) -> Lag {
-        Lag { records, oldest_ms: Some(oldest_ms) }
-    }
-
-    /// A shard state that observes messages.
-    #[derive(Default)]
-    struct Follower(ShardState);
 
     impl Follower {
-        fn observe(&mut self, lag_index: &mut LagIndex, seq: u64, frame_header: &FrameHeader, missed: bool) {
-            self.0.apply(seq, frame_header);
-            lag_index.observe(seq, Some(frame_header), missed, &self.0);
+        fn new() -> Follower {
+            Follower { known: ShardState::default(), index: LagIndex::at(&ShardState::default()) }
+        }
+
+        /// Returns a frame that follows the tail, with this many batches of two records and ten bytes.
+        fn frame(&self, batches: usize, time_ms: u64) -> Frame {
+            let mut frame = Frame::clone(&part(1, 0, batches, 10).frame);
+            frame.batches.iter_mut().for_each(|batch| batch.records = 2);
+            Frame { prev: self.known.tail, time_ms, ..frame }
+        }
+
+        fn observe(&mut self, seq: u64, frame_header: &FrameHeader) {
+            self.known.apply(seq, frame_header);
+            self.index.observe(seq, Some(frame_header), &self.known);
+        }
+
+        fn append(&mut self, seq: u64, batches: usize, time_ms: u64) {
+            self.observe(seq, &FrameHeader::Frame(self.frame(batches, time_ms)));
+        }
+
+        fn behind(&self, after: Lsn) -> Measured {
+            self.index.behind(after, &self.known, |_| true).0
         }
     }
 
-    #[test]
-    fn what_came_by_is_counted_exactly_also_within_a_frame() {
-        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
-        shard.observe(&mut lag_index, 5, &frame(5, 3, 4, 1_000), true);
-        shard.observe(&mut lag_index, 9, &frame(9, 5, 3, 2_000), false);
-        assert_eq!(lag_index.behind(lsn::lsn(3, 0)), (lag(14, 1_000), true));
-        assert_eq!(lag_index.behind(lsn::lsn(5, 0)), (lag(12, 1_000), true));
-        assert_eq!(lag_index.behind(lsn::lsn(5, 3)), (lag(6, 2_000), true));
-        assert_eq!(lag_index.behind(lsn::lsn(9, 1)), (lag(2, 2_000), true));
-        assert_eq!(lag_index.behind(lsn::lsn(9, 2)), (Lag::default(), true));
-        assert_eq!(lag_index.behind(lsn::lsn(2, 0)), (lag(14, 1_000), false), "there may be more");
+    fn exact(records: u64, oldest_ms: u64) -> Measured {
+        Measured::new(Lag { records, oldest_ms: Some(oldest_ms) }, records * 5, false)
     }
 
     #[test]
-    fn a_long_trail_stays_small_and_nearly_right() {
-        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
+    fn positions_between_observed_frames_are_exact_and_others_are_estimates() {
+        let mut shard = Follower::new();
+        shard.append(5, 4, 1_000);
+        shard.append(9, 3, 2_000);
+        assert_eq!(shard.behind(0), exact(14, 1_000));
+        assert_eq!(shard.behind(lsn::lsn(5, 3)), exact(6, 2_000));
+        assert_eq!(shard.behind(lsn::lsn(9, 2)), Measured::default());
+        for (after, records) in [(lsn::lsn(5, 0), 12), (lsn::lsn(9, 1), 2)] {
+            let found = shard.behind(after);
+            assert_eq!((found.lag.records, found.is_estimate), (records, true));
+        }
+        let (expired, is_indexed) = shard.index.behind(0, &shard.known, |point| point.time_ms > 1_000);
+        assert!(expired.is_estimate && !is_indexed, "the servers may have removed the first frame");
+    }
+
+    #[test]
+    fn a_long_index_stays_small_and_estimates_even_data_closely() {
+        let mut shard = Follower::new();
         for seq in 1..=10_000 {
-            shard.observe(&mut lag_index, seq, &frame(seq, seq - 1, 1, seq * 1_000), seq == 1);
+            shard.append(seq, 1, seq * 1_000);
         }
-        assert!(lag_index.spans.len() <= MAX_SPANS);
+        assert!(shard.index.observed.len() <= MAX_OBSERVED);
+        assert_eq!(shard.behind(0), exact(20_000, 1_000));
         for behind in [0, 1, 5, 10, 500, 5_000, 9_000] {
-            let (found, whole) = lag_index.behind(lsn::lsn(10_000 - behind, 0));
-            let records = 2 * behind;
-            assert!(whole && found.records.abs_diff(records) <= records / 100 + 2, "{behind}: {found:?}");
+            let (found, records) = (shard.behind(lsn::lsn(10_000 - behind, 0)).lag, 2 * behind);
+            assert!(found.records.abs_diff(records) <= records / 100 + 2, "{behind}: {found:?}");
             let age = found.age(10_001_000).as_millis() as u64;
             assert!(age.abs_diff(behind * 1_000) <= behind * 10 + 2_000, "{behind}: {found:?}");
         }
     }
 
     #[test]
-    fn what_was_missed_or_is_gone_is_not_counted() {
-        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
-        shard.observe(&mut lag_index, 5, &frame(5, 3, 4, 1_000), true);
-        shard.observe(&mut lag_index, 20, &frame(20, 15, 1, 9_000), true);
-        assert_eq!(lag_index.behind(lsn::lsn(5, 3)), (lag(2, 9_000), false));
-        let mark = Mark { id: 1, tail: Some(lsn::lsn(20, 0)), time_ms: 0, stamped: 0 };
-        shard.observe(&mut lag_index, 21, &FrameHeader::Mark(mark), false);
-        assert_eq!(lag_index.behind(lsn::lsn(20, 0)).0, Lag::default());
-    }
-
-    #[test]
-    fn the_past_is_estimated_from_the_number_of_its_frames() {
-        let (mut lag_index, mut shard) = (LagIndex::at(&ShardState::default()), Follower::default());
-        shard.observe(&mut lag_index, 100, &frame(100, 99, 2, 50_000), true);
-        let after = lsn::lsn(10, 0);
-        let past = Backfill { after, first: lsn::lsn(11, 0), records: 4, time_ms: 1_000, frames: 10 };
-        lag_index.reach_back(past);
-        assert_eq!(lag_index.behind(after), (lag(40, 1_000), true));
-        let (half, whole) = lag_index.behind(lsn::lsn(55, 0));
-        assert!(whole && (20..=24).contains(&half.records), "{half:?}");
-        lag_index.reach_back(past);
-        assert_eq!(lag_index.behind(after).0.records, 40, "known already");
-        shard.observe(&mut lag_index, 101, &frame(101, 100, 2, 51_000), false);
-        assert_eq!(lag_index.behind(after).0.records, 44);
+    fn totals_include_missed_frames_and_start_again_without_them() {
+        let mut shard = Follower::new();
+        shard.append(5, 4, 1_000);
+        let totals = Totals { frames: 9, amount: Amount { records: 100, bytes: 500 }, ..shard.known.totals };
+        let frame = Frame { prev: lsn::lsn(15, 0), totals: Some(totals), ..shard.frame(1, 9_000) };
+        shard.observe(20, &FrameHeader::Frame(frame));
+        assert_eq!(shard.behind(0), exact(100, 1_000));
+        shard.observe(30, &FrameHeader::Frame(Frame { prev: lsn::lsn(25, 0), ..shard.frame(1, 9_500) }));
+        assert!(shard.behind(0).is_estimate);
+        assert_eq!(shard.behind(lsn::lsn(25, 0)), exact(2, 9_500));
+        let mark = Mark { id: 1, tail: Some(shard.known.tail), time_ms: 0, stamped: 0 };
+        shard.observe(31, &FrameHeader::Mark(mark));
+        assert_eq!(shard.behind(0), Measured::default());
+        shard.append(32, 2, 9_900);
+        assert_eq!(shard.behind(0), exact(4, 9_900));
     }
 }

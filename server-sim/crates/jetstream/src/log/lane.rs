@@ -14,14 +14,16 @@ use hstream_store::{Result, ShardId, StoreError};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
 /// Last subject token of a barrier message.
 const BARRIER: &str = "barrier";
+/// Last subject token of the message whose absence shows that a lane has lost its data.
+pub const ORIGIN: &str = "origin";
 /// Last subject token of a shard's trim record.
-const TRIM: &str = "trim";
+pub const TRIM: &str = "trim";
 /// The subject token of a fence that precedes the producer id.
 const FENCE: &str = "fence";
 
@@ -47,6 +49,10 @@ pub struct Lane {
     made: OnceCell<()>,
     /// Whether atomic batches are known to be enabled on the stream.
     takes_batches: AtomicBool,
+    /// The replica count to which an operator has raised it, or 0.
+    pub raised_replicas: AtomicU32,
+    /// Whether its origin message has been observed.
+    pub has_origin: AtomicBool,
     /// The last known state of its replicas.
     pub copies: Mutex<ReplicaHealth>,
     /// Set while the lane has been unavailable since this node started.
@@ -65,7 +71,7 @@ pub struct PendingLane {
 /// Identifies a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LaneId {
-    /// Its replica count.
+    /// The replica count with which it was created.
     pub replicas: u32,
     /// Its number among the lanes with that count.
     pub number: u32,
@@ -77,6 +83,7 @@ pub enum SubjectKind {
     Shard(ShardId),
     Fence(ShardId),
     Barrier,
+    Origin,
 }
 
 impl Lane {
@@ -93,9 +100,21 @@ impl Lane {
             server_time: Mutex::new((0, Instant::now())),
             made: OnceCell::new(),
             takes_batches: AtomicBool::new(false),
+            raised_replicas: AtomicU32::new(0),
+            has_origin: AtomicBool::new(false),
             copies: Mutex::default(),
             pending: Mutex::default(),
         })
+    }
+
+    /// Returns the number of replicas that the lane should have.
+    pub fn replicas(&self) -> u32 {
+        self.id.replicas.max(self.raised_replicas.load(Ordering::Relaxed))
+    }
+
+    /// Subject of the lane's origin message.
+    pub fn origin_subject(&self) -> String {
+        format!("{}{ORIGIN}", self.prefix)
     }
 
     /// Subject of a shard's messages.
@@ -185,6 +204,9 @@ impl Lane {
         let rest = subject.strip_prefix(&self.prefix)?;
         if rest == BARRIER {
             return Some(SubjectKind::Barrier);
+        }
+        if rest == ORIGIN {
+            return Some(SubjectKind::Origin);
         }
         if let Some((id, rest)) = rest.split_once('.')
             && rest.split_once('.').is_some_and(|(kind, _)| kind == FENCE)

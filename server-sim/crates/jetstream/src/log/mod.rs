@@ -8,21 +8,24 @@
 //! | --- | --- |
 //! | `engine`, `settings` | shared state and settings |
 //! | `lsn` | converts LSNs |
+//! | `imported` | keeps the LSNs of shards that were imported from an embedded store |
 //! | `frame_header` | encodes the header of a message |
 //! | `api`, `responses` | send JetStream requests and parse the responses |
 //! | `reads`, `recent` | fetch messages over their own connection; size those fetches |
-//! | `lag_index`, `lag_backfill` | compute consumer lag from observed and earlier frames |
+//! | `totals`, `lag_index`, `lag_lookup`, `lag_count` | compute consumer lag from the running totals of frames |
 //! | `quota` | tracks the account's remaining storage |
 //! | `lane`, `barrier` | the streams and their read barriers |
 //! | `replica_status`, `replicas`, `placement` | monitor replicas; place lanes with one replica |
+//! | `peers` | lists the NATS servers |
 //! | `fences`, `fencing` | track and write producer fences |
 //! | `demux`, `follower` | follow a lane and route its messages to shards |
-//! | `directory` | lists the shards |
+//! | `directory`, `shard_ranges` | list the shards |
 //! | `shard_state`, `shard` | a node's view of a shard |
 //! | `append_queue`, `precondition`, `writer` | the append path |
 //! | `stamps`, `snapshots` | load and snapshot producer stamps |
 //! | `chunk`, `cache`, `reader`, `read_ahead`, `read_ahead_slots` | the read path |
-//! | `retention` | trimming, retention and deletion |
+//! | `retention`, `expiry` | trimming, retention and deletion |
+//! | `losses` | detects shards that have lost all their messages |
 //! | `sequence_repair` | skips sequences that the servers have lost |
 //! | `lane_recovery` | recovers lanes at start-up, including offline ones |
 
@@ -34,15 +37,20 @@ mod chunk;
 mod demux;
 pub(super) mod directory;
 mod engine;
+mod expiry;
 mod fences;
 mod fencing;
 mod follower;
 pub(super) mod frame_header;
-mod lag_backfill;
+pub(super) mod imported;
+mod lag_count;
 mod lag_index;
+mod lag_lookup;
 pub(super) mod lane;
 mod lane_recovery;
+mod losses;
 pub(super) mod lsn;
+mod peers;
 mod placement;
 mod precondition;
 mod quota;
@@ -54,15 +62,17 @@ mod recent;
 pub(super) mod replica_status;
 mod replicas;
 pub(super) mod responses;
-mod retention;
+pub(super) mod retention;
 mod sequence_repair;
 mod settings;
 mod shard;
+mod shard_ranges;
 mod shard_state;
 pub(super) mod snapshots;
 mod stamps;
 #[cfg(test)]
 mod tests;
+pub(super) mod totals;
 mod writer;
 
 pub use api::LogConnections;
@@ -74,10 +84,12 @@ use cache::Cache;
 use directory::{Directory, Lanes};
 use engine::Engine;
 use hstream_store::disk_full_log::DiskFullLog;
+use hstream_store::named_producer::NamedPosition;
 use hstream_store::{
     Appended, Lag, LogStats, LogStore, Lsn, MetaStore, MissingReplicas, NewBatch, ReadChunk, ReadLimits,
     Result, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
+use imported::Imported;
 use parking_lot::Mutex;
 use read_ahead_slots::ReadAhead;
 use shard::Shard;
@@ -92,6 +104,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// The [`LogStore`] on JetStream. Dropping it stops its background tasks.
 pub struct JetStreamLog {
     engine: Arc<Engine>,
+    /// Every LSN that enters or leaves the engine must be converted with this.
+    imported: Imported,
     _end: DropGuard,
 }
 
@@ -119,18 +133,19 @@ impl JetStreamLog {
         let jetstream = JetStreamApi::new(connections, &settings);
         let looks = retention::refresh_quota(&jetstream).await;
         let count = Lanes::count(&*meta, settings.lanes).await?;
+        let imported = Imported::load(&*meta).await?;
         let end = CancellationToken::new();
         let guard = end.clone().drop_guard();
         let snapshots = Snapshots::new(&settings.namespace, settings.replicas);
         jetstream.ensure_stream(&snapshots.config()).await?;
         let lanes = Lanes::new(settings.namespace.clone(), count, jetstream.clone(), end.clone());
-        let directory = Directory::open(meta, lanes).await?;
+        let directory = Directory::open(meta, lanes, settings.replicas).await?;
         let engine = Arc::new(Engine {
             cache: Cache::new(settings.cache_bytes),
             read_ahead: ReadAhead::new(settings.cache_bytes),
             room: Arc::new(Semaphore::new(settings.queue_bytes)),
             closed: AtomicBool::new(false),
-            backfill_permits: Arc::new(Semaphore::new(lag_backfill::MAX_CONCURRENT_BACKFILLS)),
+            lookup_permits: Arc::new(Semaphore::new(lag_lookup::MAX_CONCURRENT_LOOKUPS)),
             warned_replicas: Mutex::default(),
             notice: DiskFullLog::default(),
             jetstream,
@@ -147,7 +162,7 @@ impl JetStreamLog {
         let looks = engine.settings.copies_interval;
         background::spawn(replicas::watch(Arc::downgrade(&engine), looks, end.clone()));
         background::spawn(retention::run_maintenance(Arc::downgrade(&engine), interval, end));
-        Ok(JetStreamLog { engine, _end: guard })
+        Ok(JetStreamLog { engine, imported, _end: guard })
     }
 
     /// Waits for pending appends and closes the log. Later calls return [`StoreError::Closed`]. Closing is idempotent.
@@ -200,7 +215,27 @@ impl LogStore for JetStreamLog {
     }
 
     fn shards(&self) -> Vec<ShardSpec> {
-        self.engine.directory.all().iter().map(|shard| shard.spec.clone()).collect()
+        let current =
+            |shard: &Arc<Shard>| ShardSpec { retention_secs: shard.retention().secs, ..shard.spec.clone() };
+        self.engine.directory.all().iter().map(current).collect()
+    }
+
+    async fn set_retention(&self, shards: &[ShardId], secs: u32, revision: u64) -> Result<Option<u32>> {
+        self.engine.open()?;
+        self.engine.set_retention(shards, secs, revision).await
+    }
+
+    fn replicas(&self, shard: ShardId) -> Option<u32> {
+        Some(self.engine.directory.find(shard)?.lane.replicas().min(self.engine.settings.replicas))
+    }
+
+    fn max_replicas(&self) -> u32 {
+        self.engine.settings.replicas
+    }
+
+    async fn raise_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<()> {
+        self.engine.open()?;
+        self.engine.raise_replicas(shards, replicas).await
     }
 
     fn copies(&self, chosen: Option<u32>) -> u32 {
@@ -209,6 +244,10 @@ impl LogStore for JetStreamLog {
 
     async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
         self.engine.away(shards).await
+    }
+
+    async fn peers(&self) -> Result<Vec<hstream_store::StorePeer>> {
+        self.engine.peers().await
     }
 
     fn missing_copies(&self) -> Vec<MissingReplicas> {
@@ -225,43 +264,57 @@ impl LogStore for JetStreamLog {
         self.engine.fence(&shard, producer, epoch).await
     }
 
-    async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
+    async fn named_positions(&self, shard: ShardId) -> Result<Vec<NamedPosition>> {
         let shard = self.available_shard(shard)?;
-        let chunk = self.engine.read(&shard, from, limits).await?;
+        self.engine.named_positions(&shard).await
+    }
+
+    async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let chunk = self.engine.read(&shard, map.stored_from(from), limits).await?;
         // A read of one batch is a look-up, such as a redelivery.
         if limits.max_batches > 1 {
             self.engine.fetch_ahead(&shard, &chunk);
         }
-        Ok(chunk)
+        Ok(map.public_chunk(from, chunk))
     }
 
     fn tail(&self, shard: ShardId) -> Result<Lsn> {
-        Ok(self.available_shard(shard)?.known()?.tail)
+        Ok(self.imported.of(shard).public_up_to(self.available_shard(shard)?.known()?.tail))
     }
 
     /// Also works while the shard's servers are offline. The tail advances when they are back.
     fn watch_tail(&self, shard: ShardId) -> Result<TailWatch> {
-        self.shard(shard)?.watch().map(TailWatch::from)
+        let (map, watch) = (self.imported.of(shard), TailWatch::from(self.shard(shard)?.watch()?));
+        Ok(if map.is_imported() { watch.translated(move |tail| map.public_up_to(tail)) } else { watch })
     }
 
     /// May be lower than the range that the servers have expired. A read from there reports the gap.
     fn trim_point(&self, shard: ShardId) -> Result<Lsn> {
-        Ok(self.available_shard(shard)?.known()?.trimmed + 1)
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let trimmed = map.public_up_to(shard.known()?.trimmed);
+        // Readers that start here must meet the loss.
+        Ok(1 + if self.engine.has_loss(&shard) { lsn::EMPTY_TAIL } else { trimmed })
     }
 
     async fn trim(&self, shard: ShardId, up_to: Lsn) -> Result<()> {
-        let shard = self.available_shard(shard)?;
-        self.engine.trim(&shard, up_to).await
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        self.engine.trim(&shard, map.stored_up_to(up_to)).await
     }
 
     async fn find_time(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
-        let shard = self.available_shard(shard)?;
-        self.engine.find_time(&shard, time_ms).await
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        Ok(map.public_from(self.engine.find_time(&shard, time_ms).await?))
     }
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
-        let shard = self.available_shard(shard)?;
-        Ok(self.engine.lag(&shard, after.max(shard.known()?.trimmed)))
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        self.engine.lag(&shard, map.stored_up_to(after))
+    }
+
+    async fn measure(&self, shard: ShardId, after: Lsn) -> Result<hstream_store::Measured> {
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        self.engine.measure(&shard, map.stored_up_to(after)).await
     }
 
     fn figures(&self) -> LogStats {
@@ -287,6 +340,7 @@ impl LogStore for JetStreamLog {
 
     async fn outgrow(&self, given_out: &[(ShardId, Lsn)]) -> Result<()> {
         self.engine.open()?;
-        self.engine.outgrow(given_out).await
+        let stored = |&(shard, lsn): &(ShardId, Lsn)| (shard, self.imported.of(shard).stored_up_to(lsn));
+        self.engine.outgrow(&given_out.iter().map(stored).collect::<Vec<_>>()).await
     }
 }

@@ -81,7 +81,10 @@ impl Engine {
             if chunk.next() > known.tail || chunk.is_full() {
                 return Ok(chunk.finish());
             }
-            if !chunk.miss(GapKind::Trimmed, known.trimmed) || chunk.next() > known.tail {
+            let is_removed = chunk.next() <= known.trimmed;
+            if (is_removed && !chunk.miss(self.leading_gap(shard), known.trimmed))
+                || chunk.next() > known.tail
+            {
                 return Ok(chunk.finish());
             }
             if self.read_cached(shard, &known, &mut chunk) {
@@ -183,11 +186,11 @@ impl Engine {
         let went_by_age = match next {
             Some(next) if next.first => true,
             Some(next) if next.prev_ms == 0 => self.is_oldest(shard, to).await?,
-            _ => self.is_expired(shard, next.map_or(known.time_ms, |next| next.prev_ms)),
+            _ => self.may_have_expired(shard, next.map_or(known.time_ms, |next| next.prev_ms)),
         };
         let kind = if went_by_age {
             shard.found_trimmed(to);
-            GapKind::Trimmed
+            self.leading_gap(shard)
         } else if back_off(backoff, *until).await.is_ok() {
             return Ok(false);
         } else {
@@ -206,14 +209,19 @@ impl Engine {
 
     /// Whether batches up to `lsn`, whose time is unknown, may have expired: no earlier message remains.
     async fn is_oldest(&self, shard: &Shard, lsn: Lsn) -> Result<bool> {
-        if shard.spec.retention_secs == 0 {
+        if shard.retention().is_unlimited() {
             return Ok(false);
         }
         let first = self.next(shard, 1).await?;
         Ok(first.is_none_or(|first| lsn::lsn(first.seq(), 0) > lsn))
     }
 
-    /// Whether a batch appended at `time_ms` may have expired.
+    /// Whether expiry can explain that a batch appended at `time_ms` is missing.
+    pub fn may_have_expired(&self, shard: &Shard, time_ms: u64) -> bool {
+        shard.retention().may_have_expired(time_ms, (self.settings.clock)())
+    }
+
+    /// Whether a batch appended at `time_ms` is past its retention.
     pub fn is_expired(&self, shard: &Shard, time_ms: u64) -> bool {
         shard.is_expired(time_ms, (self.settings.clock)())
     }

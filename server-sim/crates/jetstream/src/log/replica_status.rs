@@ -55,15 +55,21 @@ fn is_offline(copy: &Value) -> bool {
     copy.get("offline") == Some(&Value::Bool(true))
 }
 
+fn is_current(copy: &Value) -> bool {
+    copy.get("current") == Some(&Value::Bool(true))
+}
+
+/// Whether the leader has no contact with a replica.
+pub(super) fn is_silent(copy: &Value) -> bool {
+    // Nanoseconds since the last contact; 0 if this leader has never heard from it.
+    let silent = Duration::from_nanos(copy.get("active").and_then(Value::as_u64).unwrap_or_default());
+    is_offline(copy) || silent > MAX_SILENCE || !is_current(copy) && silent.is_zero()
+}
+
 /// Whether a replica could not take over from a failed leader.
 fn is_missing(copy: &Value) -> bool {
-    let number = |key| copy.get(key).and_then(Value::as_u64).unwrap_or_default();
-    let is_current = copy.get("current") == Some(&Value::Bool(true));
-    // Nanoseconds since the last contact; 0 if this leader has never heard from it.
-    let silent = Duration::from_nanos(number("active"));
-    is_offline(copy)
-        || silent > MAX_SILENCE
-        || !is_current && (silent.is_zero() || number("lag") >= MAX_REPLICA_LAG)
+    let lag = copy.get("lag").and_then(Value::as_u64).unwrap_or_default();
+    is_silent(copy) || !is_current(copy) && lag >= MAX_REPLICA_LAG
 }
 
 /// The last known state of a lane's replicas.

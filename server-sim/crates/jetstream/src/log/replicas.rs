@@ -1,4 +1,4 @@
-//! Monitors the replicas of the lanes and reports missing ones.
+//! Monitors the replicas of the lanes, reports missing ones and adds more.
 
 use super::demux::Demux;
 use super::engine::Engine;
@@ -6,7 +6,8 @@ use super::lane::{Lane, LaneId};
 use super::replica_status::{Fault, ReplicaStatus};
 use super::responses::ApiFailure;
 use super::settings::LogSettings;
-use hstream_store::{MissingReplicas, ShardId, ShardSpec};
+use crate::backoff::{REQUEST_BACKOFF, back_off};
+use hstream_store::{MissingReplicas, Result, ShardId, ShardSpec};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -59,7 +60,7 @@ impl Lane {
     /// Records the result of a check. Returns true if the lane is reachable.
     fn note(&self, found: Option<ReplicaStatus>) -> bool {
         let mut copies = self.copies.lock();
-        let wanted = self.id.replicas as usize;
+        let wanted = self.replicas() as usize;
         let (is_reachable, servers) = match found.filter(|replica_status| replica_status.leader.is_some()) {
             None => (false, copies.servers.clone()),
             Some(ReplicaStatus { servers, missing, copies: count, .. }) => {
@@ -79,7 +80,25 @@ impl Lane {
         is_reachable
     }
 
-    /// Checks the replicas, and adds more if the lane was created while too few servers were up.
+    /// Makes NATS keep at least `wanted` replicas.
+    async fn scale_up(&self, wanted: u32) -> Result<()> {
+        let (deadline, mut backoff) = (Instant::now() + self.jetstream.timeout, REQUEST_BACKOFF);
+        loop {
+            let outcome = match self.replica_status().await {
+                Ok(status) if status.configured >= u64::from(wanted) => Ok(()),
+                Ok(_) => self.jetstream.raise_replicas(&self.stream, wanted).await,
+                Err(failure) => Err(failure),
+            };
+            let Err(failure) = outcome else { return Ok(()) };
+            if !failure.is_transient() || back_off(&mut backoff, deadline).await.is_err() {
+                return Err(
+                    failure.into_error(&format!("giving the stream {} {wanted} replicas", self.stream))
+                );
+            }
+        }
+    }
+
+    /// Checks the replicas, and adds more if the lane was created while too few servers were up, or was restored.
     async fn check_replicas(&self, is_followed: bool) {
         let found = match self.replica_status().await {
             // The lane has no shards yet. Its fault dates from a check during an outage.
@@ -94,8 +113,8 @@ impl Lane {
             .filter(|replica_status| replica_status.leader.is_some())
             .map(|replica_status| replica_status.configured);
         self.note(found);
-        if configured.is_some_and(|configured| configured < u64::from(self.id.replicas)) {
-            let raised = self.jetstream.raise_replicas(&self.stream, self.id.replicas).await;
+        if configured.is_some_and(|configured| configured < u64::from(self.replicas())) {
+            let raised = self.jetstream.raise_replicas(&self.stream, self.replicas()).await;
             if let Err(failure) = raised {
                 tracing::debug!(stream = self.stream, "cannot add replicas yet: {failure}");
             }
@@ -104,6 +123,20 @@ impl Lane {
 }
 
 impl Engine {
+    /// Raises the replica count of the lanes of these shards. If one lane fails, the others are still raised.
+    pub async fn raise_replicas(&self, shards: &[ShardId], wanted: u32) -> Result<()> {
+        let wanted = wanted.min(self.settings.replicas);
+        self.directory.fresh().await?;
+        let lanes = shards.iter().filter_map(|id| self.directory.find(*id)).map(|shard| shard.lane.clone());
+        let lanes: BTreeMap<LaneId, Arc<Lane>> =
+            lanes.filter(|lane| lane.replicas() < wanted).map(|lane| (lane.id, lane)).collect();
+        let raised = lanes.into_values().map(|lane| async move {
+            lane.scale_up(wanted).await?;
+            self.directory.record_replicas(lane.id, wanted).await
+        });
+        futures::future::join_all(raised).await.into_iter().collect()
+    }
+
     /// Returns those of the new shards whose lanes are unreachable.
     pub async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
         let max = self.settings.replicas;
@@ -132,7 +165,7 @@ impl Engine {
                 lane.copies.lock().fault.as_ref().filter(|fault| fault.since.elapsed() >= settled)
             {
                 let (is_reachable, servers) = (fault.is_reachable, fault.servers.clone());
-                let wanted = lane.id.replicas;
+                let wanted = lane.replicas();
                 missing
                     .insert(lane.id, MissingReplicas { shards: Vec::new(), wanted, is_reachable, servers });
             }
@@ -163,10 +196,13 @@ pub(super) async fn watch(engine: Weak<Engine>, interval: Duration, end: Cancell
         let lanes = engine.directory.lanes.all();
         let is_watched =
             |demux: &&Arc<Demux>| demux.followed.initialized() || demux.lane.copies.lock().fault.is_some();
-        let looks = lanes
-            .iter()
-            .filter(is_watched)
-            .map(|demux| demux.lane.check_replicas(demux.followed.initialized()));
+        let engine = &engine;
+        let looks = lanes.iter().filter(is_watched).map(|demux| async move {
+            demux.lane.check_replicas(demux.followed.initialized()).await;
+            if demux.followed.initialized() {
+                engine.store_origin(&demux.lane).await;
+            }
+        });
         let looks = futures::future::join_all(looks);
         tokio::select! {
             () = end.cancelled() => return,

@@ -1,6 +1,7 @@
 //! Parses JetStream responses.
 
 use super::frame_header::{self, FrameHeader, HEADER};
+use super::totals;
 use crate::failure::{ApiError, NO_SUITABLE_PEERS};
 use async_nats::Message;
 use base64::Engine as _;
@@ -22,6 +23,8 @@ pub struct Stored {
     pub seq: u64,
     /// The encoded frame header.
     pub frame_header: Option<String>,
+    /// The encoded totals.
+    pub totals: Option<String>,
     /// Server timestamp in Unix milliseconds; 0 if it is not reported.
     pub taken_ms: u64,
     /// The payload.
@@ -34,7 +37,7 @@ impl Stored {
     /// Decodes the frame header and corrects its times. Returns `None` if it is unreadable.
     pub fn frame_header(&self, shard: ShardId) -> Option<FrameHeader> {
         let frame_header = FrameHeader::decode(self.frame_header.as_deref()?, shard)?;
-        Some(frame_header::dated(frame_header, self.taken_ms))
+        Some(frame_header::dated(frame_header.with_totals(self.totals.as_deref(), shard), self.taken_ms))
     }
 }
 
@@ -126,6 +129,7 @@ pub fn stored(message: &Message) -> Option<Stored> {
     Some(Stored {
         seq,
         frame_header,
+        totals: headers.get(totals::HEADER).map(|value| value.as_str().to_owned()),
         taken_ms,
         payload: message.payload.clone(),
         behind: behind.unwrap_or_default(),
@@ -145,10 +149,14 @@ pub fn stored_json(message: &Value) -> Option<Stored> {
     };
     let headers = bytes("hdrs")?;
     let headers = String::from_utf8_lossy(&headers);
-    let ours = headers.split("\r\n").find_map(|line| line.strip_prefix(HEADER)?.strip_prefix(':'));
+    let header = |name: &str| {
+        let value = headers.split("\r\n").find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        value.map(|value| value.trim().to_owned())
+    };
     Some(Stored {
         seq: message.get("seq").and_then(Value::as_u64)?,
-        frame_header: ours.map(|value| value.trim().to_owned()),
+        frame_header: header(HEADER),
+        totals: header(totals::HEADER),
         taken_ms: millis(message.get("time").and_then(Value::as_str)),
         payload: Bytes::from(bytes("data")?),
         behind: 0,

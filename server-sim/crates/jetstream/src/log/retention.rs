@@ -29,13 +29,17 @@ const UNKNOWN_SHARD_GRACE: Duration = Duration::from_secs(3600);
 /// retention.
 const LIFETIME_MARGIN: (u64, u64, u64) = (600, 3600, 8);
 
+/// Returns the TTL of a frame whose batches are `age_secs` old, or `None` for an unlimited retention.
+pub fn ttl_secs(retention_secs: u32, age_secs: u64) -> Option<u64> {
+    let (retention, (least, max, part)) = (u64::from(retention_secs), LIFETIME_MARGIN);
+    (retention > 0).then(|| retention.saturating_sub(age_secs) + (retention / part).clamp(least, max))
+}
+
 impl Engine {
     /// Returns the TTL of a frame in seconds. It exceeds the retention, which leaves time to snapshot the stamps and to
     /// replace the shard's last frame with a mark.
     pub fn lifetime_secs(&self, shard: &Shard) -> Option<u64> {
-        let retention = u64::from(shard.spec.retention_secs);
-        let (least, max, part) = LIFETIME_MARGIN;
-        (retention > 0).then(|| retention + (retention / part).clamp(least, max))
+        ttl_secs(shard.retention().secs, 0)
     }
 
     pub async fn trim(&self, shard: &Shard, up_to: Lsn) -> Result<()> {
@@ -43,6 +47,10 @@ impl Engine {
             shard.lane.catch_up().await?;
         }
         let up_to = up_to.min(shard.known()?.tail);
+        if up_to >= shard.known()?.trimmed {
+            // The lost batches were older, so the trim covers them.
+            self.directory.forget_loss(shard.spec.shard).await?;
+        }
         if up_to <= shard.known()?.trimmed {
             return Ok(());
         }
@@ -131,15 +139,75 @@ impl Engine {
         self.purge_snapshots(shard).await
     }
 
-    /// Replaces the data of fully expired shards with marks. Other expired frames are removed by their TTL.
+    /// Changes the retention of shards. Returns the shorter retention that their stored frames keep, if any.
+    pub async fn set_retention(
+        self: &Arc<Self>,
+        ids: &[ShardId],
+        secs: u32,
+        revision: u64,
+    ) -> Result<Option<u32>> {
+        self.directory.fresh().await?;
+        let shards: Vec<Arc<Shard>> = ids.iter().filter_map(|id| self.directory.find(*id)).collect();
+        let Some(first) = shards.first() else { return Ok(None) };
+        // A fast clock would assign the earlier retention to new frames.
+        let now_ms = (self.settings.clock)().min(first.lane.time_ms().await?);
+        self.directory.change_retention(ids, |retention| retention.changed(secs, revision, now_ms)).await?;
+        let earlier = shards.iter().filter_map(|shard| shard.retention().earlier_secs(now_ms)).min();
+        let engine = Arc::clone(self);
+        self.reclaim_space(async move { engine.remove_expired(shards).await }).await;
+        Ok(earlier)
+    }
+
+    /// Removes the expired frames of all shards, except those that their TTL removes.
     pub async fn enforce_retention(&self) {
+        self.remove_expired(self.directory.all()).await;
+    }
+
+    async fn remove_expired(&self, shards: Vec<Arc<Shard>>) {
+        self.mark_expired(&shards).await;
+        let is_changed = |shard: &Arc<Shard>| shard.retention().change.is_some();
+        let changed: Vec<Arc<Shard>> = shards.into_iter().filter(is_changed).collect();
+        let trims = futures::stream::iter(changed).map(|shard| async move {
+            if let Err(error) = self.trim_expired(&shard).await {
+                tracing::debug!(shard = shard.spec.shard, %error, "cannot trim expired batches yet");
+            }
+        });
+        trims.buffer_unordered(MAX_CONCURRENT_SHARDS).collect::<()>().await;
+    }
+
+    /// Trims the expired frames of a shard whose retention was changed, because their TTL may be longer or absent.
+    async fn trim_expired(&self, shard: &Shard) -> Result<()> {
+        let ours = (self.settings.clock)();
+        if shard.known()?.marked || shard.retention().cutoff_ms(ours).is_none() {
+            return Ok(());
+        }
+        shard.lane.check_available()?;
+        let now_ms = ours.min(shard.lane.time_ms().await?);
+        // Another node may have extended the retention.
+        self.directory.fresh().await?;
+        let Some(cutoff_ms) = shard.retention().cutoff_ms(now_ms) else { return Ok(()) };
+        let kept = self.find_time(shard, cutoff_ms + 1).await?;
+        match self.frame_at(shard, lsn::seq(kept)).await? {
+            Some(kept)
+                if kept.frame.prev > shard.known()?.trimmed
+                    && kept.frame.prev_ms <= cutoff_ms
+                    && !kept.frame.first =>
+            {
+                self.trim(shard, kept.frame.prev).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the data of fully expired shards with marks.
+    async fn mark_expired(&self, shards: &[Arc<Shard>]) {
         let old = |shard: &Arc<Shard>| {
             let known = shard.known();
             known.is_ok_and(|known| {
                 known.is_initialised() && !known.marked && self.is_expired(shard, known.time_ms)
             })
         };
-        let old: Vec<Arc<Shard>> = self.directory.all().into_iter().filter(old).collect();
+        let old: Vec<Arc<Shard>> = shards.iter().filter(|shard| old(shard)).cloned().collect();
         let trims = futures::stream::iter(old).map(|shard| async move {
             let shard = &*shard;
             let trimmed = async {
@@ -156,6 +224,8 @@ impl Engine {
                 // Read the state before the snapshot: later frames are not covered by it and must stay.
                 let known = shard.known()?;
                 self.snapshot_stamps(shard).await?;
+                // Another node may have extended the retention.
+                self.directory.fresh().await?;
                 if !known.marked && self.is_expired(shard, known.time_ms) {
                     self.mark(shard, Some(known.tail), known.last).await?;
                 }
@@ -191,6 +261,7 @@ impl Engine {
 
     /// Purges the messages of shards whose creation or deletion did not finish.
     async fn purge_unknown_shards(&self) -> Result<()> {
+        self.directory.forget_deleted_losses().await?;
         let Some(before) = Instant::now().checked_sub(UNKNOWN_SHARD_GRACE) else { return Ok(()) };
         for demux in self.directory.lanes.all() {
             let unknown_shards = demux.unknown_shards(before);
@@ -232,7 +303,7 @@ pub async fn watch_account(jetstream: JetStreamApi, mut delay: Duration, end: Ca
 }
 
 /// Runs periodic maintenance until the engine is dropped.
-pub async fn run_maintenance(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
+pub(super) async fn run_maintenance(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
     let mut next = Instant::now() + interval;
     loop {
         tokio::select! {

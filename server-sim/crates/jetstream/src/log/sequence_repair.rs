@@ -14,6 +14,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::{Lsn, Result, ShardId, StoreError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 /// Number of filler messages between two checks of the lane's sequence.
@@ -36,6 +37,18 @@ impl Engine {
         for (lane, highest) in lanes.into_values() {
             if !lane.defer_sequence_repair(highest) {
                 self.repair_lane(&lane, highest).await?;
+            }
+        }
+        for (id, lsn) in given_out {
+            // A reader meets the loss of a whole shard only if the tail is beyond the reader's position.
+            if let Some(shard) = self.directory.find(*id)
+                && shard.lane.check_available().is_ok()
+                && let Ok(known) = shard.known()
+                && known.marked
+                && known.tail < *lsn
+                && self.has_loss(&shard)
+            {
+                self.mark(&shard, None, known.last).await?;
             }
         }
         Ok(())
@@ -68,6 +81,7 @@ impl Engine {
         if shards.iter().all(is_empty) {
             // Concurrent repairs purge to the same sequence, so they cannot remove new appends.
             self.jetstream.purge_all(&lane.stream, highest + 1).await?;
+            lane.has_origin.store(false, Ordering::Relaxed);
             let marked =
                 futures::stream::iter(shards).map(|shard| async move { self.mark(&shard, None, 0).await });
             return marked.buffer_unordered(MAX_CONCURRENT_MARKS).try_for_each(|_| async { Ok(()) }).await;

@@ -2,6 +2,7 @@
 
 use super::append_queue::Writer;
 use super::cache::{self, CacheKey};
+use super::expiry::Retention;
 use super::frame_header::{Frame, FrameHeader};
 use super::lag_index::LagIndex;
 use super::lane::Lane;
@@ -13,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
 
 /// How long the last server timestamp counts as current.
 const MAX_SERVER_TIME_AGE: Duration = Duration::from_secs(1);
@@ -20,7 +22,9 @@ const MAX_SERVER_TIME_AGE: Duration = Duration::from_secs(1);
 /// One shard.
 #[derive(Debug)]
 pub struct Shard {
+    /// The settings when this node first saw the shard. [`Shard::retention`] is the current retention.
     pub spec: ShardSpec,
+    retention: Mutex<Retention>,
     pub lane: Arc<Lane>,
     pub cache_key: CacheKey,
     /// Orders appends. Each takes the lock on its first poll and holds it until its batch is queued.
@@ -40,6 +44,8 @@ pub struct State {
     recent: RecentFrames,
     /// The index of observed records, for computing lag.
     pub lag_index: LagIndex,
+    /// The positions that are being looked up. Each token is cancelled when its lookup ends.
+    pub lookups: Vec<(Lsn, CancellationToken)>,
     watch: Option<watch::Sender<Lsn>>,
     /// The append queue, created on first use.
     pub writer: Option<Box<Writer>>,
@@ -48,6 +54,7 @@ pub struct State {
 impl Shard {
     pub fn new(spec: ShardSpec, lane: Arc<Lane>, known: ShardState) -> Arc<Shard> {
         Arc::new(Shard {
+            retention: Mutex::new(Retention { secs: spec.retention_secs, change: None }),
             spec,
             lane,
             cache_key: cache::new_key(),
@@ -59,6 +66,7 @@ impl Shard {
                 deleted: false,
                 recent: RecentFrames::default(),
                 lag_index: LagIndex::at(&known),
+                lookups: Vec::new(),
                 watch: None,
                 writer: None,
             }),
@@ -67,8 +75,15 @@ impl Shard {
 
     /// Whether a batch appended at `time_ms` is past the retention at `now_ms`.
     pub fn is_expired(&self, time_ms: u64, now_ms: u64) -> bool {
-        let retention_ms = u64::from(self.spec.retention_secs) * 1000;
-        retention_ms > 0 && time_ms.saturating_add(retention_ms) <= now_ms
+        Some(time_ms) <= self.retention().cutoff_ms(now_ms)
+    }
+
+    pub fn retention(&self) -> Retention {
+        *self.retention.lock()
+    }
+
+    pub fn set_retention(&self, retention: Retention) {
+        *self.retention.lock() = retention;
     }
 
     /// Returns the append time of the next frame. It also considers the servers' time, because this node's clock may be
@@ -144,7 +159,7 @@ impl Shard {
             Change::Next { skipped } => {
                 state.recent.observe(seq, frame_header, missed);
                 let known = state.known;
-                state.lag_index.observe(seq, frame_header, missed, &known);
+                state.lag_index.observe(seq, frame_header, &known);
                 let tail = state.known.tail;
                 if let Some(writer) = &mut state.writer {
                     writer.observe(seq, frame_header, skipped, missed);
@@ -247,6 +262,7 @@ impl State {
             time_ms,
             stamped: self.known.stamped,
             batches: Vec::new(),
+            totals: None,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::frame_header::FrameHeader;
 use super::lsn::{self, EMPTY_TAIL};
+use super::totals::Totals;
 use hstream_store::Lsn;
 
 /// The observed state of a shard.
@@ -21,6 +22,8 @@ pub struct ShardState {
     pub trimmed: Lsn,
     /// Sequence of the trim record; 0 if there is none.
     pub trim_seq: u64,
+    /// The running totals up to the tail.
+    pub totals: Totals,
 }
 
 /// The effect of a message on the state.
@@ -47,6 +50,7 @@ impl Default for ShardState {
             stamped: 0,
             trimmed: EMPTY_TAIL,
             trim_seq: 0,
+            totals: Totals::at(EMPTY_TAIL),
         }
     }
 }
@@ -78,6 +82,10 @@ impl ShardState {
                 if frame.first {
                     self.trimmed = self.trimmed.max(frame.prev);
                 }
+                self.totals = frame.totals.unwrap_or_else(|| {
+                    let before = if frame.prev == self.tail { self.totals } else { Totals::at(frame.prev) };
+                    before.after(frame.amount_from(0))
+                });
                 self.tail = frame.last(seq);
                 // Not the maximum, because an earlier clock may have been fast.
                 self.time_ms = frame.time_ms;
@@ -89,6 +97,7 @@ impl ShardState {
                 self.tail = self.tail.max(mark.tail.unwrap_or_else(|| lsn::lsn(seq, 0)));
                 self.time_ms = self.time_ms.max(mark.time_ms);
                 self.marked = true;
+                self.totals = Totals::at(self.tail);
                 self.trimmed = self.trimmed.max(self.tail);
                 self.stamped = before.max(mark.stamped);
                 Change::Next { skipped: mark.stamped > before }
@@ -104,6 +113,7 @@ impl ShardState {
         }
         (self.last, self.stamped, self.marked) = (seq, seq, false);
         self.tail = self.tail.max(lsn::lsn(seq, lsn::MAX_FRAME_BATCHES - 1));
+        self.totals = Totals::at(self.tail);
         Change::Next { skipped: true }
     }
 
@@ -125,6 +135,7 @@ mod tests {
         FrameHeader::Frame(Frame {
             id: 1,
             first: false,
+            totals: None,
             prev: EMPTY_TAIL,
             prev_ms: 0,
             time_ms: 9,

@@ -15,6 +15,7 @@ use super::lsn;
 use super::precondition::Precondition;
 use super::responses::unreachable;
 use super::shard::Shard;
+use super::totals;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::failure::ROLLBACK_MESSAGE;
 use crate::options::FRAME_OVERHEAD;
@@ -152,8 +153,9 @@ impl Engine {
         if shard.known()?.is_initialised() {
             return Ok(());
         }
-        // Purges always leave a mark, so all messages expired while no node was running. Snapshots of the stamps
-        // outlive them.
+        // Purges always leave a mark, so all messages expired while no node was running, or are lost.
+        self.check_empty_shard(shard).await?;
+        // Snapshots of the stamps outlive the messages.
         let covered = self.snapshots_at_leader(shard.spec.shard).await?.into_keys().next_back();
         if let Some(covered) = covered {
             let mut state = shard.live()?;
@@ -208,16 +210,20 @@ impl Engine {
         }
     }
 
-    /// Handles a shard that the servers report as empty because it was deleted or has expired. For an expired shard,
-    /// stores a mark on condition that it is still empty.
+    /// Handles a shard that the servers report as empty because it was deleted, has expired or is lost. Unless it
+    /// was deleted, stores a mark on condition that it is still empty.
     async fn mark_if_empty(&self, shard: &Shard) -> Result<()> {
         self.directory.fresh().await?;
         if self.directory.find(shard.spec.shard).is_none() {
             return Err(shard.not_found());
         }
         shard.lane.catch_up().await?;
-        let tail = shard.known()?.tail;
-        self.mark(shard, Some(tail), 0).await.map(|_| ())
+        let known = shard.known()?;
+        let had_batches = !known.marked && !self.may_have_expired(shard, known.time_ms);
+        if self.mark(shard, Some(known.tail), 0).await? && had_batches {
+            self.record_loss(shard).await?;
+        }
+        Ok(())
     }
 
     /// Sends one frame, retrying until its outcome is known or the deadline passes.
@@ -232,7 +238,7 @@ impl Engine {
         loop {
             if !unclear {
                 tokio::select! {
-                    admitted = shard.lane.jetstream.quota.admit(shard.lane.id.replicas, deadline) => {
+                    admitted = shard.lane.jetstream.quota.admit(shard.lane.replicas(), deadline) => {
                         if let Err(reason) = admitted {
                             return FrameOutcome::Failed(StoreError::DiskFull(reason));
                         }
@@ -324,7 +330,7 @@ impl Engine {
                 }
                 Err(PublishError::NotSent(reason)) => reason,
                 // A majority of the replicas may have the frame. Resending the same frame cannot duplicate it.
-                Err(PublishError::Unsaved(reason)) if shard.lane.id.replicas > 1 => {
+                Err(PublishError::Unsaved(reason)) if shard.lane.replicas() > 1 => {
                     unclear = true;
                     reason
                 }
@@ -390,13 +396,13 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
         let id = rand::random();
         let max =
             engine.settings.frame_bytes.min(engine.jetstream.max_message().saturating_sub(FRAME_OVERHEAD));
-        let (after, expected, fences, mut frame, load) = {
+        let (after, expected, fences, mut frame, totals, load) = {
             let mut state = shard.state();
             if !state.known.is_initialised() && !state.writer().is_idle() {
                 continue;
             }
             let frame = state.frame(id, shard.time_behind(&state.known, (engine.settings.clock)()));
-            let after = state.known.last;
+            let (after, totals) = (state.known.last, state.known.totals);
             let writer = state.writer();
             if writer.waits_for_stamps() {
                 continue;
@@ -415,12 +421,15 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
                 true => writer.row.next(after, Instant::now()),
                 false => Precondition::OfShard(after),
             };
-            (after, expected, fences, frame, load)
+            (after, expected, fences, frame, totals, load)
         };
         frame.batches = load.batches;
+        let totals = totals.after(frame.amount_from(0));
+        frame.totals = Some(totals);
         let frame_header = FrameHeader::Frame(frame.clone());
         let mut headers = HeaderMap::new();
         headers.insert(HEADER, frame_header.encode(shard.spec.shard));
+        headers.insert(totals::HEADER, totals.encode(shard.spec.shard));
         if frame.first {
             // The frame removes the mark, so that the mark cannot become the last message again.
             headers.insert("Nats-Rollup", "sub");

@@ -78,6 +78,15 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         Ok(Vec::new())
     }
 
+    /// Returns the result columns that identify a row of a view, or `None` if its columns do not determine them. The list is
+    /// empty if the view has at most one row.
+    ///
+    /// # Errors
+    /// As [`Engine::begin`].
+    fn key_columns(&self, _view: &Query, _context: &Context) -> Result<Option<Vec<String>>, SqlError> {
+        Ok(None)
+    }
+
     /// Returns whether `new` continues with the groups of `old` when it replaces that query.
     fn keeps_groups(&self, _old: (&Query, &Context), _new: (&Query, &Context)) -> bool {
         true

@@ -126,6 +126,15 @@ pub enum Command {
     Describe(Option<Kind>, String),
     /// `SHOW FUNCTIONS`.
     ShowFunctions,
+    /// `ALTER STREAM name SET (…)`. `None` leaves a limit unchanged, and 0 removes it.
+    AlterStream {
+        /// Name of the stream.
+        name: String,
+        /// `DURATION`, in seconds.
+        duration_secs: Option<u32>,
+        /// `RETENTION_BYTES`.
+        retention_bytes: Option<u64>,
+    },
 }
 
 /// The kind of resource that a statement refers to.

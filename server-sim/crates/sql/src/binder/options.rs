@@ -7,7 +7,8 @@ use crate::plan::Grouping;
 use crate::suggest::{listed, nearest};
 use crate::syntax::ast::Setting;
 use crate::value::Value;
-use hstream_query::engine::{Options, SqlError};
+use hstream_query::engine::{Command, Options, SqlError};
+use hstreamdb_proto::parse::size;
 use sqlparser::ast::Expr;
 use std::time::Duration;
 
@@ -87,6 +88,48 @@ impl Binder<'_> {
             }
         }
         Ok(options)
+    }
+
+    /// Binds `ALTER STREAM`. The value `UNLIMITED` removes a limit.
+    pub(super) fn alter_stream(&mut self, name: String, settings: &[Setting]) -> Result<Command, SqlError> {
+        let (mut duration_secs, mut retention_bytes) = (None, None);
+        for setting in settings {
+            let is_unlimited = matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"));
+            match setting.name.to_ascii_uppercase().as_str() {
+                "DURATION" if is_unlimited => duration_secs = Some(0),
+                "DURATION" => {
+                    let settings = std::slice::from_ref(setting);
+                    let options = self.options(settings, Configurable::default())?;
+                    self.check_stream_options(settings, &options)?;
+                    duration_secs =
+                        options.duration.and_then(|kept| u32::try_from(kept.as_secs().max(1)).ok());
+                }
+                "RETENTION_BYTES" if is_unlimited => retention_bytes = Some(0),
+                "RETENTION_BYTES" => retention_bytes = Some(self.size(setting)?),
+                "REPLICATE" => {
+                    return Err(self.error(
+                        setting.at,
+                        "REPLICATE cannot be changed here: run `hstream stream raise-replicas`",
+                    ));
+                }
+                other => {
+                    let text = format!("{other} cannot be changed: expected DURATION or RETENTION_BYTES");
+                    return Err(self.error(setting.at, &text));
+                }
+            }
+        }
+        Ok(Command::AlterStream { name, duration_secs, retention_bytes })
+    }
+
+    /// A positive number of bytes, or a text such as `'10GB'`.
+    fn size(&mut self, setting: &Setting) -> Result<u64, SqlError> {
+        let bytes = match self.evaluated(&setting.value)? {
+            Value::Integer(number) => u64::try_from(number).ok(),
+            Value::Text(text) => size::parse(&text).ok(),
+            _ => None,
+        };
+        let expected = "RETENTION_BYTES must be a positive number, a size such as '10GB', or UNLIMITED";
+        bytes.filter(|bytes| *bytes > 0).ok_or_else(|| self.error(setting.value.tokens.start, expected))
     }
 
     /// A value that is a word. The standard dialect also takes a string.

@@ -14,6 +14,7 @@ impl Binder<'_> {
     pub(super) fn statement(&mut self, statement: ast::Statement) -> Result<Command, SqlError> {
         let statement = match statement {
             ast::Statement::Plain(command) => return Ok(command),
+            ast::Statement::AlterStream(name, settings) => return self.alter_stream(name, &settings),
             ast::Statement::Create(create) if create.if_not_exists => {
                 return self.create(create).map(Command::IfNotExists);
             }

@@ -4,12 +4,14 @@ mod builder;
 mod edge;
 mod join_condition;
 mod joins;
+mod key;
 mod select;
 mod tables;
 mod top;
 mod windowing;
 
 pub(crate) use builder::SourceFilter;
+pub(crate) use key::key_columns;
 pub(crate) use tables::is_pipeline;
 
 use crate::binder::{self, Purpose};

@@ -18,6 +18,8 @@ pub(crate) enum Statement {
     Plain(Command),
     Select(Box<Select>),
     Create(Create),
+    /// `ALTER STREAM name SET (…)`.
+    AlterStream(String, Vec<Setting>),
     /// `EXPLAIN`, the position of its subject, and the subject.
     Explain(usize, Box<Statement>),
     CreateConnector {

@@ -42,6 +42,11 @@ impl Cursor<'_> {
     }
 
     fn command(&mut self) -> Result<Statement, SqlError> {
+        if self.take_words(&["ALTER", "STREAM"]) {
+            let name = self.resource("a stream")?;
+            self.one_of(&[("SET", ()), ("WITH", ())])?;
+            return Ok(Statement::AlterStream(name, self.settings()?));
+        }
         self.refuse(&STATEMENTS)?;
         if self.is_query() {
             return self.select().map(Statement::Select);

@@ -14,7 +14,7 @@ pub(super) const STATEMENTS: [(&str, &str); 14] = [
     ("DELETE", IMMUTABLE),
     ("MERGE", IMMUTABLE),
     ("TRUNCATE", "TRUNCATE is not supported: use `hstream stream trim`"),
-    ("ALTER", "ALTER is not supported: CREATE OR REPLACE changes a query"),
+    ("ALTER", "ALTER is not supported, except for ALTER STREAM: CREATE OR REPLACE changes a query"),
     ("BEGIN", TRANSACTIONS),
     ("COMMIT", TRANSACTIONS),
     ("ROLLBACK", TRANSACTIONS),

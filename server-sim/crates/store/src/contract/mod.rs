@@ -62,11 +62,14 @@ macro_rules! contract {
             shards_are_created_all_or_none
             deleted_shards_end_what_waits_for_them
             shards_do_not_disturb_each_other
+            a_shorter_retention_removes_stored_batches_and_a_stale_change_is_ignored
             a_repeat_answers_with_the_first_ids
             repeats_that_arrive_together_are_stored_once
             stamps_out_of_place_are_refused
             a_higher_epoch_fences_lower_ones
             stamps_outlive_their_batches
+            a_named_producer_keeps_its_last_sequence_number
+            a_position_after_a_fence_includes_the_batches_in_flight
             an_epoch_that_was_taken_shuts_lower_ones_out_and_is_seen_by_no_reader
         );
     };

@@ -55,3 +55,24 @@ pub async fn shards_do_not_disturb_each_other(subject: Subject) {
         assert_eq!(texts(&read_all(&**log, shard).await.1), expected);
     }
 }
+
+pub async fn a_shorter_retention_removes_stored_batches_and_a_stale_change_is_ignored(subject: Subject) {
+    let log = &subject.log;
+    log.create_shards(&[spec(1), spec(2)]).await.unwrap();
+    for (ms, text) in [(1_000, "old"), (200_000, "new")] {
+        subject.at(ms);
+        log.append(1, batch(text)).await.unwrap();
+        log.append(2, batch(text)).await.unwrap();
+    }
+    assert_eq!(log.set_retention(&[1, 77], 100, 5).await, Ok(None));
+    assert_eq!(log.set_retention(&[1], 1, 4).await, Ok(None));
+    assert_eq!(log.shards(), [ShardSpec { retention_secs: 100, ..spec(1) }, spec(2)]);
+    let removed = async {
+        while log.trim_point(1).unwrap() == FIRST_LSN {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(Duration::from_secs(30), removed).await.unwrap();
+    assert_eq!(texts(&read_all(&**log, 1).await.1), ["new"]);
+    assert_eq!(texts(&read_all(&**log, 2).await.1), ["old", "new"]);
+}

@@ -2,6 +2,7 @@
 
 use super::super::StampError;
 use super::*;
+use crate::named_producer;
 use futures::future::join_all;
 
 fn refused(outcome: Result<Appended>) -> StampError {
@@ -104,4 +105,50 @@ pub async fn an_epoch_that_was_taken_shuts_lower_ones_out_and_is_seen_by_no_read
     assert!(log.read(1, stored.lsn, ALL).await.unwrap().batches.len() == 1);
     log.delete_shards(&[1]).await.unwrap();
     not_found(log.fence(1, 5, 6).await);
+}
+
+fn named(text: &str, record_sequence: u64, epoch: u32, sequence: u64) -> NewBatch {
+    stamped(text, named_producer::id_of(3) | u128::from(record_sequence), epoch, sequence)
+}
+
+/// Returns the epoch and record sequence number of each named producer in shard 1.
+async fn named_positions(log: &dyn LogStore) -> Vec<(u32, u64)> {
+    let positions = log.named_positions(1).await.unwrap();
+    positions.iter().map(|position| (position.epoch, position.sequence)).collect()
+}
+
+pub async fn a_named_producer_keeps_its_last_sequence_number(subject: Subject) {
+    let log = with_shard(&subject).await;
+    log.append(1, stamped("unnamed", 5, 0, 0)).await.unwrap();
+    assert_eq!(named_positions(&*log).await, []);
+    log.fence(1, named_producer::id_of(3), 1).await.unwrap();
+    let first = log.append(1, named("a", 17, 1, 0)).await.unwrap();
+    log.append(1, named("b", u64::MAX - 1, 1, 1)).await.unwrap();
+    assert_eq!(log.append(1, named("a", 17, 1, 0)).await, Ok(Appended { repeat: true, ..first }));
+    log.trim(1, u64::MAX).await.unwrap();
+    log.fence(1, named_producer::id_of(3), 2).await.unwrap();
+    assert_eq!(named_positions(&*log).await, [(1, u64::MAX - 1)]);
+    let fenced = refused(log.append(1, named("x", u64::MAX, 1, 2)).await);
+    assert_eq!(fenced, StampError::Fenced { current: 2, got: 1 });
+    log.append(1, named("c", u64::MAX, 2, 0)).await.unwrap();
+    assert_eq!(named_positions(&*log).await, [(2, u64::MAX)]);
+    log.delete_shards(&[1]).await.unwrap();
+    not_found(log.named_positions(1).await);
+}
+
+pub async fn a_position_after_a_fence_includes_the_batches_in_flight(subject: Subject) {
+    let log = with_shard(&subject).await;
+    let mut stored = 0;
+    for epoch in 1..=10 {
+        log.fence(1, named_producer::id_of(3), epoch).await.unwrap();
+        let appends = join_all((0..20).map(|at| log.append(1, named("x", stored + at + 1, epoch, at))));
+        let take_over = async {
+            log.fence(1, named_producer::id_of(3), epoch + 1).await.unwrap();
+            named_positions(&*log).await
+        };
+        let (_, positions) = tokio::join!(biased; appends, take_over);
+        stored = positions.first().map_or(0, |(_, sequence)| *sequence);
+        log.catch_up(&[1]).await.unwrap();
+        assert_eq!(read_all(&*log, 1).await.1.len() as u64, stored, "epoch {epoch}");
+    }
 }

@@ -61,6 +61,11 @@ impl LocalDisk {
         LocalDisk::open_with(path.as_ref(), false)
     }
 
+    /// Returns whether `path` is a data directory that this process can read.
+    pub fn exists(path: &Path) -> bool {
+        path.join(FORMAT_FILE).is_file()
+    }
+
     fn open_with(path: &Path, syncs: bool) -> Result<LocalDisk> {
         let path = path.to_path_buf();
         let shown = path.display();

@@ -292,6 +292,10 @@ impl Compaction {
 
     /// Replaces the input segments with the output.
     fn finish(mut self, shared: &Shared) -> Result<(), AbortReason> {
+        // The inputs could not be removed, and two segments must not have the same number.
+        if shared.is_pinned() {
+            return Err(AbortReason::NotNow("a backup is reading them".into()));
+        }
         self.sync()?;
         let name = self.id.name();
         let disk = &*shared.disk;

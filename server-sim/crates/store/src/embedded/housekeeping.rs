@@ -69,7 +69,7 @@ impl Housekeeper {
     /// Runs one compaction if it is worthwhile. Returns false if nothing was done.
     async fn compact(&mut self) -> Option<bool> {
         let options = &self.shared.options;
-        if options.compaction_bytes_per_sec == 0 {
+        if options.compaction_bytes_per_sec == 0 || self.shared.is_pinned() {
             return Some(false);
         }
         let (plan, short) = self.work(plan).await?;

@@ -2,13 +2,14 @@
 
 use super::entry::Entry;
 use super::frame::{HEADER_LEN, Header};
-use super::queue::{BatchItem, Control, ControlItem, Item};
+use super::queue::{BatchItem, Control, ControlItem, Item, RetentionChange};
 use super::segments::{Segment, frame_len};
 use super::shard::{Accepted, Shard};
 use super::shared::{Shared, blocking};
+use crate::named_producer::NamedPosition;
 use crate::{
-    Appended, Lag, LogStats, LogStore, Lsn, NewBatch, RECLAIM_TIMEOUT, ReadChunk, ReadLimits, Result,
-    ShardId, ShardSpec, StoreError, StoredBatch, TailWatch,
+    Appended, Lag, LogStats, LogStore, Lsn, Measured, NewBatch, RECLAIM_TIMEOUT, ReadChunk, ReadLimits,
+    Result, ShardId, ShardSpec, StoreError, StoredBatch, TailWatch,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -151,7 +152,12 @@ impl LogStore for SegmentLog {
     }
 
     fn shards(&self) -> Vec<ShardSpec> {
-        self.shared.sorted_shards().iter().map(|shard| shard.spec.clone()).collect()
+        self.shared.sorted_shards().iter().map(|shard| shard.spec()).collect()
+    }
+
+    async fn set_retention(&self, shards: &[ShardId], secs: u32, revision: u64) -> Result<Option<u32>> {
+        let change = RetentionChange { shards: shards.to_vec(), secs, revision };
+        self.control(Control::Retention(change), None, shards.len() * 8).await.map(|()| None)
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
@@ -198,6 +204,15 @@ impl LogStore for SegmentLog {
     /// Fences are not persisted, because no in-flight batch outlives the process.
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
         self.shard(shard)?.fence(producer, epoch)
+    }
+
+    async fn named_positions(&self, shard: ShardId) -> Result<Vec<NamedPosition>> {
+        let shard = self.shard(shard)?;
+        if let Some(pending) = shard.last_pending() {
+            self.reply(pending).await?;
+        }
+        // After a failed sync, the disk may have batches that the table lacks.
+        self.shared.queue.stopped().map_or_else(|| Ok(shard.named_positions()), Err)
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
@@ -259,6 +274,10 @@ impl LogStore for SegmentLog {
     }
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
+        Ok(self.shard(shard)?.behind(after, (self.shared.options.clock)())?.lag)
+    }
+
+    async fn measure(&self, shard: ShardId, after: Lsn) -> Result<Measured> {
         self.shard(shard)?.behind(after, (self.shared.options.clock)())
     }
 
@@ -303,7 +322,7 @@ impl LogStore for SegmentLog {
 /// Reads batches from disk, stopping at the first one that is gone or has moved.
 ///
 /// If fewer batches than requested are returned, the caller must plan the read again.
-fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredBatch>> {
+pub(super) fn load(shared: &Shared, shard: &Shard, entries: &[Entry]) -> Result<Vec<StoredBatch>> {
     let mut batches = Vec::with_capacity(entries.len());
     let mut rest = entries;
     while let Some(first) = rest.first() {

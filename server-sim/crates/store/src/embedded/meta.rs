@@ -10,7 +10,9 @@ use crate::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend, Table, TableDefinition};
+use redb::{
+    Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend, Table, TableDefinition,
+};
 use std::any::Any;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -107,6 +109,17 @@ enum ChangeKind {
     Delete { key: String, expect: Expect },
 }
 
+/// The metadata at one instant.
+#[derive(Debug)]
+pub struct MetaSnapshot(ReadTransaction);
+
+impl MetaSnapshot {
+    /// Returns the last assigned version and all values. Blocks.
+    pub fn read(self) -> Result<(u64, Vec<(String, Versioned)>)> {
+        guarded(|| Ok((version_in(&self.0)?, list_in(&self.0, "")?)))
+    }
+}
+
 impl RedbMeta {
     /// Opens the file, creating it if there is none. Blocks.
     pub fn open(disk: &dyn Disk, cache_bytes: usize) -> Result<RedbMeta> {
@@ -133,6 +146,31 @@ impl RedbMeta {
             .spawn(move || commit_all(&on, queue, &committer_feeds))
             .map_err(io)?;
         Ok(RedbMeta { open: Mutex::new(Some(Open { file, changes, committer })), feeds })
+    }
+
+    /// Creates the file with these values and their versions. Blocks.
+    pub fn create(disk: &dyn Disk, last_version: u64, values: &[(String, Versioned)]) -> Result<()> {
+        let file = disk.create(FILE).map_err(failed)?;
+        let opened = open_database(file, GROUP_BYTES)?;
+        guarded(|| {
+            let transaction = opened.database.begin_write().map_err(failed)?;
+            transaction
+                .open_table(COUNTERS)
+                .map_err(failed)?
+                .insert(LAST_VERSION, last_version)
+                .map_err(failed)?;
+            let mut table = transaction.open_table(VALUES).map_err(failed)?;
+            for (key, Versioned { value, version }) in values {
+                table.insert(key.as_str(), encode(key, *version, value).as_slice()).map_err(failed)?;
+            }
+            drop(table);
+            transaction.commit().map_err(failed)
+        })
+    }
+
+    /// Returns a view of the committed state, which later changes do not affect.
+    pub fn snapshot(&self) -> Result<MetaSnapshot> {
+        self.file()?.read(|database| database.begin_read().map(MetaSnapshot).map_err(failed))
     }
 
     /// Closes the store after all accepted changes are durable.
@@ -191,20 +229,7 @@ impl MetaStore for RedbMeta {
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, Versioned)>> {
         let prefix = prefix.to_owned();
-        self.read(move |database| {
-            let transaction = database.begin_read().map_err(failed)?;
-            let table = transaction.open_table(VALUES).map_err(failed)?;
-            let mut found = Vec::new();
-            for entry in table.range(prefix.as_str()..).map_err(failed)? {
-                let (key, value) = entry.map_err(failed)?;
-                if !key.value().starts_with(&prefix) {
-                    break;
-                }
-                found.push((key.value().to_owned(), decode(key.value(), value.value())?));
-            }
-            Ok(found)
-        })
-        .await
+        self.read(move |database| list_in(&database.begin_read().map_err(failed)?, &prefix)).await
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect) -> Result<u64> {
@@ -295,8 +320,24 @@ fn commit(file: &MetaFile, group: &[Change]) -> Result<(Vec<Result<u64>>, Vec<Me
     Ok((answers, changes))
 }
 
+fn list_in(transaction: &ReadTransaction, prefix: &str) -> Result<Vec<(String, Versioned)>> {
+    let table = transaction.open_table(VALUES).map_err(failed)?;
+    let mut found = Vec::new();
+    for entry in table.range(prefix..).map_err(failed)? {
+        let (key, value) = entry.map_err(failed)?;
+        if !key.value().starts_with(prefix) {
+            break;
+        }
+        found.push((key.value().to_owned(), decode(key.value(), value.value())?));
+    }
+    Ok(found)
+}
+
 fn last_version(database: &Database) -> Result<u64> {
-    let transaction = database.begin_read().map_err(failed)?;
+    version_in(&database.begin_read().map_err(failed)?)
+}
+
+fn version_in(transaction: &ReadTransaction) -> Result<u64> {
     let counters = transaction.open_table(COUNTERS).map_err(failed)?;
     Ok(counters.get(LAST_VERSION).map_err(failed)?.map_or(0, |version| version.value()))
 }

@@ -8,6 +8,7 @@
 //! | `queue`, `writer` | write path |
 //! | `recovery`, `segment_index` | startup, and the index files that speed it up |
 //! | `housekeeping`, `compaction`, `scrub` | background maintenance |
+//! | `transfer` | export and import, for backups |
 //!
 //! Files in the directory:
 //!
@@ -19,6 +20,8 @@
 //! | segment name with `.tmp` | the output of a compaction in progress |
 //! | `meta.redb` | streams, subscriptions, checkpoints |
 //! | `format`, `lock` | the format version and the process lock |
+//! | `backup.sock` | the socket on which a running server offers exports |
+//! | `restoring` | marks an unfinished import |
 
 mod compaction;
 mod entry;
@@ -41,6 +44,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod time_index;
+pub mod transfer;
 mod write_buffer;
 mod writer;
 
@@ -56,15 +60,19 @@ use parking_lot::{Mutex, RwLock};
 use queue::Queue;
 use retention_clock::RetentionClock;
 use shared::{Shared, blocking};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
+use transfer::{Export, ExportSocket};
 
 /// The record log and metadata store of one data directory.
 #[derive(Debug)]
 pub struct EmbeddedStore {
+    /// Dropped first, while the directory is still locked.
+    socket: Mutex<Option<ExportSocket>>,
     log: Arc<SegmentLog>,
     meta: Arc<RedbMeta>,
     disk: Arc<dyn Disk>,
@@ -82,7 +90,8 @@ impl EmbeddedStore {
         let (log, writer) = open_log(Arc::clone(&disk), options).await?;
         // On failure, dropping the log stops its writer.
         let meta = blocking(move || RedbMeta::open(&*on, cache)).await??;
-        Ok(EmbeddedStore { log, meta: Arc::new(meta), disk, writer: tokio::sync::Mutex::new(Some(writer)) })
+        let (socket, writer) = (Mutex::new(None), tokio::sync::Mutex::new(Some(writer)));
+        Ok(EmbeddedStore { socket, log, meta: Arc::new(meta), disk, writer })
     }
 
     /// Returns the record log.
@@ -95,10 +104,34 @@ impl EmbeddedStore {
         Arc::clone(&self.meta) as Arc<dyn MetaStore>
     }
 
+    /// Takes a snapshot that includes every acknowledged write.
+    ///
+    /// # Errors
+    /// [`StoreError::Closed`], or an error of the metadata file.
+    pub async fn export(&self) -> Result<Export> {
+        let (shared, meta) = (Arc::clone(&self.log.shared), Arc::clone(&self.meta));
+        blocking(move || Export::take(&shared, &meta)).await?
+    }
+
+    /// Offers exports to [other processes](transfer::RemoteExport) of this user until the store closes. `directory` is
+    /// the path of the store's disk.
+    ///
+    /// # Errors
+    /// If the socket cannot be created there.
+    pub fn serve_exports(&self, directory: &Path) -> std::io::Result<()> {
+        let mut socket = self.socket.lock();
+        if socket.is_none() {
+            *socket =
+                Some(ExportSocket::bind(directory, Arc::clone(&self.log.shared), Arc::clone(&self.meta))?);
+        }
+        Ok(())
+    }
+
     /// Makes all accepted writes durable and unlocks the directory.
     ///
     /// Later operations fail with [`StoreError::Closed`]. Closing is idempotent.
     pub async fn close(&self) {
+        *self.socket.lock() = None;
         self.log.shared.queue.close();
         if let Some(thread) = self.writer.lock().await.take() {
             // A writer that panicked has already reported it and stopped the queue.
@@ -131,7 +164,10 @@ async fn open_log(
         exclusive: Arc::default(),
         closing: AtomicBool::new(false),
         file_access: Mutex::default(),
+        applying: Mutex::default(),
+        pins: AtomicUsize::new(0),
         housekeeping: Notify::new(),
+        retention_changed: Arc::default(),
         start_len: AtomicU64::new(0),
         syncs: sync_times(),
     });
@@ -149,11 +185,12 @@ async fn open_log(
 /// Spawns the task that enforces retention until the log is dropped or closed.
 fn spawn_retention(log: &Arc<SegmentLog>, interval: Duration) {
     let wall_clock = Arc::clone(&log.shared.options.clock);
+    let changed = Arc::clone(&log.shared.retention_changed);
     let log = Arc::downgrade(log);
     let mut clock = RetentionClock::new(wall_clock());
     background::spawn(async move {
         loop {
-            tokio::time::sleep(interval).await;
+            let _ = tokio::time::timeout(interval, changed.notified()).await;
             let Some(log) = log.upgrade() else { return };
             match log.enforce_retention(clock.time_ms(wall_clock())).await {
                 Ok(()) => {}

@@ -1,20 +1,41 @@
-//! Sparse prefix sums that count the records after an LSN without scanning the whole index.
+//! Sparse prefix sums that count the records and bytes after an LSN without scanning the whole index.
 
 use super::entry::Entry;
-use crate::{Lag, Lsn};
+use crate::{Lag, Lsn, Measured};
 use std::collections::VecDeque;
 
 /// Batches between two marks.
 const STRIDE: usize = 256;
 
-/// Sums of records at every [`STRIDE`]th batch of an index.
+/// A number of records and the size of their batches.
+#[derive(Debug, Clone, Copy, Default)]
+struct Amount {
+    records: u64,
+    bytes: u64,
+}
+
+impl Amount {
+    fn of(entry: &Entry) -> Amount {
+        Amount { records: entry.records.into(), bytes: entry.body_len.into() }
+    }
+
+    fn plus(self, other: Amount) -> Amount {
+        Amount { records: self.records + other.records, bytes: self.bytes + other.bytes }
+    }
+
+    fn minus(self, other: Amount) -> Amount {
+        Amount { records: self.records - other.records, bytes: self.bytes - other.bytes }
+    }
+}
+
+/// Sums at every [`STRIDE`]th batch of an index.
 #[derive(Debug, Default)]
 pub struct PrefixSums {
-    /// LSN of a batch, and the records before it.
-    marks: VecDeque<(Lsn, u64)>,
+    /// LSN of a batch, and the amount before it.
+    marks: VecDeque<(Lsn, Amount)>,
     /// Batches since the last mark, that of the mark included.
     since: usize,
-    total: u64,
+    total: Amount,
 }
 
 impl PrefixSums {
@@ -32,7 +53,7 @@ impl PrefixSums {
             self.since = 0;
         }
         self.since += 1;
-        self.total += u64::from(entry.records);
+        self.total = self.total.plus(Amount::of(entry));
     }
 
     /// Accounts for a trim up to and including `up_to`.
@@ -44,24 +65,24 @@ impl PrefixSums {
 
     /// Accounts for a batch removed from the middle of the index.
     pub fn remove(&mut self, entry: &Entry) {
-        let records = u64::from(entry.records);
-        self.total -= records;
+        let removed = Amount::of(entry);
+        self.total = self.total.minus(removed);
         let behind = self.marks.partition_point(|(lsn, _)| *lsn <= entry.lsn);
-        self.marks.range_mut(behind..).for_each(|(_, before)| *before -= records);
+        self.marks.range_mut(behind..).for_each(|(_, before)| *before = before.minus(removed));
     }
 
-    /// Returns the lag of a reader that has read up to and including `after`.
-    pub fn behind(&self, after: Lsn, index: &VecDeque<Entry>) -> Lag {
+    /// Returns the lag and the bytes after the LSN `after`.
+    pub fn behind(&self, after: Lsn, index: &VecDeque<Entry>) -> Measured {
         let first = index.partition_point(|entry| entry.lsn <= after);
-        let Some(oldest) = index.get(first) else { return Lag::default() };
+        let Some(oldest) = index.get(first) else { return Measured::default() };
         let next = self.marks.partition_point(|(lsn, _)| *lsn <= after);
         let (end, rest) = match self.marks.get(next) {
-            Some((lsn, before)) => (*lsn, self.total - before),
-            None => (Lsn::MAX, 0),
+            Some((lsn, before)) => (*lsn, self.total.minus(*before)),
+            None => (Lsn::MAX, Amount::default()),
         };
         let counted = index.range(first..).take_while(|entry| entry.lsn < end);
-        let counted: u64 = counted.map(|entry| u64::from(entry.records)).sum();
-        Lag { records: counted + rest, oldest_ms: Some(oldest.time_ms) }
+        let Amount { records, bytes } = counted.map(Amount::of).fold(rest, Amount::plus);
+        Measured::new(Lag { records, oldest_ms: Some(oldest.time_ms) }, bytes, false)
     }
 }
 
@@ -72,15 +93,16 @@ mod tests {
 
     fn entry(lsn: Lsn) -> Entry {
         let records = (lsn % 7 + 1) as u32;
-        Entry { lsn, time_ms: lsn * 10, segment: 1, offset: 0, body_len: 10, records }
+        Entry { lsn, time_ms: lsn * 10, segment: 1, offset: 0, body_len: (lsn % 13) as u32, records }
     }
 
-    fn counted(after: Lsn, index: &VecDeque<Entry>) -> Lag {
+    fn counted(after: Lsn, index: &VecDeque<Entry>) -> Measured {
         let behind = || index.iter().filter(|entry| entry.lsn > after);
-        Lag {
+        let lag = Lag {
             records: behind().map(|entry| u64::from(entry.records)).sum(),
             oldest_ms: behind().map(|entry| entry.time_ms).next(),
-        }
+        };
+        Measured::new(lag, behind().map(|entry| u64::from(entry.body_len)).sum(), false)
     }
 
     proptest! {

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, oneshot};
 pub enum Item {
     /// A batch. The shard holds its waiters.
     Batch(BatchItem),
-    /// A creation, deletion or trim of shards.
+    /// A creation, deletion, trim or change of shards.
     Control(ControlItem),
 }
 
@@ -49,6 +49,15 @@ pub enum Control {
     Delete(Vec<Arc<Shard>>),
     /// Last removed LSN of each shard.
     Trim(Vec<(ShardId, Lsn)>),
+    Retention(RetentionChange),
+}
+
+/// A new retention for some shards. It has no frame: the snapshot of a new segment stores it.
+#[derive(Debug)]
+pub struct RetentionChange {
+    pub shards: Vec<ShardId>,
+    pub secs: u32,
+    pub revision: u64,
 }
 
 impl Item {
@@ -61,6 +70,7 @@ impl Item {
                     Control::Create(specs) => specs.len() * 12,
                     Control::Delete(shards) => shards.len() * 8,
                     Control::Trim(trims) => trims.len() * 16,
+                    Control::Retention(_) => 0,
                 },
             }
     }

@@ -5,10 +5,11 @@ use super::prefix_sums::PrefixSums;
 use super::snapshot::ShardSnapshot;
 use super::time_index::TimeIndex;
 use crate::append_time::{append_time, is_ahead};
+use crate::named_producer::NamedPosition;
 use crate::producer_table::{ProducerLimits, ProducerTable, StampOutcome};
 use crate::{
-    Appended, FIRST_LSN, Gap, GapKind, Lag, Lsn, ProducerStamp, ReadLimits, Result, ShardSpec, StampError,
-    StoreError,
+    Appended, FIRST_LSN, Gap, GapKind, Lsn, Measured, ProducerStamp, ReadLimits, Result, ShardSpec,
+    StampError, StoreError,
 };
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +37,7 @@ struct Waiter {
 /// One shard.
 #[derive(Debug)]
 pub struct Shard {
+    /// The settings when the shard was created or recovered. [`Shard::spec`] has the current retention.
     pub spec: ShardSpec,
     /// Held by an append from its first poll until it is queued, so that appends are stored in poll order.
     pub append_lock: tokio::sync::Mutex<()>,
@@ -57,6 +59,9 @@ pub struct ShardState {
     /// Set while a deletion is queued. No batch may follow the deletion in the log.
     pub deleting: bool,
     deleted: bool,
+    retention_secs: u32,
+    /// The revision of the last change of the retention. It is not stored, because no change outlives the process.
+    retention_revision: u64,
     tail: Lsn,
     time_ms: u64,
     trimmed: Lsn,
@@ -97,6 +102,7 @@ impl Shard {
     /// Creates a shard from its recovered state.
     pub fn new(snapshot: ShardSnapshot, index: VecDeque<Entry>) -> Shard {
         let ShardSnapshot { spec, trimmed, tail, time_ms, producers } = snapshot;
+        let retention_secs = spec.retention_secs;
         Shard {
             spec,
             append_lock: tokio::sync::Mutex::new(()),
@@ -108,6 +114,8 @@ impl Shard {
                 generation: 0,
                 deleting: false,
                 deleted: false,
+                retention_secs,
+                retention_revision: 0,
                 tail,
                 time_ms,
                 trimmed,
@@ -130,6 +138,22 @@ impl Shard {
             ShardSnapshot { spec, trimmed: nothing, tail: nothing, time_ms: 0, producers },
             VecDeque::new(),
         )
+    }
+
+    /// Returns the current settings.
+    pub fn spec(&self) -> ShardSpec {
+        ShardSpec { retention_secs: self.state().retention_secs, ..self.spec.clone() }
+    }
+
+    /// Returns the revision of the last change of the retention, or 0.
+    pub fn retention_revision(&self) -> u64 {
+        self.state().retention_revision
+    }
+
+    /// Applies a durable change of the retention.
+    pub fn set_retention(&self, secs: u32, revision: u64) {
+        let mut state = self.state();
+        (state.retention_secs, state.retention_revision) = (secs, revision);
     }
 
     fn not_found(&self) -> StoreError {
@@ -159,7 +183,7 @@ impl Shard {
         }
         let time_ms = append_time(state.accepted_time_ms, now_ms, now_ms);
         if let Some(stamp) = stamp {
-            state.check_fence(stamp.id, stamp.epoch)?;
+            state.check_fence(stamp.producer(), stamp.epoch)?;
             let stamp_outcome = state.accepted_producers().check(stamp, limits, time_ms);
             if state.pending.is_empty() && stamp_outcome != Ok(StampOutcome::Store) {
                 state.settle();
@@ -199,6 +223,18 @@ impl Shard {
         state.check_fence(producer, epoch)?;
         state.fences.insert(producer, epoch);
         Ok(())
+    }
+
+    /// Returns a receiver for the result of the newest batch that is not durable yet.
+    pub fn last_pending(&self) -> Option<oneshot::Receiver<Result<Appended>>> {
+        let mut state = self.state();
+        let lsn = state.pending.back()?.appended.lsn;
+        state.wait_for(lsn)
+    }
+
+    /// Returns the last durable batch of each named producer.
+    pub fn named_positions(&self) -> Vec<NamedPosition> {
+        self.state().producers.named_positions()
     }
 
     /// Indexes a durable batch and replies to its waiters. Returns false if the shard was deleted.
@@ -294,6 +330,11 @@ impl Shard {
         }
     }
 
+    /// Returns a copy of the index.
+    pub fn entries(&self) -> Vec<Entry> {
+        self.state().index.iter().copied().collect()
+    }
+
     /// Returns the batches in a range of segment numbers. `number` maps a slot to its segment number.
     pub fn entries_in(&self, segments: RangeInclusive<u32>, number: impl Fn(u32) -> u32) -> Vec<Entry> {
         let state = self.state();
@@ -386,12 +427,12 @@ impl Shard {
     /// A batch with a future time expires with the next batch that has a valid time. It also expires once
     /// this process has held it for the retention period, measured by the monotonic clock.
     pub fn expired(&self, now_ms: u64) -> Option<Lsn> {
-        let kept = Duration::from_secs(self.spec.retention_secs.into());
         let state = &mut *self.state();
+        let kept = Duration::from_secs(state.retention_secs.into());
         if kept.is_zero() || state.deleted {
             return None;
         }
-        let oldest_ms = now_ms.saturating_sub(u64::from(self.spec.retention_secs) * 1000);
+        let oldest_ms = now_ms.saturating_sub(u64::from(state.retention_secs) * 1000);
         let first = state.index.get(state.times.find(&state.index, oldest_ms, now_ms, now_ms));
         let mut expired = first.map_or(state.tail, |first| first.lsn - 1);
         let (there, since) = state.there_since;
@@ -402,20 +443,21 @@ impl Shard {
         (expired > state.trimmed).then_some(expired)
     }
 
-    /// Returns the lag of a reader that has read up to and including `after`.
-    pub fn behind(&self, after: Lsn, now_ms: u64) -> Result<Lag> {
+    /// Returns the lag and the bytes after the LSN `after`.
+    pub fn behind(&self, after: Lsn, now_ms: u64) -> Result<Measured> {
         let state = self.state();
         if state.deleted {
             return Err(self.not_found());
         }
-        let mut lag = state.records.behind(after, &state.index);
+        let mut measured = state.records.behind(after, &state.index);
+        let lag = &mut measured.lag;
         if lag.oldest_ms.is_some_and(|oldest_ms| is_ahead(oldest_ms, now_ms)) {
             let first = state.index.partition_point(|entry| entry.lsn <= after);
             let lsn = state.index.get(first).map_or(state.tail, |first| first.lsn);
             let next_ms = state.times.oldest(&state.index, first, now_ms);
             lag.oldest_ms = next_ms.into_iter().chain([state.latest_ms(lsn, now_ms)]).min();
         }
-        Ok(lag)
+        Ok(measured)
     }
 
     /// Plans a read that starts at `from`.
@@ -431,7 +473,7 @@ impl Shard {
     pub fn snapshot(&self) -> ShardSnapshot {
         let state = self.state();
         ShardSnapshot {
-            spec: self.spec.clone(),
+            spec: ShardSpec { retention_secs: state.retention_secs, ..self.spec.clone() },
             trimmed: state.trimmed,
             tail: state.tail,
             time_ms: state.time_ms,
@@ -621,10 +663,10 @@ mod tests {
             Ok(FIRST_LSN + 2),
             "they have been here for longer"
         );
-        assert_eq!(shard.behind(0, NOW).unwrap().oldest_ms, Some(NOW - 3_599_000));
+        assert_eq!(shard.behind(0, NOW).unwrap().lag.oldest_ms, Some(NOW - 3_599_000));
         assert!(shard.complete(ahead(2), None, &ProducerLimits::default()));
-        assert_eq!(shard.behind(0, NOW).unwrap().oldest_ms, Some(NOW - 3_599_000));
-        assert_eq!(shard.behind(FIRST_LSN + 1, NOW).unwrap().oldest_ms, Some(NOW));
+        assert_eq!(shard.behind(0, NOW).unwrap().lag.oldest_ms, Some(NOW - 3_599_000));
+        assert_eq!(shard.behind(FIRST_LSN + 1, NOW).unwrap().lag.oldest_ms, Some(NOW));
         // A jump of the wall clock expires nothing.
         assert_eq!(shard.expired(NOW + 10_000_000), None);
         tokio::time::advance(Duration::from_secs(1)).await;

@@ -13,7 +13,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::{Notify, Semaphore};
 
 /// The shared state of a log.
@@ -32,8 +32,14 @@ pub struct Shared {
     pub closing: AtomicBool,
     /// Held while background work accesses files.
     pub file_access: Mutex<()>,
+    /// Held while the writer applies durable frames to the shards.
+    pub applying: Mutex<()>,
+    /// Number of exports that need the segment files. It increases only under `file_access`.
+    pub pins: AtomicUsize,
     /// Wakes the housekeeping task.
     pub housekeeping: Notify,
+    /// Wakes the task that enforces retention.
+    pub retention_changed: Arc<Notify>,
     /// Size of the active segment's initial snapshots. Cached because building a snapshot is expensive.
     pub start_len: AtomicU64,
     /// How long the writer's syncs take, in seconds.
@@ -107,8 +113,16 @@ impl Shared {
         self.housekeeping.notify_one();
     }
 
+    /// Whether an export forbids removing and compacting segments.
+    pub fn is_pinned(&self) -> bool {
+        self.pins.load(Ordering::Acquire) > 0
+    }
+
     /// Removes dead segments. The caller must hold the lock from [`Shared::open`].
     pub fn remove_dead(&self) {
+        if self.is_pinned() {
+            return;
+        }
         let wanted = |shard, lsn| {
             let trimmed = self.find(shard).and_then(|shard| shard.trimmed().ok());
             trimmed.is_some_and(|trimmed| trimmed < lsn)

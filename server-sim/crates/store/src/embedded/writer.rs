@@ -2,7 +2,7 @@
 
 use super::entry::Entry;
 use super::frame::{FramePosition, HEADER_LEN, Header, Kind};
-use super::queue::{BatchItem, Control, Item, fail};
+use super::queue::{BatchItem, Control, Item, RetentionChange, fail};
 use super::segment_id::SegmentId;
 use super::segments::{Segment, Segments};
 use super::shard::Shard;
@@ -12,6 +12,7 @@ use super::write_buffer::WriteBuffer;
 use crate::disk::{Disk, is_full};
 use crate::disk_full_log::DiskFullLog;
 use crate::{Result, StoreError};
+use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -164,14 +165,17 @@ impl Writer {
                     self.next.add(&batch.bytes);
                 }
                 Item::Control(item) => {
-                    let (header, body) = control_frame(&item.control, group_start);
-                    self.next.copy(&header.encode(position));
-                    self.next.copy(&body);
+                    if let Some((header, body)) = control_frame(&item.control, group_start) {
+                        self.next.copy(&header.encode(position));
+                        self.next.copy(&body);
+                    }
                 }
             }
             offsets.push(offset);
         }
-        self.commit()?;
+        if self.next.len() > 0 {
+            self.commit()?;
+        }
         // Release the batches now instead of at the next write.
         self.clear();
         Ok(offsets)
@@ -212,6 +216,7 @@ impl Writer {
     /// Applies a durable group to the in-memory state.
     fn apply(&mut self, group: Vec<PendingFrame>) -> Result<()> {
         let (mut done, mut freed) = (Vec::new(), false);
+        let applying = self.shared.applying.lock();
         for PendingFrame { item, offset } in group {
             match item {
                 Item::Batch(batch) => {
@@ -219,18 +224,50 @@ impl Writer {
                     self.apply_batch(&batch, offset);
                 }
                 Item::Control(item) => {
-                    freed |= !matches!(item.control, Control::Create(_));
+                    freed |= matches!(item.control, Control::Delete(_) | Control::Trim(_));
                     self.apply_control(&item.control);
                     done.push(item);
                 }
             }
         }
+        drop(applying);
         // Roll before replying, so that the caller can also remove a dead active segment.
-        let result = if freed { self.leave_dead_segment() } else { Ok(()) };
+        let mut result = if freed { self.leave_dead_segment() } else { Ok(()) };
         for item in done {
-            let _ = item.done.send(Ok(()));
+            let outcome = match &item.control {
+                Control::Retention(_) if result.is_err() => result.clone(),
+                Control::Retention(change) => match self.change_retention(change) {
+                    Ok(()) => Ok(()),
+                    Err(Failure::Refused(error)) => Err(error),
+                    Err(Failure::Fatal(error)) => {
+                        result = Err(error);
+                        result.clone()
+                    }
+                },
+                _ => Ok(()),
+            };
+            let _ = item.done.send(outcome);
         }
         result
+    }
+
+    /// Stores a new retention in the snapshot of a new segment, where earlier releases find it too.
+    fn change_retention(&mut self, change: &RetentionChange) -> Result<(), Failure> {
+        let shards = change.shards.iter().filter_map(|id| self.shared.find(*id));
+        let shards: Vec<_> = shards.filter(|shard| shard.retention_revision() <= change.revision).collect();
+        let differing =
+            shards.iter().map(|shard| shard.spec()).filter(|spec| spec.retention_secs != change.secs);
+        let differing: HashSet<_> = differing.map(|spec| spec.shard).collect();
+        if !differing.is_empty() {
+            let mut all: Vec<_> = self.shared.sorted_shards().iter().map(|shard| shard.snapshot()).collect();
+            for snapshot in all.iter_mut().filter(|snapshot| differing.contains(&snapshot.spec.shard)) {
+                snapshot.spec.retention_secs = change.secs;
+            }
+            self.roll_with(&encode_snapshot(all.iter()))?;
+        }
+        shards.iter().for_each(|shard| shard.set_retention(change.secs, change.revision));
+        self.shared.retention_changed.notify_one();
+        Ok(())
     }
 
     fn apply_batch(&self, batch: &BatchItem, offset: u32) {
@@ -270,6 +307,8 @@ impl Writer {
                     }
                 }
             }
+            // It needs the state after the whole group.
+            Control::Retention(_) => {}
         }
     }
 
@@ -290,8 +329,11 @@ impl Writer {
 
     /// Starts a new segment. Its snapshot is written twice, because it may become the only one.
     fn roll(&mut self) -> Result<(), Failure> {
-        let snapshot = self.shared.encode_snapshot();
-        let needed = segment_start_len(&snapshot);
+        self.roll_with(&self.shared.encode_snapshot())
+    }
+
+    fn roll_with(&mut self, snapshot: &[u8]) -> Result<(), Failure> {
+        let needed = segment_start_len(snapshot);
         if self.shared.disk.free_space().is_ok_and(|free| free < needed) {
             return Err(Failure::Refused(StoreError::DiskFull(format!(
                 "a new segment needs {needed} bytes"
@@ -307,7 +349,7 @@ impl Writer {
             self.active.id.number.checked_add(1).ok_or_else(|| {
                 Failure::Refused(StoreError::DiskFull("all segment numbers are used".into()))
             })?;
-        match create_segment(&*self.shared.disk, &self.shared.segments, number, &snapshot) {
+        match create_segment(&*self.shared.disk, &self.shared.segments, number, snapshot) {
             Ok((segment, len)) => {
                 self.shared.segments.seal(self.active.slot, self.len);
                 self.active = segment;
@@ -346,7 +388,12 @@ impl Writer {
 /// compaction.
 fn full_length(shared: &Shared, start_len: u64) -> u64 {
     shared.start_len.store(start_len, Ordering::Relaxed);
-    let wanted = u64::from(shared.options.segment_bytes);
+    segment_target_len(shared.options.segment_bytes, start_len)
+}
+
+/// Returns the target size of a segment with `start_len` bytes of snapshots.
+pub fn segment_target_len(segment_bytes: u32, start_len: u64) -> u64 {
+    let wanted = u64::from(segment_bytes);
     if start_len <= SMALL_SNAPSHOT_BYTES {
         return wanted;
     }
@@ -433,7 +480,7 @@ fn batch_header(batch: &BatchItem, group_start: u32) -> Header {
     }
 }
 
-fn control_frame(control: &Control, group_start: u32) -> (Header, Vec<u8>) {
+fn control_frame(control: &Control, group_start: u32) -> Option<(Header, Vec<u8>)> {
     let (kind, body) = match control {
         Control::Create(specs) => (Kind::Create, encode_specs(specs)),
         Control::Delete(shards) => {
@@ -441,6 +488,7 @@ fn control_frame(control: &Control, group_start: u32) -> (Header, Vec<u8>) {
         }
         Control::Trim(trims) if trims.len() == 1 => (Kind::Trim, Vec::new()),
         Control::Trim(trims) => (Kind::Trims, encode_trims(trims)),
+        Control::Retention(_) => return None,
     };
     let mut header = Header::control(kind, group_start, &body);
     if let (Kind::Trim, Control::Trim(trims)) = (kind, control)
@@ -449,7 +497,7 @@ fn control_frame(control: &Control, group_start: u32) -> (Header, Vec<u8>) {
         header.shard = *shard;
         header.lsn = *up_to;
     }
-    (header, body)
+    Some((header, body))
 }
 
 /// Stops the queue when the writer exits or panics.

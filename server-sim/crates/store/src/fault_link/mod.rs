@@ -8,6 +8,7 @@ use super::{
     Appended, Expect, Guard, Lag, LogStats, LogStore, Lsn, MetaStore, MetaWatch, MissingReplicas, NewBatch,
     ReadChunk, ReadLimits, Result, ShardId, ShardSpec, TailWatch, Versioned, Written,
 };
+use crate::named_producer::NamedPosition;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -96,12 +97,32 @@ impl LogStore for LinkedLog {
         self.log.shards()
     }
 
+    async fn set_retention(&self, shards: &[ShardId], secs: u32, revision: u64) -> Result<Option<u32>> {
+        self.gate.through("changing the retention", self.log.set_retention(shards, secs, revision)).await
+    }
+
+    fn replicas(&self, shard: ShardId) -> Option<u32> {
+        self.log.replicas(shard)
+    }
+
+    fn max_replicas(&self) -> u32 {
+        self.log.max_replicas()
+    }
+
+    async fn raise_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<()> {
+        self.gate.through("adding replicas", self.log.raise_replicas(shards, replicas)).await
+    }
+
     fn copies(&self, chosen: Option<u32>) -> u32 {
         self.log.copies(chosen)
     }
 
     async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
         self.log.away(shards).await
+    }
+
+    async fn peers(&self) -> Result<Vec<crate::StorePeer>> {
+        self.gate.through("listing the peers", self.log.peers()).await
     }
 
     fn missing_copies(&self) -> Vec<MissingReplicas> {
@@ -114,6 +135,10 @@ impl LogStore for LinkedLog {
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
         self.gate.through("fencing a producer", self.log.fence(shard, producer, epoch)).await
+    }
+
+    async fn named_positions(&self, shard: ShardId) -> Result<Vec<NamedPosition>> {
+        self.gate.through("reading the named producers", self.log.named_positions(shard)).await
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
@@ -146,6 +171,11 @@ impl LogStore for LinkedLog {
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
         self.gate.through_now("reading the lag", || self.log.lag(shard, after))
+    }
+
+    async fn measure(&self, shard: ShardId, after: Lsn) -> Result<crate::Measured> {
+        self.gate.through_now("measuring the lag", || Ok(()))?;
+        self.log.measure(shard, after).await
     }
 
     fn figures(&self) -> LogStats {

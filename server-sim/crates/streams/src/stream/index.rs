@@ -48,6 +48,18 @@ pub(super) struct Entry {
     pub(super) stream: Stream,
     #[serde(default, skip_serializing_if = "Stage::stays")]
     pub(super) stage: Stage,
+    /// `None` until the retention is first changed. Earlier releases ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) altered: Option<Altered>,
+}
+
+/// The state of a stream whose retention was changed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Altered {
+    /// Increases with each change, so that the log applies the latest one.
+    pub(super) revision: u64,
+    /// The size limit; 0 is unlimited.
+    pub(super) retention_bytes: u64,
 }
 
 /// The value stored under `archive/`.
@@ -63,6 +75,7 @@ pub(super) struct Leaving {
 pub(super) struct Named {
     pub(super) stream: Arc<Stream>,
     pub(super) stage: Stage,
+    pub(super) altered: Option<Altered>,
     pub(super) version: u64,
 }
 
@@ -123,6 +136,12 @@ impl Index {
             .take_while(move |(name, _)| name.starts_with(prefix))
             .filter_map(|(_, named)| self.if_named(named))
             .filter(move |stream| !is_hidden(&stream.name) || is_hidden(prefix))
+    }
+
+    /// Returns the live streams whose retention was changed.
+    pub(super) fn altered(&self) -> Vec<Named> {
+        let is_altered = |named: &&Named| named.altered.is_some() && self.if_named(named).is_some();
+        self.named.values().filter(is_altered).cloned().collect()
     }
 
     /// Returns the deleted streams whose name entry still exists.
@@ -221,9 +240,9 @@ impl MirrorState for Index {
         if let Some(name) = key.strip_prefix(LIVE) {
             let named = match value {
                 Some(found) => {
-                    let Entry { mut stream, stage } = decode(key, &found.value)?;
+                    let Entry { mut stream, stage, altered } = decode(key, &found.value)?;
                     stream.archived = !stage.is_named();
-                    Some(Named { stream: Arc::new(stream), stage, version: found.version })
+                    Some(Named { stream: Arc::new(stream), stage, altered, version: found.version })
                 }
                 None => None,
             };

@@ -18,6 +18,18 @@ pub struct ReplicaWarning {
     pub text: String,
 }
 
+impl ReplicaWarning {
+    /// Returns the warning about streams that have fewer replicas than the default, if there are any.
+    pub(super) fn below_default(streams: BTreeSet<String>, default: u32) -> Option<ReplicaWarning> {
+        let text = format!(
+            "Records of {} have fewer replicas than this cluster's default of {default}, so the failure of a NATS server can \
+             make them unavailable or lose them. Run `hstream stream raise-replicas`.",
+            listed(&streams)
+        );
+        (!streams.is_empty()).then_some(ReplicaWarning { is_reachable: true, streams, text })
+    }
+}
+
 /// The cause of missing replicas, most severe first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {

@@ -1,15 +1,18 @@
-//! Streams, their shards, and the catalog that creates and deletes them.
+//! Streams, their shards, and the catalog that creates, changes and deletes them.
 
 mod catalog;
 mod ids;
 mod index;
 mod missing_replicas;
 mod name;
+mod size_limit;
+mod stored;
 
-pub use catalog::{NewStream, StreamReaders, Streams};
+pub use catalog::{AlteredStream, NewStream, RetentionChange, StreamReaders, StreamStorage, Streams};
 pub use missing_replicas::{ReplicaWarning, replica_warnings};
 pub use name::is_hidden;
 pub use name::{check_lookup_id, check_name};
+pub use stored::{stored_stream, with_replication_factor};
 
 use crate::error::{Class, Result, ServerError};
 use hstream_store::ShardId;

@@ -8,11 +8,13 @@ use super::registry::Subscriptions;
 use super::retries::Retries;
 use super::state::Progress;
 use crate::error::Result;
+use futures::future::{join, join_all};
 use hstream_cluster::ownership::Kind;
-use hstream_store::{Lag, Lsn, ShardId, StoreError, Versioned};
+use hstream_store::{Lag, Lsn, Measured, ShardId, StoreError, Versioned};
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -51,6 +53,16 @@ pub struct SubscriptionLag {
     pub consumers: usize,
 }
 
+/// A lag, and whether its number of records and its age are estimates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MeasuredLag<T> {
+    /// The lag.
+    pub value: T,
+    /// Whether the store could not determine it exactly.
+    pub is_estimate: bool,
+}
+
 /// The stored progress of all subscriptions, by incarnation and shard.
 #[derive(Default)]
 struct Stored {
@@ -65,6 +77,14 @@ impl Subscriptions {
     /// # Errors
     /// Returns [`Class::SubscriptionNotFound`](crate::error::Class::SubscriptionNotFound) or any store error.
     pub async fn lag(&self, id: &str) -> Result<Vec<ShardLag>> {
+        Ok(self.measured_lag(id).await?.into_iter().map(|measured| measured.value).collect())
+    }
+
+    /// Like [`Subscriptions::lag`], and says which values are estimates.
+    ///
+    /// # Errors
+    /// As [`Subscriptions::lag`].
+    pub async fn measured_lag(&self, id: &str) -> Result<Vec<MeasuredLag<ShardLag>>> {
         let entry = self.find(id).await?;
         let progress = match entry.live() {
             Some(live) => live.progress(),
@@ -81,15 +101,20 @@ impl Subscriptions {
                 shards.map(|stored| with_snapshot(stored, retries.get(&stored.shard))).collect()
             }
         };
-        let lags = progress.into_iter().filter_map(|progress| if_there(self.shard_lag(&progress)));
-        Ok(lags.collect::<Result<_, StoreError>>()?)
+        let lags = join_all(progress.iter().map(|progress| self.shard_lag(progress))).await;
+        Ok(lags.into_iter().filter_map(if_there).collect::<Result<_, StoreError>>()?)
     }
 
     /// Returns the lag of every subscription that this node owns or would own, in name order.
     ///
-    /// Subscriptions whose progress cannot be read promptly are omitted. The number of store requests does
-    /// not depend on the number of subscriptions.
+    /// Subscriptions whose progress cannot be read promptly are omitted. The number of metadata requests
+    /// does not depend on the number of subscriptions.
     pub async fn lags(&self) -> Vec<SubscriptionLag> {
+        self.measured_lags().await.into_iter().map(|measured| measured.value).collect()
+    }
+
+    /// Like [`Subscriptions::lags`], and says which values are estimates.
+    pub async fn measured_lags(&self) -> Vec<MeasuredLag<SubscriptionLag>> {
         let mut entries = self.entries();
         // A subscription with an empty window has no lag. Clients use those only to retain data.
         entries.retain(|entry| {
@@ -100,16 +125,27 @@ impl Subscriptions {
             true => self.all_stored().await,
             false => Some(Stored::default()),
         };
-        let mut lags = Vec::with_capacity(entries.len());
-        for entry in entries {
-            lags.extend(self.summary(&entry, stored.as_ref()));
+        let (mut lags, mut waiting) = (Vec::with_capacity(entries.len()), Vec::new());
+        for entry in &entries {
+            // Most summaries need no lookup. The others wait together, so that their waits do not add up.
+            let mut summary = Box::pin(self.summary(entry, stored.as_ref()));
+            match futures::poll!(&mut summary) {
+                Poll::Ready(lag) => lags.extend(lag),
+                Poll::Pending => waiting.push(summary),
+            }
             // Each summary can cover many shards, so yield to other tasks.
             tokio::task::yield_now().await;
         }
+        lags.extend(join_all(waiting).await.into_iter().flatten());
+        lags.sort_by(|one, other| one.value.id.cmp(&other.value.id));
         lags
     }
 
-    fn summary(&self, entry: &Arc<Entry>, stored: Option<&Stored>) -> Option<SubscriptionLag> {
+    async fn summary(
+        &self,
+        entry: &Arc<Entry>,
+        stored: Option<&Stored>,
+    ) -> Option<MeasuredLag<SubscriptionLag>> {
         let definition = entry.definition();
         let (progress, consumers) = match entry.live() {
             Some(live) => (live.progress(), live.consumer_count()),
@@ -124,9 +160,13 @@ impl Subscriptions {
                 (shards.map(|stored| with_snapshot(stored, snapshot(stored.shard))).collect(), 0)
             }
         };
-        let lags = progress.iter().filter_map(|progress| if_there(self.open_records(progress)));
-        let lag = lags.sum::<Result<Lag, StoreError>>().ok()?;
-        Some(SubscriptionLag { id: definition.id.clone(), lag, consumers })
+        let lags = join_all(progress.iter().map(|progress| self.open_records(progress))).await;
+        let Measured { lag, is_estimate, .. } =
+            lags.into_iter().filter_map(if_there).sum::<Result<_, StoreError>>().ok()?;
+        Some(MeasuredLag {
+            value: SubscriptionLag { id: definition.id.clone(), lag, consumers },
+            is_estimate,
+        })
     }
 
     async fn all_stored(&self) -> Option<Stored> {
@@ -139,21 +179,29 @@ impl Subscriptions {
         Some(Stored { checkpoints, acknowledged, retries: by_shard(&retries) })
     }
 
-    fn shard_lag(&self, progress: &Progress) -> Result<ShardLag, StoreError> {
+    async fn shard_lag(&self, progress: &Progress) -> Result<MeasuredLag<ShardLag>, StoreError> {
         let &Progress { shard, committed, delivered, unacked, .. } = progress;
         let (tail, readable) = (self.log.tail(shard)?, self.log.trim_point(shard)?);
         let batches = tail.saturating_sub(committed.max(readable.saturating_sub(1)));
-        let lag = self.open_records(progress)?;
-        Ok(ShardLag { shard, committed, delivered, tail, batches, unacked_records: unacked, lag })
+        let Measured { lag, is_estimate, .. } = self.open_records(progress).await?;
+        let value = ShardLag { shard, committed, delivered, tail, batches, unacked_records: unacked, lag };
+        Ok(MeasuredLag { value, is_estimate })
     }
 
-    /// Returns the unacknowledged records of one shard.
-    fn open_records(&self, progress: &Progress) -> Result<Lag, StoreError> {
+    /// Returns the unacknowledged records of one shard, without their size.
+    async fn open_records(&self, progress: &Progress) -> Result<Measured, StoreError> {
         let &Progress { shard, committed, delivered, begun, unacked, .. } = progress;
-        let open = self.log.lag(shard, committed)?;
-        let new = if delivered == committed { open } else { self.log.lag(shard, delivered)? };
-        let records = unacked + new.records.saturating_sub(begun);
-        Ok(Lag { records, oldest_ms: open.oldest_ms.filter(|_| records > 0) })
+        let (open, new) = if delivered == committed {
+            let open = self.log.measure(shard, committed).await?;
+            (open, open)
+        } else {
+            let (open, new) =
+                join(self.log.measure(shard, committed), self.log.measure(shard, delivered)).await;
+            (open?, new?)
+        };
+        let records = unacked + new.lag.records.saturating_sub(begun);
+        let lag = Lag { records, oldest_ms: open.lag.oldest_ms.filter(|_| records > 0) };
+        Ok(Measured::new(lag, 0, open.is_estimate || new.is_estimate))
     }
 }
 

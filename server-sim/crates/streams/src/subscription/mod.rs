@@ -64,7 +64,7 @@ mod unacked;
 pub use create::NewSubscription;
 pub use definition::Definition;
 pub use fetch::{Caller, Fetch};
-pub use lag::{ShardLag, SubscriptionLag};
+pub use lag::{MeasuredLag, ShardLag, SubscriptionLag};
 pub use policy::{DeadLetter, Policy, PolicyChange};
 pub use queue_settings::{AllQueueSettings, QueueSettings};
 pub use redrive::Redriven;

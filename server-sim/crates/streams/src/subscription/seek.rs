@@ -6,11 +6,15 @@ use super::entries::{Entry, Phase};
 use super::live::{LiveSubscription, read_acknowledged, read_checkpoints};
 use super::registry::{Subscriptions, in_task};
 use crate::error::{Class, Result, ServerError};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_cluster::ownership::Claim;
-use hstream_store::{Lsn, ReadLimits, ShardId, StoreError};
+use hstream_store::{Lsn, Measured, ReadLimits, ShardId, StoreError};
 use hstreamdb_proto::api::RecordId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Maximum shards measured concurrently.
+const MAX_CONCURRENT_SHARDS: usize = 64;
 
 /// The target of a seek.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +68,28 @@ impl Subscriptions {
         let (entry, claim) = self.to_change(id).await?;
         let this = self.clone();
         in_task(async move { this.seek_now(&entry, &claim, position, force).await }).await
+    }
+
+    /// Returns the lag that each shard would have after a seek, for the shards that the seek moves. Changes nothing, and works
+    /// on any node.
+    ///
+    /// # Errors
+    /// Returns [`Class::SubscriptionNotFound`], [`Class::ShardNotExists`] for a record of another stream, or any store error.
+    pub async fn lag_after_seek(&self, id: &str, position: Position) -> Result<Vec<(ShardId, Measured)>> {
+        let mut positions = self.positions(&*self.get(id)?, position).await?;
+        positions.retain(|shard, _| match position {
+            Position::Record(record) => record.shard_id == *shard,
+            _ => !self.streams.hides(*shard),
+        });
+        let each = stream::iter(positions).map(|(shard, at)| async move {
+            let mut after = match self.log.measure(shard, at.first.saturating_sub(1)).await {
+                Err(StoreError::ShardNotFound(_)) => Measured::default(),
+                measured => measured?,
+            };
+            after.lag.records = after.lag.records.saturating_sub(at.record(shard).batch_index.into());
+            Ok::<_, StoreError>((shard, after))
+        });
+        Ok(each.buffered(MAX_CONCURRENT_SHARDS).try_collect::<Vec<_>>().await?)
     }
 
     async fn seek_now(

@@ -20,6 +20,9 @@ export interface Node {
   traffic: Traffic | null
   subscriptions: number | null
   connectors: number | null
+  queries: number | null
+  resident_bytes: number | null
+  cpu_percent: number | null
   is_read_only: boolean
   log_bytes: number | null
   free_bytes: number | null
@@ -28,7 +31,7 @@ export interface Node {
 
 export interface Troubles {
   total: number
-  first: { name: string; why: string; records: number; since_ms: number | null }[]
+  first: { name: string; why: string; records: number; since_ms: number | null; is_estimate: boolean }[]
 }
 
 export interface Overview {
@@ -37,6 +40,7 @@ export interface Overview {
   version: string
   address: string
   is_founded: boolean
+  token: string | null
   nodes: Node[]
   streams: number
   subscriptions: number
@@ -62,14 +66,22 @@ export interface Stream extends Traffic {
   shards: number
   created_ms: number
   subscriptions: number
+  bytes: number
+  is_estimate: boolean
 }
 
 export interface StreamDetail {
   name: string
   created_ms: number
   backlog_secs: number
+  retention_bytes: number
   replication_factor: number
   records: number
+  bytes: number
+  is_estimate: boolean
+  can_read: boolean
+  can_write: boolean
+  can_manage: boolean
   traffic: Traffic
   subscriptions: string[]
   shards: Page<{
@@ -79,6 +91,8 @@ export interface StreamDetail {
     node: number | null
     records: number
     oldest_ms: number | null
+    bytes: number
+    is_estimate: boolean
   }>
 }
 
@@ -109,6 +123,7 @@ export interface Subscription {
   node: number | null
   records_behind: number | null
   oldest_ms: number | null
+  is_estimate: boolean
   records_out: number
   acks: number
   consumers: number
@@ -121,8 +136,9 @@ export interface SubscriptionDetail extends Subscription {
   max_deliveries: number
   dead_letter_stream: string | null
   missing: string | null
+  can_change: boolean
   attached: { name: string; uri: string; user_agent: string }[]
-  shards: Page<{ id: string; records_behind: number; oldest_ms: number | null; unacked: number }>
+  shards: Page<{ id: string; records_behind: number; oldest_ms: number | null; unacked: number; is_estimate: boolean }>
 }
 
 export interface Connector {
@@ -148,6 +164,7 @@ export interface Query {
   trouble: string | null
   records_behind: number
   oldest_ms: number | null
+  is_estimate: boolean
   results: number
   dropped: number
 }
@@ -159,6 +176,8 @@ export interface QueryDetail extends Query {
   read: number
   written: number
   held_bytes: number
+  is_view: boolean
+  can_change: boolean
   reasons: { reason: string; records: number; last: string | null; why: string }[]
 }
 
@@ -168,4 +187,54 @@ export interface ConnectorDetail extends Connector {
   program: string
   notes: string[]
   config: unknown
+}
+
+/** A record in a list. */
+export type Listed = Pick<Record, 'id' | 'time_ms' | 'key' | 'kind' | 'text'> & Partial<Record>
+
+export interface Found {
+  records: Record[]
+  scanned: number
+  has_loss: boolean
+  next: string[]
+}
+
+export interface Charts {
+  interval_ms: number
+  times_ms: number[]
+  series: { [name: string]: (number | null)[] }
+  nodes: { id: number; cpu_percent: (number | null)[]; resident_bytes: (number | null)[] }[]
+}
+
+export interface Peer {
+  name: string
+  is_online: boolean
+  replicas: number
+  leads: number
+  lagging: number
+  bytes: number
+}
+
+export interface Store {
+  is_nats: boolean
+  bytes: number
+  free_bytes: number | null
+  peers: Peer[]
+  missing: string | null
+}
+
+export interface SeekPreview {
+  returned: number
+  skipped: number
+  lag_before: number
+  lag_after: number
+  is_estimate: boolean
+  consumers: number
+}
+
+export interface TrimPreview {
+  deleted: number
+  deleted_bytes: number
+  kept: number
+  is_estimate: boolean
 }

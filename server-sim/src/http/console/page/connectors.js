@@ -1,9 +1,10 @@
 // Connector views: status, progress and errors.
 
 import { address, link } from './address.js'
-import { element, facts, fill } from './elements.js'
-import { tag } from './overview.js'
-import { ask } from './server.js'
+import { act, dialog, notify } from './dialog.js'
+import { button, element, facts, fill, heading, slot, tag } from './elements.js'
+import { field, select } from './fields.js'
+import { ask, call } from './server.js'
 import { filter, pager, table } from './table.js'
 import { bytes, count, counted, moment, stored } from './text.js'
 
@@ -90,7 +91,7 @@ function show(container, page) {
  */
 export function connector(name) {
   const path = `connectors/${encodeURIComponent(name)}`
-  const log = element('pre', { tabindex: '0', 'data-own': true, 'aria-label': 'Recent log output' })
+  const log = element('pre', { tabindex: '0', 'aria-label': 'Recent log output' })
   let last = 0
   return {
     title: `Connector ${name}`,
@@ -110,6 +111,56 @@ export function connector(name) {
 }
 
 /**
+ * Renders the actions. A token that may see a connector may also change it.
+ * @param {ConnectorDetail} connector
+ */
+function actions({ name, kind, status }) {
+  const path = `connectors/${encodeURIComponent(name)}`
+  const isPaused = status === 'STOPPED'
+  const toggle = async () => {
+    await call('POST', `${path}/${isPaused ? 'resume' : 'pause'}`)
+    return [isPaused ? 'Resumed' : 'Paused', ' the connector ', stored(name), '.']
+  }
+  const runNow = async () => ((await call('POST', `${path}/run`)).started ? 'Started a run.' : 'A run is in progress.')
+  return [
+    button(isPaused ? 'Resume connector' : 'Pause connector', () => act(toggle)),
+    isPaused ? null : button('Run now', () => act(runNow)),
+    kind === 'SOURCE' ? button('Reset a stream', () => act(() => resetStream(path)), 'risky') : null,
+  ]
+}
+
+/** @param {string} path of a source */
+async function resetStream(path) {
+  const view = location.hash
+  const waiting = notify('off', 'Asking the source for its streams …')
+  /** @type {{ name: string, sync_mode: string | null }[]} */
+  const streams = await call('GET', `${path}/streams`)
+  waiting.remove()
+  if (view !== location.hash) return null
+  const selected = streams.filter((stream) => stream.sync_mode !== null)
+  dialog({
+    title: 'Reset a stream',
+    content: [
+      element('p', {}, 'The source forgets its position in this stream, and appends all of its records again.'),
+      field(
+        'Stream',
+        select(
+          'stream',
+          selected.map(({ name }) => [name, name]),
+        ),
+      ),
+    ],
+    verb: 'Reset',
+    isDestructive: true,
+    async submit(values) {
+      await call('POST', `${path}/reset`, { stream: values('stream') })
+      return ['Reset the stream ', stored(values('stream')), '.']
+    },
+  })
+  return null
+}
+
+/**
  * @param {Element} container
  * @param {ConnectorDetail} seen
  * @param {HTMLElement} log
@@ -117,8 +168,7 @@ export function connector(name) {
 function detail(container, seen, log) {
   fill(
     container,
-    element('p', { class: 'way' }, element('a', { href: link(['connectors']) }, 'Connectors')),
-    element('h1', { tabindex: '-1' }, stored(seen.name)),
+    heading(element('a', { href: link(['connectors']) }, 'Connectors'), stored(seen.name), actions(seen)),
     line(seen),
     facts([
       ['Last error', seen.error === null ? 'none' : stored(seen.error)],
@@ -139,7 +189,7 @@ function detail(container, seen, log) {
           seen.notes.map((note) => element('li', {}, stored(note))),
         ),
     element('h2', {}, 'Recent log output'),
-    log,
+    slot(log),
     element('h2', {}, 'Configuration'),
     element('pre', { tabindex: '0' }, stored(JSON.stringify(seen.config, null, 2))),
   )

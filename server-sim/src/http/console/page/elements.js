@@ -29,6 +29,23 @@ function nodes(content) {
   return [typeof content === 'number' ? String(content) : content]
 }
 
+/** @type {WeakMap<Element, Element>} the content of each slot */
+const slotted = new WeakMap()
+/** @type {WeakMap<Element, string>} the key of each content */
+const slotKeys = new WeakMap()
+let slots = 0
+
+/**
+ * Reserves a place for an element that updates itself. `fill` leaves it attached, so it keeps its scroll position.
+ * @param {Element} content
+ */
+export function slot(content) {
+  if (!slotKeys.has(content)) slotKeys.set(content, `slot ${++slots}`)
+  const made = element('div', { 'data-slot': true, 'data-own': true, 'data-key': slotKeys.get(content) })
+  slotted.set(made, content)
+  return made
+}
+
 /**
  * Updates an element's content in place. Unchanged nodes stay, which preserves selection and focus.
  * @param {Element} container
@@ -39,6 +56,7 @@ export function fill(container, ...content) {
   wanted.append(...nodes(content))
   const focused = document.activeElement
   match(container, wanted)
+  for (const empty of container.querySelectorAll('[data-slot]:empty')) empty.append(slotted.get(empty) ?? '')
   // Moving a row removes its focus, so restore it.
   if (focused instanceof HTMLElement && focused !== document.activeElement && container.contains(focused)) {
     focused.focus({ preventScroll: true })
@@ -57,6 +75,9 @@ function match(container, wanted) {
     const key = child.getAttribute('data-key')
     if (key !== null) keyed.set(key, child)
   }
+  // Remove the children whose keys are gone first, so that the others need not move.
+  const kept = new Set([...wanted.children].map((child) => child.getAttribute('data-key')))
+  for (const [key, child] of keyed) if (!kept.has(key)) child.remove()
   let at = container.firstChild
   for (const next of [...wanted.childNodes]) {
     const key = next instanceof Element ? next.getAttribute('data-key') : null
@@ -97,6 +118,7 @@ function update(known, next) {
   }
   // The view updates this element itself.
   if (known.hasAttribute('data-own')) return
+  if (known instanceof HTMLElement && next instanceof HTMLElement) known.onclick = next.onclick
   for (const { name } of [...known.attributes]) if (!next.hasAttribute(name)) known.removeAttribute(name)
   for (const { name, value } of next.attributes) if (known.getAttribute(name) !== value) known.setAttribute(name, value)
   match(known, next)
@@ -113,23 +135,41 @@ export function facts(known) {
 }
 
 /**
- * Renders a sparkline of recent values.
- * @param {number[]} values
- * @returns {SVGElement}
+ * Renders a status word with a marker, so that the status is not conveyed by colour alone.
+ * @param {string} mark `good`, `warn`, `bad` or `off`
+ * @param {Content} word
  */
-export function line(values) {
-  const most = Math.max(...values, 0)
-  const step = 118 / Math.max(values.length - 1, 1)
-  const point = (/** @type {number} */ value, /** @type {number} */ index) =>
-    `${(index * step).toFixed(1)},${(21 - (most === 0 ? 0 : (value / most) * 20)).toFixed(1)}`
-  const made = document.createElementNS('http://www.w3.org/2000/svg', 'svg')
-  made.setAttribute('viewBox', '0 0 118 22')
-  made.setAttribute('preserveAspectRatio', 'none')
-  made.setAttribute('aria-hidden', 'true')
-  const drawn = document.createElementNS('http://www.w3.org/2000/svg', 'polyline')
-  drawn.setAttribute('points', values.map(point).join(' '))
-  made.append(drawn)
+export function tag(mark, word) {
+  return element('span', { class: `tag ${mark}` }, word)
+}
+
+/**
+ * @param {string} label
+ * @param {() => void} onClick
+ * @param {'primary' | 'risky'} [look]
+ */
+export function button(label, onClick, look) {
+  const made = element('button', { type: 'button', class: look }, label)
+  made.onclick = () => onClick()
   return made
+}
+
+/**
+ * Renders the title of a view.
+ * @param {Content} way the link to the parent view
+ * @param {Content} title
+ * @param {...Content} actions
+ */
+export function heading(way, title, ...actions) {
+  return [
+    way === null ? null : element('p', { class: 'way' }, way),
+    element(
+      'div',
+      { class: 'heading' },
+      element('h1', { tabindex: '-1' }, title),
+      element('div', { class: 'actions' }, actions),
+    ),
+  ]
 }
 
 /**

@@ -6,7 +6,9 @@ import { element, fill } from './elements.js'
 import { condition, overview } from './overview.js'
 import { queries, query } from './queries.js'
 import { record } from './records.js'
-import { Refused, ask } from './server.js'
+import { search } from './search.js'
+import { Refused, ask, reason } from './server.js'
+import { sql } from './sql.js'
 import { stream, streams } from './streams.js'
 import { subscription, subscriptions } from './subscriptions.js'
 import { moment, stored } from './text.js'
@@ -18,8 +20,15 @@ import { moment, stored } from './text.js'
  * @property {string} title
  * @property {() => string} path the path to poll
  * @property {(container: Element, answer: any) => void} show
- * @property {(signal: AbortSignal) => Promise<void>} [also] additional request, sent after rendering
+ * @property {(signal: AbortSignal) => Promise<unknown>} [also] additional request, sent after rendering
  * @property {boolean} [isFixed] the content never changes, so it is not polled
+ */
+
+/**
+ * A view that sends its own requests when the user asks for them.
+ * @typedef {object} Tool
+ * @property {string} title
+ * @property {(container: Element, signal: AbortSignal) => void} open the signal aborts when the user leaves
  */
 
 /** Poll interval of the current view. */
@@ -44,18 +53,21 @@ let nodes = /** @type {Overview['nodes']} */ ([])
 let shown = new AbortController()
 let shownPath = ''
 
-/** @returns {View} */
+/** @returns {View | Tool} */
 function chosen() {
-  const [kind, name] = address().path
+  const [kind, name, part] = address().path
   switch (kind) {
     case 'streams':
-      return name === undefined ? streams() : stream(name)
+      if (name === undefined) return streams()
+      return part === 'find' ? search(name) : stream(name)
     case 'subscriptions':
       return name === undefined ? subscriptions() : subscription(name)
     case 'connectors':
       return name === undefined ? connectors() : connector(name)
     case 'queries':
       return name === undefined ? queries() : query(name)
+    case 'sql':
+      return sql()
     case 'records':
       return record(name ?? '')
     default:
@@ -63,12 +75,12 @@ function chosen() {
   }
 }
 
-/** Resolves after `ms`, once the page is visible and not paused. */
+/** Resolves after `ms`, once the page is visible and not paused, or at once after an action. */
 function next(/** @type {number} */ ms, /** @type {AbortSignal} */ signal) {
   return new Promise((resolve) => {
     let isDue = false
-    const look = () => {
-      if (!signal.aborted && !(isDue && !document.hidden && !isPaused)) return
+    const look = (/** @type {Event} [event] */ event = new Event('due')) => {
+      if (!signal.aborted && event.type !== 'acted' && !(isDue && !document.hidden && !isPaused)) return
       clearTimeout(timer)
       for (const [target, event] of woken) target.removeEventListener(event, look)
       resolve(undefined)
@@ -77,6 +89,7 @@ function next(/** @type {number} */ ms, /** @type {AbortSignal} */ signal) {
       [document, 'visibilitychange'],
       [pause, 'click'],
       [signal, 'abort'],
+      [window, 'acted'],
     ])
     const timer = setTimeout(() => {
       isDue = true
@@ -162,6 +175,15 @@ async function show() {
     else entry.removeAttribute('aria-current')
   }
   showAlerts()
+  if ('open' in view) {
+    if (lost.delete('view')) showAlerts()
+    const focused = document.activeElement?.getAttribute('name')
+    container.replaceChildren()
+    view.open(container, signal)
+    if (isOther) arrive()
+    else [...container.querySelectorAll('input')].find(({ name }) => name === focused)?.focus()
+    return
+  }
   while (!signal.aborted) {
     try {
       const answer = await tracked('view', signal, () => ask(view.path(), signal))
@@ -178,7 +200,7 @@ async function show() {
         fill(container, element('p', { class: 'note' }, 'Waiting for the server.'))
       }
     } catch (error) {
-      const text = error instanceof Error ? error.message : String(error)
+      const text = reason(error)
       fill(
         container,
         element('h1', { tabindex: '-1' }, errorTitle(error)),
@@ -211,7 +233,8 @@ async function follow() {
       if (before !== '' && now === '') news.textContent = 'All nodes have recovered.'
       before = now
       showAlerts()
-      fill(served, `Served by node ${seen.node}, version ${seen.version}`)
+      const token = seen.token === null ? null : ['Signed in as ', stored(seen.token), '. ']
+      fill(served, token, `Served by node ${seen.node}, version ${seen.version}.`)
     }
     await next(NODES_MS, signal)
   }
@@ -222,7 +245,7 @@ pause.addEventListener(
   () => {
     isPaused = !isPaused
     pause.setAttribute('aria-pressed', String(isPaused))
-    pause.textContent = isPaused ? 'Paused' : 'Pause'
+    pause.textContent = isPaused ? 'Updates paused' : 'Pause updates'
   },
   { capture: true },
 )
@@ -232,7 +255,7 @@ document.getElementById('skip')?.addEventListener('click', (event) => {
   container.focus()
 })
 addEventListener('keydown', (event) => {
-  const isTyping = event.target instanceof HTMLInputElement
+  const isTyping = event.target instanceof Element && event.target.closest('input, textarea, dialog') !== null
   if (event.key !== '/' || isTyping || event.ctrlKey || event.metaKey || event.altKey) return
   const field = document.getElementById('filter')
   if (field !== null) event.preventDefault()

@@ -1,20 +1,27 @@
 // The overview: alerts, traffic and nodes.
 
 import { link } from './address.js'
-import { command, element, fill, line } from './elements.js'
+import { TRAFFIC, charts } from './charts.js'
+import { command, element, fill, slot, tag } from './elements.js'
+import { store } from './store.js'
 import { table } from './table.js'
-import { bytes, count, counted, duration, moment, rate, stored } from './text.js'
+import { about, bytes, count, counted, duration, moment, percent, rate, stored } from './text.js'
 
 /** @import { Node, Overview, Traffic, Troubles } from './answers.js' */
 /** @import { Content } from './content.js' */
 
 /** Free log space, in bytes, at which an alert is raised. */
 const LITTLE = 1e9
-/** Number of values in a sparkline. */
-const KEPT = 60
 
-/** @type {{ [name: string]: number[] }} */
-const past = {}
+/** @type {import('./charts.js').Chart[]} */
+const PROCESSES = [
+  { title: 'CPU', format: percent, lines: ({ nodes }) => nodes.map((node) => [`Node ${node.id}`, node.cpu_percent]) },
+  {
+    title: 'Memory',
+    format: bytes,
+    lines: ({ nodes }) => nodes.map((node) => [`Node ${node.id}`, node.resident_bytes]),
+  },
+]
 
 /** @param {Node} node */
 export function condition({ state, phase, missing, is_read_only: isReadOnly }) {
@@ -27,25 +34,24 @@ export function condition({ state, phase, missing, is_read_only: isReadOnly }) {
   return missing === null ? { word: 'serving', mark: 'good' } : { word: 'serving, no statistics', mark: 'warn' }
 }
 
-/**
- * Renders a status word with a marker, so that the status is not conveyed by colour alone.
- * @param {string} mark `good`, `warn`, `bad` or `off`
- * @param {Content} word
- */
-export function tag(mark, word) {
-  return element('span', { class: `tag ${mark}` }, word)
-}
-
 /** @returns {import('./main.js').View} */
 export function overview() {
-  return { title: 'Overview', path: () => 'overview', show }
+  const [history, storage] = [charts('charts', [...TRAFFIC, ...PROCESSES]), store()]
+  return {
+    title: 'Overview',
+    path: () => 'overview',
+    show: (container, seen) => show(container, seen, history.container, storage.container),
+    also: (signal) => Promise.all([history.look(signal), storage.look(signal)]),
+  }
 }
 
 /**
  * @param {Element} container
  * @param {Overview} seen
+ * @param {Element} history
+ * @param {Element} storage
  */
-function show(container, seen) {
+function show(container, seen, history, storage) {
   const { traffic } = seen
   const isEmpty = seen.streams === 0
   fill(
@@ -57,15 +63,18 @@ function show(container, seen) {
     element(
       'section',
       { class: 'tiles', 'aria-label': 'Traffic' },
-      tile('Written', rate(traffic.records_in), 'records/s', `${bytes(traffic.bytes_in)}/s`, traffic.records_in),
-      tile('Read', rate(traffic.records_out), 'records/s', `${bytes(traffic.bytes_out)}/s`, traffic.records_out),
+      tile('Written', rate(traffic.records_in), 'records/s', `${bytes(traffic.bytes_in)}/s`),
+      tile('Read', rate(traffic.records_out), 'records/s', `${bytes(traffic.bytes_out)}/s`),
       thing('Streams', seen.streams, ['streams']),
       thing('Subscriptions', seen.subscriptions, ['subscriptions']),
       thing('Connectors', seen.connectors, ['connectors']),
       thing('Queries', seen.queries, ['queries']),
     ),
+    slot(history),
     element('h2', {}, 'Nodes'),
     nodes(seen),
+    element('h2', {}, 'Store'),
+    slot(storage),
   )
 }
 
@@ -74,19 +83,14 @@ function show(container, seen) {
  * @param {string} figure
  * @param {string} unit
  * @param {string} more
- * @param {number} value
  */
-function tile(name, figure, unit, more, value) {
-  const values = (past[name] ??= [])
-  values.push(value)
-  if (values.length > KEPT) values.shift()
+function tile(name, figure, unit, more) {
   return element(
     'div',
     { class: 'tile' },
     element('h2', {}, name),
     element('p', { class: 'figure' }, figure, element('span', {}, ` ${unit}`)),
     element('p', { class: 'more' }, more),
-    line(values),
   )
 }
 
@@ -154,32 +158,35 @@ function attention(seen) {
   }
   more(seen.failed_connectors, 'connectors', 'failures')
   const query = (/** @type {string} */ name) => element('a', { href: link(['queries', name]) }, stored(name))
-  const waiting = (/** @type {number} */ records) => `${counted(records, 'record')} pending`
+  const waiting = (/** @type {Troubles['first'][0]} */ alert) =>
+    `${about(alert, counted(alert.records, 'record'))} pending`
   for (const { name, why } of seen.failed_queries.first) {
     add(`aborted ${name}`, 'bad', 'Query ', query(name), ' has stopped: ', stored(why))
   }
   more(seen.failed_queries, 'queries', 'status', false)
-  for (const { name, why, records, since_ms: since } of seen.slow_queries.first) {
+  for (const alert of seen.slow_queries.first) {
+    const { name, why, since_ms: since } = alert
     const reason = why === '' ? null : [': ', stored(why)]
     add(
       `slow ${name}`,
       'warn',
       'Query ',
       query(name),
-      ` is lagging; ${waiting(records)} since `,
+      ` is lagging; ${waiting(alert)} since `,
       moment(since ?? 0),
       reason,
     )
   }
   more(seen.slow_queries, 'queries', 'oldest_ms')
-  for (const { name, records, since_ms: since } of seen.waiting_subscriptions.first) {
+  for (const alert of seen.waiting_subscriptions.first) {
+    const { name, since_ms: since } = alert
     const named = element('a', { href: link(['subscriptions', name]) }, stored(name))
     add(
       `subscription ${name}`,
       'warn',
       'Subscription ',
       named,
-      ` has no consumer; ${waiting(records)} since `,
+      ` has no consumer; ${waiting(alert)} since `,
       moment(since ?? 0),
     )
   }
@@ -206,7 +213,11 @@ function nodes(seen) {
     [
       {
         title: 'Node',
-        cell: (/** @type {Node} */ node) => [`${node.id}`, node.id === seen.node ? ' (this node)' : null],
+        cell: (/** @type {Node} */ node) => [
+          `${node.id}`,
+          node.id === seen.node ? ' (this node)' : null,
+          element('small', {}, stored(node.address)),
+        ],
       },
       {
         title: 'State',
@@ -225,15 +236,21 @@ function nodes(seen) {
       },
       { title: 'Written/s', isNumber: true, cell: (node) => rateOf(node.traffic, 'records_in') },
       { title: 'Read/s', isNumber: true, cell: (node) => rateOf(node.traffic, 'records_out') },
-      { title: 'Subscriptions', isNumber: true, needs: 'wide', cell: (node) => node.subscriptions ?? '–' },
+      { title: 'Subscriptions', isNumber: true, needs: 'wider', cell: (node) => node.subscriptions ?? '–' },
       { title: 'Connectors', isNumber: true, needs: 'wider', cell: (node) => node.connectors ?? '–' },
+      { title: 'Queries', isNumber: true, needs: 'wider', cell: (node) => node.queries ?? '–' },
       {
-        title: 'Log',
+        title: 'CPU',
         isNumber: true,
-        needs: 'wider',
-        cell: (node) => (node.log_bytes === null ? '–' : bytes(node.log_bytes)),
+        needs: 'wide',
+        cell: ({ cpu_percent: cpu }) => (cpu === null ? '–' : percent(cpu)),
       },
-      { title: 'Address', needs: 'wide', cell: (node) => stored(node.address) },
+      {
+        title: 'Memory',
+        isNumber: true,
+        needs: 'wide',
+        cell: (node) => (node.resident_bytes === null ? '–' : bytes(node.resident_bytes)),
+      },
       { title: 'Version', needs: 'wider', cell: (node) => stored(node.version) },
     ],
     seen.nodes,

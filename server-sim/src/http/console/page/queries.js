@@ -1,10 +1,12 @@
 // Query views: lag, dropped records and errors.
 
 import { address, link } from './address.js'
-import { element, facts, fill } from './elements.js'
-import { tag } from './overview.js'
+import { act } from './dialog.js'
+import { button, element, facts, fill, heading, tag } from './elements.js'
+import { call } from './server.js'
+import { identifier } from './statement.js'
 import { filter, pager, table } from './table.js'
-import { age, bytes, count, counted, moment, rate, stored } from './text.js'
+import { about, age, bytes, count, counted, moment, rate, stored } from './text.js'
 
 /** @import { Page, Query, QueryDetail } from './answers.js' */
 
@@ -33,7 +35,7 @@ function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
     given === ''
-      ? ['No queries yet. Create one with ', element('code', {}, 'CREATE STREAM … AS SELECT …;')]
+      ? ['No queries yet. Create one in the ', element('a', { href: link(['sql']) }, 'SQL editor'), '.']
       : ['No query or stream name contains ', stored(given), '.']
   fill(
     container,
@@ -50,8 +52,18 @@ function show(container, page) {
               cell: (/** @type {Query} */ { name }) => element('a', { href: link(['queries', name]) }, stored(name)),
             },
             { title: 'Status', sort: 'status', cell: status },
-            { title: 'Lag', sort: 'records_behind', isNumber: true, cell: (row) => count(row.records_behind) },
-            { title: 'Oldest pending', sort: 'oldest_ms', isNumber: true, cell: (row) => age(row.oldest_ms) },
+            {
+              title: 'Lag',
+              sort: 'records_behind',
+              isNumber: true,
+              cell: (row) => about(row, count(row.records_behind)),
+            },
+            {
+              title: 'Oldest pending',
+              sort: 'oldest_ms',
+              isNumber: true,
+              cell: (row) => about(row, age(row.oldest_ms)),
+            },
             { title: 'Dropped', sort: 'dropped', isNumber: true, needs: 'wide', cell: (row) => count(row.dropped) },
             { title: 'Output', sort: 'result', needs: 'wide', cell: (row) => streamLink(row.result) },
             { title: 'Results/s', isNumber: true, needs: 'wider', cell: (row) => rate(row.results) },
@@ -73,6 +85,21 @@ export function query(name) {
   return { title: `Query ${name}`, path: () => path, show: detail }
 }
 
+/** @param {QueryDetail} query */
+function actions({ name, result, status, is_view: isView, can_change: canChange }) {
+  const statement = `SELECT * FROM ${identifier(result)}${isView ? '' : ' EMIT CHANGES'};`
+  const [label, verb, done] = ['PAUSED', 'TERMINATED', 'ABORTED'].includes(status)
+    ? ['Resume query', 'resume', 'Resumed']
+    : ['Pause query', 'pause', 'Paused']
+  const change = async () => {
+    await call('POST', `queries/${encodeURIComponent(name)}/${verb}`)
+    return [`${done} the query `, stored(name), '.']
+  }
+  return canChange
+    ? [element('a', { class: 'button', href: link(['sql'], { statement }) }, 'Query'), button(label, () => act(change))]
+    : null
+}
+
 /**
  * @param {Element} container
  * @param {QueryDetail} seen
@@ -81,13 +108,23 @@ function detail(container, seen) {
   const { oldest_ms: oldest, reasons } = seen
   fill(
     container,
-    element('p', { class: 'way' }, element('a', { href: link(['queries']) }, 'Queries')),
-    element('h1', { tabindex: '-1' }, stored(seen.name)),
+    heading(element('a', { href: link(['queries']) }, 'Queries'), stored(seen.name), actions(seen)),
     element('p', { class: 'lead' }, status(seen), seen.trouble === null ? null : [' ', stored(seen.trouble)]),
     facts([
       ['Sources', seen.sources.map((name, index) => [index > 0 ? ', ' : '', streamLink(name)])],
-      ['Output', [streamLink(seen.result), `, ${rate(seen.results)} records/s`]],
-      ['Lag', [counted(seen.records_behind, 'record'), oldest === null ? null : `; the oldest is ${age(oldest)} old`]],
+      [
+        'Output',
+        seen.is_view
+          ? ['the view ', stored(seen.result)]
+          : [streamLink(seen.result), `, ${rate(seen.results)} records/s`],
+      ],
+      [
+        'Lag',
+        [
+          about(seen, counted(seen.records_behind, 'record')),
+          oldest === null ? null : `; the oldest is ${about(seen, age(oldest))} old`,
+        ],
+      ],
       ['Read', counted(seen.read, 'record')],
       ['Written', counted(seen.written, 'result')],
       ['State size', bytes(seen.held_bytes)],

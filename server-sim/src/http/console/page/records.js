@@ -2,10 +2,11 @@
 
 import { address, link } from './address.js'
 import { element, facts, fill } from './elements.js'
+import { indented } from './json.js'
 import { ask } from './server.js'
-import { bytes, indented, moment, stored } from './text.js'
+import { bytes, moment, stored } from './text.js'
 
-/** @import { Newest, Record, RecordDetail } from './answers.js' */
+/** @import { Listed, Newest, RecordDetail } from './answers.js' */
 /** @import { Content } from './content.js' */
 
 /**
@@ -14,7 +15,7 @@ import { bytes, indented, moment, stored } from './text.js'
  * @param {string} path of the stream
  */
 export function records(path) {
-  const container = element('div', { 'data-own': true, class: 'records' }, element('p', { class: 'note' }, 'Loading …'))
+  const container = element('div', { class: 'records' }, element('p', { class: 'note' }, 'Loading …'))
   let state = ''
   return {
     container,
@@ -40,20 +41,28 @@ function show(container, newest) {
     fill(container, element('p', { class: 'note' }, 'No records.'))
     return
   }
-  const row = (/** @type {Record} */ record) =>
+  fill(
+    container,
+    recordList('Newest records, most recent first', newest.records),
+    newest.is_part ? element('p', { class: 'note' }, 'Only the first 64 non-empty shards are shown.') : null,
+  )
+}
+
+/**
+ * @param {string} label
+ * @param {Listed[]} listed
+ */
+export function recordList(label, listed) {
+  const row = (/** @type {Listed} */ record) =>
     element(
       'li',
       { 'data-key': record.id },
       element('a', { href: link(['records', record.id]) }, moment(record.time_ms)),
       record.key === '' ? null : element('span', { class: 'key', title: 'Key' }, stored(record.key)),
       element('code', { class: record.kind }, record.text === '' ? '(empty)' : stored(record.text)),
-      record.is_cut ? element('span', { class: 'more' }, bytes(record.size)) : null,
+      record.is_cut ? element('span', { class: 'more' }, bytes(record.size ?? 0)) : null,
     )
-  fill(
-    container,
-    element('ol', { tabindex: '0', 'aria-label': 'Newest records, most recent first' }, newest.records.map(row)),
-    newest.is_part ? element('p', { class: 'note' }, 'Only the first 64 non-empty shards are shown.') : null,
-  )
+  return element('ol', { tabindex: '0', 'aria-label': label }, listed.map(row))
 }
 
 /**

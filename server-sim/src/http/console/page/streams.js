@@ -1,12 +1,18 @@
 // Stream views: the list, and one stream with its newest records and its shards.
 
 import { address, link } from './address.js'
-import { element, facts, fill } from './elements.js'
+import { TRAFFIC, charts } from './charts.js'
+import { button, element, facts, fill, heading, slot } from './elements.js'
 import { records } from './records.js'
+import { identifier } from './statement.js'
+import { appendRecord, changeRetention, createStream, deleteStream, trimStream } from './stream_actions.js'
 import { filter, pager, table } from './table.js'
-import { bytes, count, counted, duration, moment, rate, stored } from './text.js'
+import { about, bytes, count, counted, duration, moment, percent, rate, stored } from './text.js'
 
 /** @import { Page, Stream, StreamDetail } from './answers.js' */
+
+/** Maximum subscriptions that a stream's page names. A link leads to all of them. */
+const MAX_NAMED_SUBSCRIPTIONS = 5
 
 /** @returns {import('./main.js').View} */
 export function streams() {
@@ -15,7 +21,7 @@ export function streams() {
 
 /**
  * @param {Element} container
- * @param {Page<Stream>} page
+ * @param {Page<Stream> & { can_create: boolean }} page
  */
 function show(container, page) {
   const given = address().query.get('filter') ?? ''
@@ -23,7 +29,7 @@ function show(container, page) {
   const perSecond = (/** @type {number} */ value) => `${bytes(value)}`
   fill(
     container,
-    element('h1', { tabindex: '-1' }, 'Streams'),
+    heading(null, 'Streams', page.can_create ? button('Create stream', createStream, 'primary') : null),
     filter('Filter streams by name'),
     page.total === 0
       ? element('p', { class: 'note' }, empty)
@@ -51,6 +57,7 @@ function show(container, page) {
               needs: 'wide',
               cell: (row) => perSecond(row.bytes_out),
             },
+            { title: 'Size', sort: 'bytes', isNumber: true, cell: (row) => about(row, bytes(row.bytes)) },
             { title: 'Shards', sort: 'shards', isNumber: true, needs: 'wide', cell: (row) => count(row.shards) },
             { title: 'Subscriptions', isNumber: true, needs: 'wider', cell: (row) => count(row.subscriptions) },
             { title: 'Created', sort: 'created_ms', needs: 'wider', cell: (row) => moment(row.created_ms) },
@@ -68,58 +75,97 @@ function show(container, page) {
  */
 export function stream(name) {
   const path = `streams/${encodeURIComponent(name)}`
-  const newest = records(path)
+  const [newest, history] = [records(path), charts(`${path}/charts`, TRAFFIC)]
+  let canRead = false
   return {
     title: `Stream ${name}`,
     path: () => `${path}?page=${address().query.get('page') ?? 1}`,
-    also: newest.look,
-    show: (container, answer) => detail(container, answer, newest.container),
+    also: (signal) => Promise.all([history.look(signal), canRead && newest.look(signal)]),
+    show(container, answer) {
+      canRead = answer.can_read
+      detail(container, answer, history.container, newest.container)
+    },
   }
+}
+
+/**
+ * Renders the actions that the token allows.
+ * @param {StreamDetail} stream
+ */
+function actions(stream) {
+  const statement = `SELECT * FROM ${identifier(stream.name)} EMIT CHANGES;`
+  return [
+    stream.can_read
+      ? [
+          element('a', { class: 'button', href: link(['streams', stream.name, 'find']) }, 'Find records'),
+          element('a', { class: 'button', href: link(['sql'], { statement }) }, 'Query'),
+        ]
+      : null,
+    stream.can_write ? button('Append', () => appendRecord(stream)) : null,
+    stream.can_manage
+      ? [
+          button('Retention', () => changeRetention(stream)),
+          button('Trim', () => trimStream(stream), 'risky'),
+          button('Delete', () => deleteStream(stream), 'risky'),
+        ]
+      : null,
+  ]
+}
+
+/** @param {StreamDetail} stream */
+function retention({ backlog_secs: seconds, retention_bytes: size }) {
+  const limits = [seconds === 0 ? '' : duration(seconds * 1000), size === 0 ? '' : `at most ${bytes(size)}`]
+  return limits.filter(Boolean).join(', ') || 'until trimmed'
+}
+
+/** @param {StreamDetail} stream */
+function subscriptions({ name, subscriptions: all }) {
+  if (all.length === 0) return 'none'
+  const named = all.slice(0, MAX_NAMED_SUBSCRIPTIONS)
+  const more = element(
+    'a',
+    { href: link(['subscriptions'], { stream: name }) },
+    `${count(all.length - named.length)} more`,
+  )
+  return [
+    named.map((id, index) => [index > 0 ? ', ' : '', element('a', { href: link(['subscriptions', id]) }, stored(id))]),
+    all.length > named.length ? [' and ', more] : null,
+  ]
 }
 
 /**
  * @param {Element} container
  * @param {StreamDetail} stream
+ * @param {HTMLElement} history
  * @param {HTMLElement} newest
  */
-function detail(container, stream, newest) {
+function detail(container, stream, history, newest) {
   const { traffic, shards } = stream
-  const percent = (/** @type {number} */ part) =>
-    `${(part * 100).toFixed(part * 100 === Math.round(part * 100) ? 0 : 1)} %`
   fill(
     container,
-    element('p', { class: 'way' }, element('a', { href: link(['streams']) }, 'Streams')),
-    element('h1', { tabindex: '-1' }, stored(stream.name)),
+    heading(element('a', { href: link(['streams']) }, 'Streams'), stored(stream.name), actions(stream)),
     facts([
       ['Written', `${rate(traffic.records_in)} records/s, ${bytes(traffic.bytes_in)}/s`],
       ['Read', `${rate(traffic.records_out)} records/s, ${bytes(traffic.bytes_out)}/s`],
       ['Failed appends', traffic.failures === 0 ? 'none' : `${rate(traffic.failures)}/s`],
-      ['Size', counted(stream.records, 'record')],
-      ['Retention', stream.backlog_secs === 0 ? 'until trimmed' : duration(stream.backlog_secs * 1000)],
+      ['Size', about(stream, `${counted(stream.records, 'record')}, ${bytes(stream.bytes)}`)],
+      ['Retention', retention(stream)],
       ['Replicas', count(stream.replication_factor)],
       ['Created', moment(stream.created_ms)],
-      [
-        'Subscriptions',
-        stream.subscriptions.length === 0
-          ? 'none'
-          : stream.subscriptions
-              .slice(0, 20)
-              .map((id, index) => [
-                index > 0 ? ', ' : '',
-                element('a', { href: link(['subscriptions', id]) }, stored(id)),
-              ]),
-      ],
+      ['Subscriptions', subscriptions(stream)],
     ]),
+    slot(history),
     element('h2', {}, 'Newest records'),
-    newest,
+    stream.can_read ? slot(newest) : element('p', { class: 'note' }, 'Your token may not read this stream.'),
     element('h2', {}, 'Shards'),
     table(
       'Shards',
       [
         { title: 'Shard', cell: (/** @type {StreamDetail['shards']['rows'][0]} */ shard) => shard.id },
-        { title: 'Records', isNumber: true, cell: (shard) => count(shard.records) },
+        { title: 'Records', isNumber: true, cell: (shard) => about(shard, count(shard.records)) },
+        { title: 'Size', isNumber: true, needs: 'wide', cell: (shard) => about(shard, bytes(shard.bytes)) },
         { title: 'Oldest', needs: 'wide', cell: (shard) => (shard.oldest_ms === null ? '–' : moment(shard.oldest_ms)) },
-        { title: 'Key range', needs: 'wide', cell: ({ from, to }) => `${percent(from)} to ${percent(to)}` },
+        { title: 'Key range', needs: 'wide', cell: ({ from, to }) => `${percent(from * 100)} to ${percent(to * 100)}` },
         { title: 'Node', isNumber: true, cell: (shard) => shard.node ?? '–' },
       ],
       shards.rows,

@@ -1,12 +1,27 @@
 // Subscription views: lag and consumers.
 
 import { address, link } from './address.js'
-import { element, facts, fill } from './elements.js'
-import { tag } from './overview.js'
+import { charts } from './charts.js'
+import { button, element, facts, fill, heading, slot, tag } from './elements.js'
+import { deleteSubscription, seekSubscription } from './subscription_actions.js'
 import { filter, pager, table } from './table.js'
-import { age, count, counted, duration, moment, rate, stored } from './text.js'
+import { about, age, compact, count, counted, duration, moment, rate, stored } from './text.js'
 
 /** @import { Page, Subscription, SubscriptionDetail } from './answers.js' */
+
+/** @type {import('./charts.js').Chart[]} */
+const CHARTS = [
+  { title: 'Lag', format: count, formatAxis: compact, lines: ({ series }) => [['Records', series.records_behind]] },
+  {
+    title: 'Records per second',
+    format: rate,
+    formatAxis: compact,
+    lines: ({ series }) => [
+      ['Delivered', series.records_out],
+      ['Acknowledged', series.acks],
+    ],
+  },
+]
 
 /** @returns {import('./main.js').View} */
 export function subscriptions() {
@@ -32,10 +47,12 @@ function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
     given === '' ? 'No subscriptions yet.' : ['No subscription or stream name contains ', stored(given), '.']
-  const known = (/** @type {Subscription} */ row, /** @type {string} */ text) => (row.node === null ? '?' : text)
+  const known = (/** @type {Subscription} */ row, /** @type {string} */ text) =>
+    row.node === null ? '?' : about(row, text)
+  const stream = address().query.get('stream')
   fill(
     container,
-    element('h1', { tabindex: '-1' }, 'Subscriptions'),
+    element('h1', { tabindex: '-1' }, 'Subscriptions', stream === null ? null : [' of ', streamLink(stream)]),
     filter('Filter subscriptions by name or stream'),
     page.total === 0
       ? element('p', { class: 'note' }, empty)
@@ -88,28 +105,40 @@ function show(container, page) {
  */
 export function subscription(id) {
   const path = `subscriptions/${encodeURIComponent(id)}`
-  return { title: `Subscription ${id}`, path: () => `${path}?page=${address().query.get('page') ?? 1}`, show: detail }
+  const history = charts(`${path}/charts`, CHARTS)
+  return {
+    title: `Subscription ${id}`,
+    path: () => `${path}?page=${address().query.get('page') ?? 1}`,
+    show: (container, seen) => detail(container, seen, history.container),
+    also: history.look,
+  }
 }
 
 /**
  * @param {Element} container
  * @param {SubscriptionDetail} seen
+ * @param {Element} history
  */
-function detail(container, seen) {
+function detail(container, seen, history) {
   const { attached, shards } = seen
-  const behind = counted(seen.records_behind ?? 0, 'record')
+  const behind = about(seen, counted(seen.records_behind ?? 0, 'record'))
   const limit = seen.max_deliveries === 0 ? 'no limit' : counted(seen.max_deliveries, 'time')
   fill(
     container,
-    element('p', { class: 'way' }, element('a', { href: link(['subscriptions']) }, 'Subscriptions')),
-    element('h1', { tabindex: '-1' }, stored(seen.id)),
+    heading(
+      element('a', { href: link(['subscriptions']) }, 'Subscriptions'),
+      stored(seen.id),
+      seen.can_change
+        ? [button('Seek', () => seekSubscription(seen)), button('Delete', () => deleteSubscription(seen), 'risky')]
+        : null,
+    ),
     seen.missing === null
       ? null
       : element('p', { class: 'note' }, 'Statistics are unavailable: ', stored(seen.missing), '.'),
     facts([
       ['Stream', streamLink(seen.stream)],
       ['Lag', seen.missing === null ? behind : '?'],
-      ['Oldest pending', seen.missing === null ? age(seen.oldest_ms) : '?'],
+      ['Oldest pending', seen.missing === null ? about(seen, age(seen.oldest_ms)) : '?'],
       ['Delivered', `${rate(seen.records_out)} records/s`],
       ['Acknowledged', `${rate(seen.acks)} records/s`],
       ['Node', seen.node ?? '?'],
@@ -124,6 +153,7 @@ function detail(container, seen) {
       ],
       ['Created', moment(seen.created_ms)],
     ]),
+    slot(history),
     element('h2', {}, 'Consumers'),
     attached.length === 0
       ? element('p', { class: 'note' }, seen.missing === null ? 'No consumers are attached.' : 'Unknown.')
@@ -147,8 +177,8 @@ function detail(container, seen) {
           'Shards',
           [
             { title: 'Shard', cell: (/** @type {SubscriptionDetail['shards']['rows'][0]} */ shard) => shard.id },
-            { title: 'Lag', isNumber: true, cell: (shard) => count(shard.records_behind) },
-            { title: 'Oldest pending', isNumber: true, cell: (shard) => age(shard.oldest_ms) },
+            { title: 'Lag', isNumber: true, cell: (shard) => about(shard, count(shard.records_behind)) },
+            { title: 'Oldest pending', isNumber: true, cell: (shard) => about(shard, age(shard.oldest_ms)) },
             { title: 'In flight', isNumber: true, needs: 'wide', cell: (shard) => count(shard.unacked) },
           ],
           shards.rows,

@@ -12,7 +12,7 @@ const PAUSE_MS = 250
 /**
  * @template Row
  * @typedef {object} Column
- * @property {string} title
+ * @property {Content} title
  * @property {string} [sort] the server's name of the sort key
  * @property {boolean} [isNumber] right-aligned, and sorted descending first
  * @property {'wide' | 'wider'} [needs] the page width needed to show the column
@@ -71,7 +71,7 @@ function title(column) {
   const now = direction(column)
   const descending = now === null ? column.isNumber === true : now === 'ascending'
   const mark = now === null ? null : element('span', { 'aria-hidden': 'true' }, now === 'ascending' ? ' ▲' : ' ▼')
-  const order = { filter: query.get('filter'), sort: column.sort, descending }
+  const order = { ...Object.fromEntries(query), page: null, sort: column.sort, descending }
   return element('a', { href: link(path, order) }, column.title, mark)
 }
 
@@ -94,9 +94,8 @@ export function filter(label) {
     clearTimeout(timer)
     timer = setTimeout(() => {
       const { path, query } = address()
-      const order = { sort: query.get('sort'), descending: query.get('descending') }
       // Replace the history entry, so that Back leaves the list instead of undoing keystrokes.
-      location.replace(link(path, { filter: field.value.trim(), ...order }))
+      location.replace(link(path, { ...Object.fromEntries(query), page: null, filter: field.value.trim() }))
     }, PAUSE_MS)
   })
   return element('div', { class: 'filter', 'data-own': true }, field)

@@ -96,23 +96,20 @@ export function moment(ms) {
 }
 
 /**
- * Indents JSON text without parsing it, because parsing would round large numbers.
+ * Marks a number or an age as an estimate, if it is one.
+ * @param {{ is_estimate: boolean }} of
  * @param {string} text
  */
-export function indented(text) {
-  const ends = /"(?:[^"\\]|\\.)*"?|[{}[\],:]|[^\s"{}[\],:]+/gs
-  let [made, depth, before] = ['', 0, '']
-  const begin = () => '\n' + '  '.repeat(Math.min(depth, 40))
-  for (const [token] of text.matchAll(ends)) {
-    if (token === '}' || token === ']') {
-      depth -= 1
-      made += before === '{' || before === '[' ? token : begin() + token
-    } else {
-      if (before === '{' || before === '[' || before === ',') made += begin()
-      made += token === ':' ? ': ' : token
-      if (token === '{' || token === '[') depth += 1
-    }
-    before = token
-  }
-  return made
+export function about({ is_estimate: isEstimate }, text) {
+  return isEstimate ? `about ${text}` : text
+}
+
+/** @param {number} number */
+export function compact(number) {
+  return scaled(number, 1000, ['', ' k', ' M', ' G', ' T'])
+}
+
+/** @param {number} number where 100 is the whole */
+export function percent(number) {
+  return `${short.format(Math.round(number * 10) / 10)} %`
 }

@@ -33,6 +33,59 @@ fn newcomers_get_their_share_one_by_one() {
     assert_eq!([1, 2, 3].map(|node| on(&mut world, node)), [one, two, three], "it comes to rest");
 }
 
+/// A handler whose resources always have clients.
+#[derive(Debug)]
+struct Busy;
+
+#[async_trait::async_trait]
+impl ResourceHandler for Busy {
+    fn is_idle(&self, _: &str) -> bool {
+        false
+    }
+
+    async fn let_go(&self, _: &str) {}
+}
+
+#[test]
+fn queries_and_subscriptions_are_balanced_separately() {
+    let mut world = World::started(1, 3);
+    let busy = Arc::new(Busy);
+    // The sums are nearly even: 28, 26 and 19.
+    let start = [(Kind::Query, [0, 3, 8]), (Kind::Subscription, [28, 23, 11])];
+    for node in 1..=3 {
+        let ownership = world.node(node).ownership().unwrap();
+        let handler: Weak<Busy> = Arc::downgrade(&busy);
+        ownership.keep(Kind::Query, handler);
+        world.on(node, async move {
+            for (kind, counts) in start {
+                for number in 0..counts[node as usize - 1] {
+                    ownership.claim_here(kind, &format!("r{node}-{number}")).await.unwrap();
+                }
+            }
+        });
+    }
+    let spread = |world: &World| {
+        start.map(|(kind, counts)| {
+            let mut owned = [0; 3];
+            for (node, count) in (1..).zip(counts) {
+                for number in 0..count {
+                    let record = world.store.get(&format!("owner/{}/r{node}-{number}", kind.name())).unwrap();
+                    let owner =
+                        serde_json::from_slice::<serde_json::Value>(&record.value).unwrap()["node"].as_u64();
+                    owned[owner.unwrap() as usize - 1] += 1;
+                }
+            }
+            owned
+        })
+    };
+    world.run(60_000);
+    let [queries, subscriptions] = spread(&world);
+    assert!(queries.iter().all(|count| (3..=4).contains(count)), "{queries:?}");
+    assert!(subscriptions.iter().all(|count| (18..=23).contains(count)), "{subscriptions:?}");
+    world.run(30_000);
+    assert_eq!(spread(&world), [queries, subscriptions], "nothing moves back");
+}
+
 /// A handler in which every fourth subscription has consumers. It records which subscriptions were interrupted.
 #[derive(Debug, Default)]
 struct Consumers {

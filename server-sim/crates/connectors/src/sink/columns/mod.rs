@@ -9,7 +9,8 @@
 mod tests;
 
 use super::json_fields::{Malformed, elements, members};
-use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
+use crate::airbyte::field_type::FieldType;
+use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime};
 use hstream_records::labels;
 use hstreamdb_proto::label::SqlValue;
 use serde::{Deserialize, Serialize};
@@ -141,11 +142,15 @@ impl Columns {
         vec![(name.to_owned(), Type::AnyObject)].into()
     }
 
-    /// Returns the date and time columns among the `properties` of a JSON Schema.
-    pub(super) fn times_of(properties: &Map<String, Value>) -> Columns {
-        let times =
-            properties.iter().filter_map(|(name, schema)| Some((name.clone(), Type::of_format(schema)?)));
-        times.collect::<Vec<_>>().into()
+    /// Returns the columns whose types the `properties` of a JSON Schema declare.
+    pub(super) fn declared(properties: &Map<String, Value>) -> Columns {
+        Columns::of_schemas(properties, Scope::RECORD)
+    }
+
+    fn of_schemas(properties: &Map<String, Value>, scope: Scope) -> Columns {
+        let column =
+            |(name, schema): (&String, &Value)| Some((name.clone(), Type::of_schema(schema, scope)?));
+        properties.iter().filter_map(column).collect::<Vec<_>>().into()
     }
 
     /// Encodes the columns for [`Columns::decode`].
@@ -194,7 +199,7 @@ impl Columns {
     }
 
     /// Declares the fields of `object`, which must be valid JSON, except the field named `own`. A new
-    /// field gets its type in `preferred` if that covers its value.
+    /// field starts from its type in `preferred`, unless its value is of another kind.
     pub(super) fn learn(&mut self, object: &str, own: &str, preferred: &Columns) {
         // The object was validated earlier.
         let _ = members(object, |name, value| {
@@ -217,9 +222,13 @@ impl Columns {
             Some((_, kind)) => kind.widen(value, scope),
             None => {
                 if let Some(kind) = Type::of(value, scope) {
-                    let preferred = preferred.filter(|preferred| preferred.covers(value, scope));
+                    let preferred = preferred.and_then(|preferred| {
+                        let mut wider = preferred.clone();
+                        wider.widen(value, scope);
+                        (wider != Type::Text || *preferred == Type::Text).then_some(wider)
+                    });
                     self.positions.insert(name.to_owned(), self.columns.len());
-                    self.columns.push((name.to_owned(), preferred.cloned().unwrap_or(kind)));
+                    self.columns.push((name.to_owned(), preferred.unwrap_or(kind)));
                 }
             }
         }
@@ -291,16 +300,28 @@ impl Type {
         })
     }
 
-    /// The date or time type that the JSON Schema of a field declares.
-    fn of_format(schema: &Value) -> Option<Type> {
-        let keyword = |name: &str| schema.get(name).and_then(Value::as_str).unwrap_or_default();
-        match (keyword("format"), keyword("airbyte_type")) {
-            ("date", _) => Some(Type::Date),
-            ("date-time", "timestamp_without_timezone") => Some(Type::LocalTimestamp),
-            ("date-time", _) => Some(Type::Timestamp),
-            ("time", "time_without_timezone") => Some(Type::Time),
-            _ => None,
-        }
+    /// The type that the JSON Schema of a field declares.
+    fn of_schema(schema: &Value, scope: Scope) -> Option<Type> {
+        Some(match FieldType::of(schema)? {
+            FieldType::String => Type::Text,
+            FieldType::Boolean => Type::Boolean,
+            FieldType::Integer => Type::Integer,
+            FieldType::Number => Type::Number,
+            FieldType::Date => Type::Date,
+            FieldType::Time => Type::Time,
+            FieldType::Timestamp => Type::Timestamp,
+            FieldType::LocalTimestamp => Type::LocalTimestamp,
+            FieldType::Object(_) if scope.levels == 0 => Type::AnyObject,
+            FieldType::Object(Some(fields)) if fields.len() > MAX_NESTED_FIELDS => Type::AnyObject,
+            FieldType::Object(fields) => Type::Object(
+                fields.map(|fields| Columns::of_schemas(fields, scope.nested())).unwrap_or_default(),
+            ),
+            FieldType::Array(_) if scope.levels == 0 => Type::AnyArray,
+            FieldType::Array(items) => match items.and_then(|items| Type::of_schema(items, scope.nested())) {
+                Some(of) => Type::Array(Box::new(of)),
+                None => Type::EmptyArray,
+            },
+        })
     }
 
     fn is_numeric(&self) -> bool {
@@ -322,11 +343,16 @@ impl Type {
     /// Returns whether a JSON string is a value of this date or time type.
     fn parses(&self, string: &str) -> bool {
         let text = string.trim_matches('"');
-        let is_local = || text.parse::<NaiveDateTime>().is_ok();
+        let is_local = || {
+            text.parse::<NaiveDateTime>().is_ok() || NaiveDateTime::parse_from_str(text, "%F %T%.f").is_ok()
+        };
+        // The second form has an offset without a colon, as in `+0100`.
+        let has_offset =
+            || DateTime::parse_from_rfc3339(text).is_ok() || text.parse::<DateTime<FixedOffset>>().is_ok();
         match self {
             Type::Date => text.parse::<NaiveDate>().is_ok(),
             Type::Time => text.parse::<NaiveTime>().is_ok(),
-            Type::Timestamp => DateTime::parse_from_rfc3339(text).is_ok() || is_local(),
+            Type::Timestamp => has_offset() || is_local(),
             Type::LocalTimestamp => is_local(),
             _ => false,
         }

@@ -56,7 +56,7 @@ fn types_widen_to_what_holds_all_values() {
 fn a_declared_time_format_applies_only_if_the_values_have_it() {
     let (day, at) = (json!({"format": "date"}), json!({"format": "date-time"}));
     let declared = json!({"old": day, "day": day, "at": at, "zero": at, "later": at});
-    let preferred = Columns::times_of(declared.as_object().unwrap());
+    let preferred = Columns::declared(declared.as_object().unwrap());
     let mut columns = learned(&[r#"{"old":"2026-01-05"}"#]);
     for object in [
         r#"{"old":"2026-01-05","day":"2026-01-05","at":null,"zero":"0000-00-00","later":"2026-01-05T10:00:00Z"}"#,
@@ -67,6 +67,42 @@ fn a_declared_time_format_applies_only_if_the_values_have_it() {
     let properties = columns.properties();
     let formats = ["old", "day", "at", "zero", "later"].map(|name| properties[name]["format"].as_str());
     assert_eq!(formats, [None, Some("date"), Some("date-time"), None, None]);
+}
+
+#[test]
+fn declared_types_win_over_the_first_values() {
+    let at = json!({"anyOf": [{"type": "null"}, {"type": "string", "format": "date-time"}]});
+    let declared = json!({
+        "price": {"type": "number"},
+        "count": {"type": "integer"},
+        "wrong": {"type": "integer"},
+        "spaced": at,
+        "compact": at,
+        "order": {"type": "object", "properties": {"at": at, "total": {"type": "number"}}},
+        "days": {"type": "array", "items": {"type": "string", "format": "date"}},
+    });
+    let mut columns = Columns::default();
+    let object = json!({
+        "price": 2, "count": 0.5, "wrong": true, "spaced": "2026-01-05 10:00:00", "compact": "2026-01-05T10:00:00.000+0100",
+        "order": {"at": "2026-01-05T10:00:00Z", "extra": 1}, "days": [],
+    });
+    columns.learn(&object.to_string(), "_id", &Columns::declared(declared.as_object().unwrap()));
+    columns.settle();
+    assert_eq!(columns.cover(&object.to_string(), Scope::RECORD), Ok(true));
+    let properties = Value::Object(columns.properties());
+    for (path, expected) in [
+        ("/price/type/1", "number"),
+        ("/count/type/1", "number"),
+        ("/wrong/type/1", "boolean"),
+        ("/spaced/format", "date-time"),
+        ("/compact/format", "date-time"),
+        ("/order/properties/at/format", "date-time"),
+        ("/order/properties/total/type/1", "number"),
+        ("/order/properties/extra/type/1", "integer"),
+        ("/days/items/format", "date"),
+    ] {
+        assert_eq!(properties.pointer(path), Some(&json!(expected)), "{path}");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of backups of real NATS servers, and of damaged backups.
 
+mod embedded;
 mod restoring;
 
 use super::archive::{ArchiveWriter, Stored};
@@ -144,11 +145,9 @@ fn write(folder: &Path, messages: u64) {
         let mut file = ArchiveWriter::create(&folder.join(part.file())).unwrap();
         stored.iter().for_each(|message| file.write(message).unwrap());
         let last = stored.last().unwrap().seq;
-        files.push(ManifestEntry::new(part, file.finish().unwrap(), stored.len() as u64, last));
+        files.push(ManifestEntry::new(part.file(), file.finish().unwrap(), stored.len() as u64, last));
     }
-    let manifest =
-        Manifest { release: "1".into(), taken: "2027-01-15T08:00:00Z".into(), store: "s".into(), files };
-    manifest.write(folder).unwrap();
+    Manifest::new("2027-01-15T08:00:00Z".into(), "s".into(), files).write(folder).unwrap();
 }
 
 #[test]
@@ -187,7 +186,7 @@ fn a_backup_that_is_cut_damaged_or_foreign_is_refused_with_the_reason() {
         (Box::new(change("log-r1-0.zst", |bytes| bytes.truncate(9))), "is damaged"),
         (Box::new(change("log-r1-0.zst", |bytes| *bytes.last_mut().unwrap() ^= 1)), "is damaged"),
         (
-            Box::new(text(r#""hstream_backup": 1"#, r#""hstream_backup": 2"#)),
+            Box::new(text(r#""hstream_backup": 1"#, r#""hstream_backup": 3"#)),
             "a later release has written it",
         ),
         (Box::new(text("hstream_backup", "other")), "does not describe an HStreamDB backup"),

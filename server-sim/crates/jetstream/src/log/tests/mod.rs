@@ -5,11 +5,13 @@ mod clocks;
 mod contract;
 mod faults;
 mod lag;
+mod losses;
 mod nodes;
 mod peers;
 mod read_ahead;
 mod reads;
 mod replicas;
+mod retention;
 mod stamps;
 
 use super::{JetStreamLog, LogConnections, LogSettings};

@@ -187,6 +187,31 @@ fn standard_statements_are_read() {
 }
 
 #[test]
+fn the_limits_of_a_stream_are_changed() {
+    let context = Context::new(Dialect::STANDARD);
+    let parse = |options: &str| statement(&format!("ALTER STREAM s SET ({options})"), &context);
+    for (options, duration_secs, retention_bytes) in [
+        ("DURATION = INTERVAL '2' HOUR", Some(7200), None),
+        ("retention_bytes = '2KiB', duration = unlimited", Some(0), Some(2048)),
+        ("RETENTION_BYTES = 5000000000", None, Some(5_000_000_000)),
+        ("RETENTION_BYTES = UNLIMITED", None, Some(0)),
+    ] {
+        let expected = Command::AlterStream { name: "s".into(), duration_secs, retention_bytes };
+        assert_eq!(parse(options).unwrap(), expected, "{options}");
+    }
+    for (options, reason) in [
+        ("RETENTION_BYTES = -1", "must be a positive number"),
+        ("RETENTION_BYTES = 'much'", "such as '10GB'"),
+        ("DURATION = INTERVAL '30000' DAY", "at most 24855 days"),
+        ("SHARDS = 2", "SHARDS cannot be changed"),
+        ("REPLICATE = 3", "raise-replicas"),
+    ] {
+        let error = parse(options).unwrap_err().to_string();
+        assert!(error.contains(reason), "{options}: {error}");
+    }
+}
+
+#[test]
 fn columns_are_named_as_they_are_written() {
     let text = "SELECT a, b + 1, @time, t.c, \"d e\", ABS( a ), a  AND  b, (f), g.h.i, j k, * FROM s AS t";
     let columns = columns(&query(text, &["s"]), &Context::new(Dialect::STANDARD)).unwrap();

@@ -32,6 +32,9 @@ pub struct Recovered {
     pub len: u64,
 }
 
+/// The file that exists while an import writes the directory.
+pub const RESTORE_MARKER: &str = "restoring";
+
 /// An offset beyond any segment, which forces the next write to start a new segment.
 const NOT_CONTINUED: u64 = u32::MAX as u64 + 1;
 
@@ -125,6 +128,9 @@ struct Files {
 impl Files {
     fn list(disk: &dyn Disk) -> Result<Files> {
         let names = disk.list().map_err(|error| failed("list", error))?;
+        if names.iter().any(|name| name == RESTORE_MARKER) {
+            return Err(StoreError::Io("a restore into it did not finish; restore the backup again".into()));
+        }
         let mut found: Vec<SegmentId> = names.iter().filter_map(|name| SegmentId::parse(name)).collect();
         found.sort();
         let mut files = Files::default();

@@ -110,3 +110,23 @@ async fn a_trim_leaves_batches_with_right_times_although_the_clock_is_behind_now
         log.append(1, batch("behind")).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_longer_retention_applies_to_stored_batches_and_survives_a_crash() {
+    for verify_log in [false, true] {
+        let options = EmbeddedOptions { verify_log, ..clocked().1 };
+        let disk = FaultDisk::new();
+        let log = with_shard(&disk, &options).await;
+        log.append(1, stamped("a", 7, 0)).await.unwrap();
+        let (changed, appended) =
+            tokio::join!(log.set_retention(&[1], 600, 1), log.append(1, stamped("b", 7, 1)));
+        assert_eq!((changed, appended.unwrap().lsn), (Ok(None), lsn(1)));
+        assert_eq!(left(&log, 600_000).await, lsn(0));
+
+        let log = opened(&disk.crash(), &options).await;
+        assert!(log.append(1, stamped("b", 7, 1)).await.unwrap().repeat);
+        assert_eq!(left(&log, 600_000).await, lsn(0));
+        assert_eq!(log.measure(1, 0).await.unwrap().bytes, 2);
+        assert_eq!(left(&log, 600_001).await, lsn(2));
+    }
+}

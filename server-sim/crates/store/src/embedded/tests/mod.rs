@@ -10,6 +10,7 @@ mod kill;
 mod meta;
 mod opening;
 mod producers;
+mod transfer;
 
 use super::{EmbeddedOptions, EmbeddedStore};
 use crate::disk::{Disk, FaultDisk};

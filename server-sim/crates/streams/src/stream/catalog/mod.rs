@@ -22,6 +22,11 @@
 //! A crash between any two writes leaves at worst shards without a stream, which [`Streams::reclaim`]
 //! removes.
 
+mod changes;
+mod maintenance;
+
+pub use changes::{AlteredStream, RetentionChange, StreamStorage};
+
 use super::ids::Ids;
 use super::index::{
     ARCHIVE, Archived, Entry, Index, LIVE, Leaving, Named, Stage, archive_key, encode, live_key,
@@ -275,7 +280,7 @@ impl Streams {
             }
             let (stream, specs) = self.prepare(&new).await?;
             self.log.create_shards(&specs).await?;
-            let entry = encode(&Entry { stream: stream.clone(), stage: Stage::Stays })?;
+            let entry = encode(&Entry { stream: stream.clone(), stage: Stage::Stays, altered: None })?;
             match self.index.put(&live_key(&stream.name), entry, Expect::Absent).await {
                 Ok(_) => return Ok(Arc::new(stream)),
                 // Another node took the name. Clean up and check again.
@@ -484,9 +489,9 @@ impl Streams {
     /// Writes the next stage of a stream. Returns `None` if the entry has changed.
     async fn advance(&self, named: &Named, stage: Stage) -> Result<Option<Named>> {
         let stream = Stream { archived: false, ..(*named.stream).clone() };
-        let entry = encode(&Entry { stream, stage })?;
+        let entry = encode(&Entry { stream, stage, altered: named.altered })?;
         match self.index.put(&live_key(&named.stream.name), entry, Expect::Version(named.version)).await {
-            Ok(version) => Ok(Some(Named { stream: named.stream.clone(), stage, version })),
+            Ok(version) => Ok(Some(Named { stage, version, ..named.clone() })),
             Err(StoreError::Conflict { .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -522,7 +527,12 @@ impl Streams {
 
     async fn drop_data(&self, stream: &Stream) -> Result<()> {
         let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
-        Ok(self.log.delete_shards(&shards).await?)
+        self.log.delete_shards(&shards).await?;
+        let producers = crate::named_producer::key(stream.id.0);
+        if self.meta.get(&producers).await?.is_some() {
+            self.meta.delete(&producers, Expect::Any).await?;
+        }
+        Ok(())
     }
 }
 
@@ -539,7 +549,7 @@ fn not_found(name: &str) -> ServerError {
 }
 
 fn contended(name: &str) -> ServerError {
-    let text = format!("stream {name} is being created or deleted concurrently; try again");
+    let text = format!("stream {name} is being created, changed or deleted concurrently; try again");
     ServerError::plain(Code::Aborted, text)
 }
 

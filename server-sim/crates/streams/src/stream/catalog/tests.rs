@@ -155,3 +155,55 @@ async fn retired_identities_stay_retired_when_the_clock_steps_back() {
     }
     assert!(i64::try_from(highest).is_ok());
 }
+
+#[tokio::test]
+async fn an_interrupted_change_of_the_retention_is_completed() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(dir.path()).await;
+    let stream = fixture.streams().await.create(NewStream { backlog_secs: 60, ..new("s", 2) }).await.unwrap();
+    let altered = Some(super::super::index::Altered { revision: 1, retention_bytes: 0 });
+    let entry =
+        Entry { stream: Stream { backlog_secs: 600, ..(*stream).clone() }, stage: Stage::Stays, altered };
+    fixture.meta.put(&live_key("s"), encode(&entry).unwrap(), Expect::Any).await.unwrap();
+    fixture.streams().await.maintain(&Default::default()).await;
+    assert_eq!(fixture.log.shards().iter().map(|spec| spec.retention_secs).collect::<Vec<_>>(), [600, 600]);
+    fixture.store.close().await;
+}
+
+#[tokio::test]
+async fn a_size_limit_trims_the_largest_shards_and_does_not_pass_to_a_new_stream_of_that_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(dir.path()).await;
+    let streams = fixture.streams().await;
+    let stream = streams.create(new("s", 2)).await.unwrap();
+    let (small, large) = (stream.shards[0].id, stream.shards[1].id);
+    let change = RetentionChange { retention_bytes: Some(28), ..RetentionChange::default() };
+    streams.alter("s", change, || Ok(())).await.unwrap();
+    // Each batch has five bytes.
+    for shard in [small, large, large, large, large, large, large, large, large] {
+        fixture.append(shard).await;
+    }
+    streams.maintain(&Default::default()).await;
+    assert_eq!((fixture.batches(small).await, fixture.batches(large).await), (1, 5));
+    assert_eq!(streams.storage(&stream).await.unwrap().bytes, 30);
+
+    streams.delete("s", false, unread).await.unwrap();
+    assert_eq!(streams.retention_bytes(&streams.create(new("s", 1)).await.unwrap()), 0);
+    fixture.store.close().await;
+}
+
+#[tokio::test]
+async fn only_an_extension_needs_permission_and_a_refused_one_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(dir.path()).await;
+    let streams = fixture.streams().await;
+    streams.create(new("s", 1)).await.unwrap();
+    for (secs, is_applied) in [(600, true), (601, false), (0, false), (60, true), (60, true)] {
+        let change = RetentionChange { backlog_secs: Some(secs), retention_bytes: None };
+        let outcome = streams.alter("s", change, || Err(contended("s"))).await;
+        assert_eq!(outcome.is_ok(), is_applied, "{secs}");
+        assert_eq!(streams.by_name("s").unwrap().backlog_secs == secs, is_applied, "{secs}");
+        assert_eq!(fixture.log.shards()[0].retention_secs == secs, is_applied, "{secs}");
+    }
+    fixture.store.close().await;
+}

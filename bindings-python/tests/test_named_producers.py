@@ -1,0 +1,49 @@
+"""Tests the ways to pass sequence numbers to a named producer."""
+
+import hstreamdb.sync
+from hstreamdb.errors import InvalidArgumentError
+from table_case import TableCase, library
+
+
+class NamedProducers(TableCase):
+    def test_every_append_method_takes_sequence_numbers(self):
+        for is_repeat in (False, True):
+            with self.client.producer(self.stream, name="job") as producer:
+                ids = [producer.append("0", sequence=0), producer.append_nowait("1", sequence=1).result()]
+                ids += [producer.submit("2", sequence=2).result()]
+                ids += producer.append_many(["3", "4"], sequences=range(3, 5))
+                ids += producer.submit_many(["5"], sequences=[5]).result()
+                producer.post(["6"], sequences=iter([6]))
+            self.assertEqual([id.is_duplicate for id in ids], [is_repeat] * 6)
+        self.assertEqual([bytes(record.payload) for record in self.records()], [b"%d" % n for n in range(7)])
+
+    def test_a_table_is_appended_once(self):
+        rows = [{"n": n} for n in range(50)]
+        self.new_stream(rows)
+        sources = [self.reader(), self.reader()]
+        self.new_stream()
+        with self.client.producer(self.stream, name="job") as producer:
+            producer.append_many(rows[:20], sequences=range(100, 120))
+        for source in sources:
+            with self.client.producer(self.stream, name="job") as producer:
+                self.assertEqual(producer.append_table(source, first_sequence=100), 50)
+        self.assertEqual([record.value() for record in self.records()], rows)
+
+    def test_tracing_keeps_the_sequence_numbers(self):
+        with hstreamdb.sync.connect(self.url, tracing=library("opentelemetry.sdk.trace").TracerProvider()) as client:
+            for is_repeat in (False, True):
+                with client.producer(self.stream, name="job") as producer:
+                    ids = [producer.append("a", sequence=1), *producer.append_many(["b"], sequences=[2])]
+                self.assertEqual([id.is_duplicate for id in ids], [is_repeat] * 2)
+        self.assertEqual(["traceparent" in record.attributes for record in self.records()], [True] * 2)
+
+    def test_invalid_numbers_are_refused(self):
+        with self.client.producer(self.stream, name="job") as producer:
+            for number in (-1, 2**64):
+                with self.assertRaisesRegex(ValueError, "from 0 to 2\\*\\*64 - 1"):
+                    producer.append("x", sequence=number)
+            with self.assertRaises(TypeError):
+                producer.append("x", sequence=1.0)
+            with self.assertRaisesRegex(InvalidArgumentError, "needs a sequence number"):
+                producer.submit("x").result()
+        self.assertEqual(self.records(), [])

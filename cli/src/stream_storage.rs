@@ -1,0 +1,97 @@
+//! `hstream stream describe`, `alter` and `raise-replicas`: the size, the retention and the replicas of a stream.
+
+use crate::show::{Show, rows};
+use crate::table::table;
+use crate::text::plain;
+use anyhow::Result;
+use hstreamdb::{AlterStreamOptions, Client, ErrorKind, StreamStorage, bindings::Value};
+use serde_json::Value as Json;
+use std::process::ExitCode;
+
+const UNLIMITED: &str = "without limit";
+
+/// Shows the settings of a stream, and its size if the server reports one.
+pub(crate) async fn describe(client: &Client, show: Show, name: &str) -> Result<ExitCode> {
+    let settings = Value::from(client.get_stream(name).await?);
+    let mut text = match &settings {
+        Value::Struct(spec, _) => rows(spec, std::slice::from_ref(&settings)),
+        _ => String::new(),
+    };
+    let mut json = Json::from(settings);
+    match client.stream_storage(name).await {
+        Ok(storage) => {
+            text = format!("{text}\n{}", storage_table(&storage));
+            json["storage"] = Value::from(storage).into();
+        }
+        Err(error) if error.kind() == ErrorKind::Unimplemented => {}
+        // The settings are also of use while the records cannot be reached.
+        Err(error) => eprintln!("hstream: the size is unknown: {}", plain(&error.to_string())),
+    }
+    show.either(json, || text)
+}
+
+fn storage_table(storage: &StreamStorage) -> String {
+    let about = if storage.is_estimate { "about " } else { "" };
+    let row = [
+        format!("{about}{}", size(storage.bytes)),
+        format!("{about}{}", storage.records),
+        limit(storage.retention_bytes),
+    ];
+    table(["Size", "Records", "Size Limit"], [row])
+}
+
+/// Changes the retention of a stream and shows the result.
+pub(crate) async fn alter(
+    client: &Client,
+    show: Show,
+    name: &str,
+    secs: Option<u32>,
+    bytes: Option<u64>,
+) -> Result<ExitCode> {
+    let options = secs.into_iter().fold(AlterStreamOptions::new(), AlterStreamOptions::backlog_duration_secs);
+    let options = bytes.into_iter().fold(options, AlterStreamOptions::retention_bytes);
+    let retention = client.alter_stream(name, options).await?;
+    let time = match retention.backlog_duration_secs {
+        0 => UNLIMITED.to_owned(),
+        secs => format!("{secs} seconds"),
+    };
+    let row = [name.to_owned(), time, limit(retention.retention_bytes)];
+    let mut text = table(["Stream Name", "Retention Time", "Size Limit"], [row]);
+    if let Some(notice) = &retention.notice {
+        text = format!("{text}\n\n{}", plain(notice));
+    }
+    show.either(Value::from(retention), || text)
+}
+
+/// Adds replicas and lists the streams that got them.
+pub(crate) async fn raise_replicas(
+    client: &Client,
+    show: Show,
+    name: Option<&str>,
+    replicas: Option<u32>,
+) -> Result<ExitCode> {
+    let raised = client.raise_replicas(name, replicas).await?;
+    let text = if raised.is_empty() {
+        "No stream needs more replicas.".to_owned()
+    } else {
+        let rows = raised.iter().map(|stream| [stream.name.clone(), stream.replication_factor.to_string()]);
+        let table = table(["Stream Name", "Replica"], rows);
+        format!(
+            "{table}\n\nNATS copies the records in the background. Wait until /healthz succeeds on all NATS servers before you stop one."
+        )
+    };
+    show.either(Value::from(raised), || text)
+}
+
+fn limit(bytes: u64) -> String {
+    if bytes == 0 { UNLIMITED.to_owned() } else { size(bytes) }
+}
+
+/// Formats a size with a binary unit.
+fn size(bytes: u64) -> String {
+    let units = [(50, "PiB"), (40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
+    match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
+        Some((shift, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
+}

@@ -1,0 +1,190 @@
+//! Changes the retention and the replicas of existing streams, and reports their size.
+
+use super::sub_command::CommandRow;
+use crate::{
+    client::Client,
+    cluster::Target,
+    error::{Error, ErrorKind, Result},
+    retry::Operation,
+    value::{Count, described},
+};
+use std::time::Duration;
+
+/// Timeout of a request for more replicas. The server may wait for an election in the store.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// New limits for [`Client::alter_stream`]. A limit that is not set stays unchanged.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> hstreamdb::Result<()> {
+/// # use hstream_server::node::{Node, NodeConfig};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let config = NodeConfig { port: 0, data_dir: dir.path().join("data"), sync: false, ..Default::default() };
+/// # let node = Node::start(config).await.unwrap();
+/// # let client = hstreamdb::Client::connect(&node.url()).await?;
+/// # client.create_stream("orders", Default::default()).await?;
+/// use hstreamdb::AlterStreamOptions;
+///
+/// let options = AlterStreamOptions::new().backlog_duration_secs(3600).retention_bytes(10 << 30);
+/// let retention = client.alter_stream("orders", options).await?;
+/// assert!(!retention.new_records_only);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[must_use]
+pub struct AlterStreamOptions {
+    pub(crate) backlog_duration_secs: Option<u32>,
+    pub(crate) retention_bytes: Option<u64>,
+}
+
+impl AlterStreamOptions {
+    /// Returns options that change nothing.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the retention time in seconds. 0 keeps records indefinitely.
+    pub fn backlog_duration_secs(mut self, seconds: u32) -> Self {
+        self.backlog_duration_secs = Some(seconds);
+        self
+    }
+
+    /// Sets the size of the whole stream above which its oldest records are deleted. 0 is unlimited.
+    pub fn retention_bytes(mut self, bytes: u64) -> Self {
+        self.retention_bytes = Some(bytes);
+        self
+    }
+}
+
+described! {
+    /// The limits of a stream after a change.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct StreamRetention {
+        /// Retention time in seconds. 0 keeps records indefinitely.
+        pub backlog_duration_secs: u32,
+        /// Size limit in bytes. 0 is unlimited.
+        pub retention_bytes: u64 as Count,
+        /// Whether stored records keep an earlier, shorter retention time.
+        pub new_records_only: bool,
+        /// An explanation for the user, if the change applies only to new records.
+        pub notice: Option<String>,
+    }
+}
+
+described! {
+    /// The size of a stream.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct StreamStorage {
+        /// Size of the readable records as they were appended, after compression, for one replica.
+        pub bytes: u64 as Count,
+        /// Number of readable records.
+        pub records: u64 as Count,
+        /// Whether the size and the number of records are estimates.
+        pub is_estimate: bool,
+        /// Size limit in bytes. 0 is unlimited.
+        pub retention_bytes: u64 as Count,
+    }
+}
+
+described! {
+    /// The replica count of a stream.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct StreamReplicas {
+        /// Name of the stream.
+        pub name: String,
+        /// Number of replicas of each record.
+        pub replication_factor: u32,
+    }
+}
+
+/// Formats the flags that have a value.
+fn flags(given: &[(&str, Option<u64>)]) -> String {
+    let flags = given.iter().filter_map(|(flag, value)| Some(format!("--{flag} {}", (*value)?)));
+    flags.collect::<Vec<_>>().join(" ")
+}
+
+impl Client {
+    /// Changes the retention of a stream. A shorter time or a lower size limit deletes stored records immediately.
+    ///
+    /// # Errors
+    /// - `NotFound` if the stream does not exist.
+    /// - `InvalidArgument` for a malformed name, or if no limit is set or one is too large.
+    /// - `Unimplemented` on an upstream server or an earlier release, and for a longer time while such a node is in the
+    ///   cluster.
+    /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
+    pub async fn alter_stream(&self, name: &str, options: AlterStreamOptions) -> Result<StreamRetention> {
+        let secs = options.backlog_duration_secs.map(u64::from);
+        let flags = flags(&[("backlog-duration", secs), ("retention-bytes", options.retention_bytes)]);
+        let row = self.stream_row(Operation::once("alter stream"), "stream alter", name, &flags).await?;
+        Ok(StreamRetention {
+            backlog_duration_secs: row.get("Backlog Duration")?,
+            retention_bytes: row.get("Retention Bytes")?,
+            new_records_only: row.get("New Records Only")?,
+            notice: row.optional("Notice")?,
+        })
+    }
+
+    /// Returns the size of a stream and its size limit.
+    ///
+    /// # Errors
+    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` on an upstream server or an earlier release.
+    pub async fn stream_storage(&self, name: &str) -> Result<StreamStorage> {
+        let row = self.stream_row(Operation::read("get stream storage"), "stream storage", name, "").await?;
+        Ok(StreamStorage {
+            bytes: row.get("Bytes")?,
+            records: row.get("Records")?,
+            is_estimate: row.get("Estimate")?,
+            retention_bytes: row.get("Retention Bytes")?,
+        })
+    }
+
+    /// Adds replicas to one stream or to all, up to `replication_factor` or the server's default for new streams.
+    ///
+    /// Returns the streams that got more replicas. They include streams that the store keeps together with the named
+    /// one. The store copies the records in the background.
+    ///
+    /// # Errors
+    /// - `NotFound` if the stream does not exist.
+    /// - `InvalidArgument` if the store cannot keep that many replicas.
+    /// - `PermissionDenied` unless the token may manage all streams.
+    /// - `Unimplemented` on an upstream server or an earlier release.
+    /// - `OutcomeUnknown` as for [`alter_stream`](Client::alter_stream).
+    pub async fn raise_replicas(
+        &self,
+        stream: Option<&str>,
+        replication_factor: Option<u32>,
+    ) -> Result<Vec<StreamReplicas>> {
+        let operation = Operation::once("raise replicas").with_min_timeout(RAISE_TIMEOUT);
+        let flags = flags(&[("replication-factor", replication_factor.map(u64::from))]);
+        let rows =
+            self.table_command(operation, Target::Any, ("stream raise-replicas", stream, &flags)).await?;
+        let raised = |row: &CommandRow| {
+            Ok(StreamReplicas {
+                name: row.get("Stream Name")?,
+                replication_factor: row.get("Replication Factor")?,
+            })
+        };
+        rows.iter().map(raised).collect()
+    }
+
+    async fn stream_row(
+        &self,
+        operation: Operation,
+        command: &str,
+        name: &str,
+        flags: &str,
+    ) -> Result<CommandRow> {
+        let mut rows = self.table_command(operation, Target::Any, (command, Some(name), flags)).await?;
+        let empty = || {
+            Error::new(ErrorKind::Codec, operation.name)
+                .with_resource(name)
+                .with_message("the response has no row")
+        };
+        rows.pop().ok_or_else(empty)
+    }
+}

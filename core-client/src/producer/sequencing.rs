@@ -1,0 +1,95 @@
+//! The sequence numbers of a named producer: their order, and which of them earlier instances have stored.
+
+use crate::{
+    error::{Error, ErrorKind, Result},
+    record::Records,
+};
+use std::{collections::HashMap, sync::OnceLock};
+
+/// The state that the intake and the pipelines of a named producer share.
+#[derive(Debug)]
+pub(super) struct NamedInstance {
+    pub name: String,
+    /// The epoch of all batches.
+    pub epoch: u32,
+    /// The highest sequence number that each shard had stored when the producer opened.
+    pub stored: HashMap<u64, u64>,
+    /// The error for all records after the first failure.
+    stopped: OnceLock<Error>,
+}
+
+impl NamedInstance {
+    pub fn new(name: String, epoch: u32, stored: HashMap<u64, u64>) -> Self {
+        NamedInstance { name, epoch, stored, stopped: OnceLock::new() }
+    }
+
+    /// Whether an earlier instance has stored the record.
+    pub fn is_duplicate(&self, shard_id: u64, sequence: u64) -> bool {
+        self.stored.get(&shard_id).is_some_and(|stored| sequence <= *stored)
+    }
+
+    /// Refuses all further records. If one of them were stored, the next instance would skip the failed record.
+    pub fn stop(&self, cause: &Error) -> Error {
+        let stopped = self.stopped.get_or_init(|| {
+            Error::new(ErrorKind::FailedPrecondition, "append").with_message(format!(
+                "producer {:?} has stopped, and did not store this record; open it again and repeat the records that \
+                 were not acknowledged; the first failure was {cause}",
+                self.name
+            ))
+        });
+        stopped.clone()
+    }
+
+    /// Stops the producer because records have wrong sequence numbers, and returns their error.
+    pub fn refuse(&self, error: Error) -> Error {
+        self.stop(&error);
+        error
+    }
+
+    /// Returns the error for new records if the producer has stopped.
+    pub fn check_running(&self) -> Result<()> {
+        self.stopped.get().map_or(Ok(()), |stopped| Err(stopped.clone()))
+    }
+}
+
+/// Checks that the records of a call have sequence numbers if, and only if, the producer has a name.
+pub(super) fn check_counts(
+    instance: Option<&NamedInstance>,
+    records: &(impl Records + ?Sized),
+) -> Result<()> {
+    let (count, sequences) = (records.count(), records.sequences().len());
+    match instance {
+        None if sequences == 0 => Ok(()),
+        None => Err(unexpected()),
+        Some(_) if sequences == count => Ok(()),
+        Some(instance) if sequences == 0 => Err(instance.refuse(missing())),
+        Some(instance) => {
+            Err(instance.refuse(invalid(format!("{count} records need exactly as many sequence numbers"))))
+        }
+    }
+}
+
+/// Checks that `sequences` increase, and that they follow `last`.
+pub(super) fn check_order(mut last: Option<u64>, sequences: &[u64]) -> Result<()> {
+    for &sequence in sequences {
+        if let Some(last) = last.filter(|last| sequence <= *last) {
+            return Err(invalid(format!("sequence numbers must increase, but {sequence} follows {last}")));
+        }
+        last = Some(sequence);
+    }
+    Ok(())
+}
+
+/// The error for a record of a named producer that has no sequence number.
+pub(super) fn missing() -> Error {
+    invalid("a named producer needs a sequence number with each record")
+}
+
+/// The error for a sequence number that was given to a producer without a name.
+pub(super) fn unexpected() -> Error {
+    invalid("only a producer with a name takes sequence numbers")
+}
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::InvalidArgument, "append").with_message(message.into())
+}

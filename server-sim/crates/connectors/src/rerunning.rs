@@ -1,0 +1,86 @@
+//! Starts a run on request, and resets a stream of a source.
+
+use super::airbyte::Changes;
+use super::connector::{failed, not_a_source};
+use super::manager::Connectors;
+use super::registry::ConnectorKind;
+use super::source::Positions;
+use hstream_streams::error::{Class, Result, ServerError};
+use hstream_task::{CheckpointStore, DesiredState, TaskHandle as _};
+use std::time::Duration;
+use tonic::Code;
+
+/// Time for a source to stop and store its last state before a reset. After that the run is aborted.
+const RESET_GRACE: Duration = Duration::from_secs(30);
+
+impl Connectors {
+    /// Starts the next run now, instead of after the interval or the back-off, or again after the last one has ended.
+    /// Returns `false` if a run is already in progress.
+    ///
+    /// # Errors
+    /// - [`Class::ConnectorNotFound`]; [`Class::ConnectorUnimplemented`] if no node has the program.
+    /// - `FAILED_PRECONDITION` if the connector is paused.
+    /// - An error of the store.
+    pub async fn run_now(&self, name: &str) -> Result<bool> {
+        self.manager.find(name).await?;
+        let connector = self.manager.entry(name);
+        let _guard = connector.turn.lock().await;
+        let claim = self.manager.claim(name).await?;
+        let shown = self.get(name).await?;
+        if shown.definition.intent.wanted == DesiredState::Paused {
+            return Err(ServerError::plain(
+                Code::FailedPrecondition,
+                format!("connector {name} is paused; resume it"),
+            ));
+        }
+        if let Some(why) = self.context.unavailable_reason(shown.definition.kind, &shown.definition.target) {
+            return Err(ServerError::new(Class::ConnectorUnimplemented, why));
+        }
+        self.restart_if_idle(&connector, claim, &shown).await
+    }
+
+    /// Discards the position of a source in one of its streams, and starts a run unless the connector is paused. Stored
+    /// records stay.
+    ///
+    /// # Errors
+    /// - [`Class::ConnectorNotFound`].
+    /// - `FAILED_PRECONDITION` for a sink, an unknown stream, or a source with one position for all streams.
+    /// - An error of the store. The position may have been discarded, and the call can be repeated.
+    pub async fn reset_stream(&self, name: &str, stream: &str) -> Result<()> {
+        self.manager.find(name).await?;
+        let connector = self.manager.entry(name);
+        let _guard = connector.turn.lock().await;
+        let claim = self.manager.claim(name).await?;
+        let mut definition = self.manager.find(name).await?;
+        if definition.kind != ConnectorKind::Source {
+            return Err(not_a_source(name));
+        }
+        let saved = self.context.saved(&claim, &definition);
+        // A request that is refused must not interrupt the run.
+        reset_changes(&saved, name, stream).await?;
+        let is_running = definition.intent.wanted == DesiredState::Running;
+        if is_running {
+            // With a new revision, the connector runs again even if this node fails.
+            definition = connector.want(&claim, DesiredState::Running).await?;
+        }
+        // The run could otherwise store the old position again.
+        connector.end(RESET_GRACE).await;
+        self.context.ownership.settle(&claim).await?;
+        let changes = reset_changes(&saved, name, stream).await?;
+        if !changes.is_empty() {
+            saved.put(changes).await?;
+        }
+        tracing::info!(connector = name, stream, "a stream of a source was reset");
+        if is_running {
+            self.run(&connector, claim, &definition);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the checkpoint values that discard the position of a stream.
+async fn reset_changes(saved: &CheckpointStore, connector: &str, stream: &str) -> Result<Changes> {
+    let positions = Positions::load(saved).await.map_err(|failure| failed(failure.why))?;
+    let refused = |why| ServerError::plain(Code::FailedPrecondition, format!("connector {connector}: {why}"));
+    positions.reset(stream).map_err(refused)
+}

@@ -1,0 +1,36 @@
+//! The interface to the queries that write the changes of a view to a stream, from which a sink exports them.
+
+use async_trait::async_trait;
+use hstream_streams::auth::Principal;
+use hstream_streams::error::Result;
+use std::fmt::Debug;
+
+/// The column of a feed that says `insert`, `update` or `delete`.
+pub const CHANGE_COLUMN: &str = "_hstream_change";
+
+/// Creates and removes feeds. A feed is a query and its result stream, which have the same name.
+#[async_trait]
+pub trait ViewFeeds: Debug + Send + Sync {
+    /// Returns the columns that identify a row in a feed of the view, or `None` if the view has no key.
+    ///
+    /// # Errors
+    /// The view does not exist, cannot have a feed, or `caller` may not read it.
+    async fn key(&self, caller: &Principal, view: &str) -> Result<Option<Vec<String>>>;
+
+    /// Creates a feed that runs with the rights of `caller`. It starts with the current rows of the view.
+    ///
+    /// # Errors
+    /// Those of [`ViewFeeds::key`] and of creating a query, also if the name is taken.
+    async fn create(&self, caller: &Principal, feed: &str, view: &str) -> Result<()>;
+
+    /// Removes a feed. Does nothing if no query of this name is a feed of the view.
+    ///
+    /// # Errors
+    /// The store fails, or the query's node cannot be reached. The call can be repeated.
+    async fn remove(&self, feed: &str, view: &str) -> Result<()>;
+}
+
+/// Returns the name of a sink's feed.
+pub(super) fn feed_name(connector: &str) -> String {
+    format!("{connector}_changes")
+}

@@ -1,0 +1,83 @@
+//! Validates the sinks of views, and creates and removes their feeds.
+
+use super::connector::refused;
+use super::context::ConnectorContext;
+use super::definition::Definition;
+use super::view_feed::{ViewFeeds, feed_name};
+use hstream_cluster::ownership::Claim;
+use hstream_streams::auth::Principal;
+use hstream_streams::error::{Class, Result, ServerError};
+
+impl Definition {
+    /// Rejects a change of the view, or one that leaves its rows without a key.
+    pub(super) fn check_same_view(&self, before: &Definition) -> Result<()> {
+        if self.view() != before.view() {
+            return Err(refused(
+                "\"view\" cannot change; delete the connector and create it again".to_owned(),
+            ));
+        }
+        self.check_view_key()
+    }
+
+    fn check_view_key(&self) -> Result<()> {
+        match self.view() {
+            Some(view) if self.view_key.is_none() && !self.has_setting("primary_key") => {
+                Err(refused(format!(
+                    "view {view} does not select a key: select all its GROUP BY values, or its partition and ROW_NUMBER, \
+                 or name the columns that identify a row in \"primary_key\""
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl ConnectorContext {
+    fn feeds(&self) -> Result<&dyn ViewFeeds> {
+        let missing = || ServerError::new(Class::Unimplemented, "this node cannot export views");
+        self.view_feeds.get().map(|feeds| &**feeds).ok_or_else(missing)
+    }
+
+    /// Checks the view of a sink, if it has one, and enters the view's key in the definition.
+    pub async fn resolve_view(&self, caller: &Principal, definition: &mut Definition) -> Result<()> {
+        let Some(view) = definition.view() else { return Ok(()) };
+        definition.view_key = self.feeds()?.key(caller, view).await?;
+        definition.check_view_key()
+    }
+
+    /// Creates the feed of a new sink, if it has a view.
+    pub async fn create_feed(&self, caller: &Principal, definition: &Definition) -> Result<()> {
+        let Some(view) = definition.view() else { return Ok(()) };
+        let feed = feed_name(&definition.name);
+        self.feeds()?.create(caller, &feed, view).await.map_err(|error| match error.class() {
+            Some(Class::QueryExists | Class::StreamExists) => refused(format!(
+                "the sink needs a query and a stream named {feed}, and that name is taken; drop them, or give the \
+                 connector another name"
+            )),
+            _ => error,
+        })
+    }
+
+    /// Removes the feed of a sink, if it has a view.
+    pub async fn remove_feed(&self, definition: &Definition) -> Result<()> {
+        let Some(view) = definition.view() else { return Ok(()) };
+        self.feeds()?.remove(&feed_name(&definition.name), view).await
+    }
+
+    /// Removes the feed after a failed write of a new definition, unless that write was applied.
+    pub async fn abandon_feed(&self, claim: &Claim, definition: &Definition) {
+        if definition.view().is_none() {
+            return;
+        }
+        let removed = async {
+            self.ownership.settle(claim).await?;
+            match self.catalog.fetch(&Definition::key(&definition.name)).await? {
+                Some(_) => Ok(()),
+                None => self.remove_feed(definition).await,
+            }
+        };
+        if let Err(error) = removed.await {
+            tracing::warn!(connector = definition.name, %error, "cannot remove the query of a sink whose creation failed");
+        }
+    }
+}

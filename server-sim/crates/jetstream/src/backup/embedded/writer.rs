@@ -1,0 +1,108 @@
+//! Writes the export of an embedded store into a backup folder.
+
+use super::files::{RECORD_FILES, STATE_FILE, file_of, records_file};
+use crate::backup::archive::{ArchiveWriter, Stored, create_folder};
+use crate::backup::error::BackupError;
+use crate::backup::manifest::{Manifest, ManifestEntry, Origin, Written};
+use crate::backup::progress::Progress;
+use chrono::{DateTime, SecondsFormat};
+use hstream_store::embedded::transfer::Item;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+/// A backup of an embedded store in progress. All calls block.
+pub struct EmbeddedBackup {
+    folder: PathBuf,
+    state: ItemFile,
+    records: Vec<ItemFile>,
+    progress: Progress,
+    taken_ms: u64,
+    /// Untrimmed batches of all shards that have not been added.
+    missing: u64,
+}
+
+struct ItemFile {
+    name: String,
+    file: ArchiveWriter,
+    items: u64,
+}
+
+impl ItemFile {
+    fn create(folder: &Path, name: String) -> Result<ItemFile, BackupError> {
+        Ok(ItemFile { file: ArchiveWriter::create(&folder.join(&name))?, name, items: 0 })
+    }
+
+    fn write(&mut self, item: &Item) -> Result<(), BackupError> {
+        self.items += 1;
+        self.file.write(&Stored { seq: self.items, payload: item.encode().into(), ..Stored::default() })
+    }
+
+    fn finish(self) -> Result<ManifestEntry, BackupError> {
+        Ok(ManifestEntry::new(self.name, self.file.finish()?, self.items, self.items))
+    }
+}
+
+impl std::fmt::Debug for EmbeddedBackup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EmbeddedBackup").field("folder", &self.folder).finish_non_exhaustive()
+    }
+}
+
+impl EmbeddedBackup {
+    /// Creates the folder and its files.
+    ///
+    /// # Errors
+    /// [`BackupError`] if the folder is unusable or not empty.
+    pub fn create(folder: &Path) -> Result<EmbeddedBackup, BackupError> {
+        create_folder(folder)?;
+        let state = ItemFile::create(folder, STATE_FILE.to_owned())?;
+        let records = (0..RECORD_FILES).map(|number| ItemFile::create(folder, records_file(number)));
+        let (records, progress) = (records.collect::<Result<_, _>>()?, Progress::default());
+        Ok(EmbeddedBackup { folder: folder.to_owned(), state, records, progress, taken_ms: 0, missing: 0 })
+    }
+
+    /// Returns the progress counters.
+    pub fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    /// After the last item, returns the number of batches that the store had lost to damage.
+    pub fn lost_batches(&self) -> u64 {
+        self.missing
+    }
+
+    /// Adds the next item of an export.
+    ///
+    /// # Errors
+    /// [`BackupError::File`].
+    pub fn add(&mut self, item: &Item) -> Result<(), BackupError> {
+        let mut file = None;
+        match item {
+            Item::Summary { taken_ms, batch_bytes, .. } => {
+                self.taken_ms = *taken_ms;
+                self.progress.total.store(*batch_bytes, Ordering::Relaxed);
+            }
+            Item::Value(..) => {}
+            Item::Shard(shard) => self.missing += shard.tail.saturating_sub(shard.trimmed),
+            Item::Batch(shard, batch) => {
+                self.missing = self.missing.saturating_sub(1);
+                self.progress.copied.fetch_add(batch.bytes.len() as u64, Ordering::Relaxed);
+                file = self.records.get_mut(file_of(*shard) as usize);
+            }
+        }
+        file.unwrap_or(&mut self.state).write(item)
+    }
+
+    /// Finishes the files and then writes the manifest.
+    ///
+    /// # Errors
+    /// [`BackupError::File`].
+    pub fn finish(self) -> Result<Written, BackupError> {
+        let files = [self.state].into_iter().chain(self.records).map(ItemFile::finish);
+        let files = files.collect::<Result<_, _>>()?;
+        let taken = i64::try_from(self.taken_ms).ok().and_then(DateTime::from_timestamp_millis);
+        let taken = taken.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
+        Manifest { origin: Origin::Embedded, ..Manifest::new(taken, String::new(), files) }
+            .write(&self.folder)
+    }
+}

@@ -1,0 +1,264 @@
+//! Changes the retention and the replicas of existing streams, and reports their size.
+//!
+//! A change of the retention is written to the catalog and then to the log. If a node fails in between, the
+//! maintenance task of any node completes the change.
+
+use super::super::index::{Altered, Entry, Named, encode, live_key};
+use super::super::{Stream, size_limit};
+use super::{MAX_ATTEMPTS, Streams, contended, not_found};
+use crate::error::{Class, Result, ServerError};
+use hstream_store::{Expect, Measured, RECLAIM_TIMEOUT, ShardId, StoreError};
+use std::sync::Arc;
+use tokio::time::timeout;
+
+/// New limits of a stream. `None` leaves a limit unchanged, and 0 removes it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RetentionChange {
+    /// The age at which records are removed, in seconds.
+    pub backlog_secs: Option<u32>,
+    /// The size above which the oldest records are removed.
+    pub retention_bytes: Option<u64>,
+}
+
+/// A stream after a change of its retention.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AlteredStream {
+    /// The stream.
+    pub stream: Arc<Stream>,
+    /// The size limit; 0 is unlimited.
+    pub retention_bytes: u64,
+    /// The shorter retention that stored records keep, in seconds, if the change applies only to new records.
+    pub earlier_secs: Option<u32>,
+}
+
+impl AlteredStream {
+    /// Returns a message for the user if the change applies only to new records.
+    pub fn notice(&self) -> Option<String> {
+        self.earlier_secs.map(|secs| {
+            format!(
+                "The longer retention applies only to new records. NATS fixes the lifetime of a record when it is appended, \
+                 so stored records still expire after {secs} seconds at most. To keep them, copy them to another stream."
+            )
+        })
+    }
+}
+
+/// The size of a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamStorage {
+    /// Size of the readable batches as they were appended, for one replica.
+    pub bytes: u64,
+    /// Number of readable records.
+    pub records: u64,
+    /// Whether `bytes` and `records` are estimates.
+    pub is_estimate: bool,
+    /// The size limit; 0 is unlimited.
+    pub retention_bytes: u64,
+}
+
+pub(super) fn shard_ids(stream: &Stream) -> Vec<ShardId> {
+    stream.shards.iter().map(|shard| shard.id).collect()
+}
+
+impl Streams {
+    /// Changes the retention of a stream. The change is durable on return.
+    ///
+    /// `check_extension` decides whether records may be kept longer than before.
+    ///
+    /// # Errors
+    /// [`Class::StreamNotFound`], the error of `check_extension`, or any store error. After a store error, the change
+    /// may have been applied.
+    pub async fn alter(
+        &self,
+        name: &str,
+        change: RetentionChange,
+        check_extension: impl Fn() -> Result<()> + Sync,
+    ) -> Result<AlteredStream> {
+        let named = self.update(name, |entry| {
+            let (old, before) = (entry.stream.backlog_secs, entry.altered.unwrap_or_default());
+            let new = change.backlog_secs.unwrap_or(old);
+            if old > 0 && (new == 0 || new > old) {
+                check_extension()?;
+            }
+            entry.stream.backlog_secs = new;
+            // An earlier release drops the revision when it rewrites the entry. The clock keeps the next one higher.
+            let revision = before.revision.saturating_add(1).max((self.clock)());
+            let retention_bytes = change.retention_bytes.unwrap_or(before.retention_bytes);
+            entry.altered = Some(Altered { revision, retention_bytes });
+            Ok(())
+        });
+        let named = named.await?;
+        let earlier_secs = match change.backlog_secs {
+            Some(_) => self.apply_retention(&named).await?,
+            None => None,
+        };
+        // The maintenance task does what this leaves undone.
+        let _ = timeout(RECLAIM_TIMEOUT, self.enforce_size(&named.stream, None)).await;
+        let retention_bytes = named.altered.unwrap_or_default().retention_bytes;
+        Ok(AlteredStream { stream: named.stream, retention_bytes, earlier_secs })
+    }
+
+    /// Rewrites the entry of a live stream with compare-and-set.
+    async fn update(&self, name: &str, change: impl Fn(&mut Entry) -> Result<()>) -> Result<Named> {
+        let _guard = self.lock_name(name).await;
+        for _ in 0..MAX_ATTEMPTS {
+            let named = self.entry(name).await?.filter(|named| named.stage.is_named());
+            let Named { stream, stage, altered, version } = named.ok_or_else(|| not_found(name))?;
+            let mut entry = Entry { stream: (*stream).clone(), stage, altered };
+            change(&mut entry)?;
+            match self.index.put(&live_key(name), encode(&entry)?, Expect::Version(version)).await {
+                Ok(version) => {
+                    return Ok(Named {
+                        stream: Arc::new(entry.stream),
+                        stage,
+                        altered: entry.altered,
+                        version,
+                    });
+                }
+                Err(StoreError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(contended(name))
+    }
+
+    /// Gives the stream's shards the retention of its entry.
+    pub(super) async fn apply_retention(&self, named: &Named) -> Result<Option<u32>> {
+        let revision = named.altered.unwrap_or_default().revision;
+        Ok(self.log.set_retention(&shard_ids(&named.stream), named.stream.backlog_secs, revision).await?)
+    }
+
+    /// Returns the size limit of a stream in bytes, or 0 if it has none.
+    pub fn retention_bytes(&self, stream: &Stream) -> u64 {
+        let index = self.read();
+        let named = index.entry(&stream.name).filter(|named| named.stream.id == stream.id);
+        named.and_then(|named| named.altered).map_or(0, |altered| altered.retention_bytes)
+    }
+
+    /// Measures a stream. On a shared store, this may omit the latest appends of other nodes.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    pub async fn storage(&self, stream: &Stream) -> Result<StreamStorage> {
+        let all: Measured = size_limit::measure(&*self.log, stream).await?.into_iter().sum();
+        let retention_bytes = self.retention_bytes(stream);
+        Ok(StreamStorage {
+            bytes: all.bytes,
+            records: all.lag.records,
+            is_estimate: all.is_estimate,
+            retention_bytes,
+        })
+    }
+
+    /// Like [`Streams::storage`], for the stream with this name, and with all earlier appends and changes.
+    ///
+    /// # Errors
+    /// [`Class::StreamNotFound`], or any store error.
+    pub async fn current_storage(&self, name: &str) -> Result<StreamStorage> {
+        let named = self.entry(name).await?.filter(|named| named.stage.is_named());
+        let stream = named.ok_or_else(|| not_found(name))?.stream;
+        self.log.catch_up(&shard_ids(&stream)).await?;
+        self.storage(&stream).await
+    }
+
+    /// Trims a stream to its size limit. Returns the limit and the size, which the next call can pass as `checked` to
+    /// skip a stream that has not changed.
+    pub(super) async fn enforce_size(
+        &self,
+        stream: &Stream,
+        checked: Option<(u64, u64)>,
+    ) -> Result<(u64, u64)> {
+        let limit = self.retention_bytes(stream);
+        if limit == 0 {
+            return Ok((0, 0));
+        }
+        let measured = size_limit::measure(&*self.log, stream).await?;
+        let sizes: Vec<u64> = measured.iter().map(|shard| shard.bytes).collect();
+        let state = (limit, sizes.iter().copied().fold(0, u64::saturating_add));
+        if checked == Some(state) {
+            return Ok(state);
+        }
+        let points = size_limit::trim_points(&*self.log, stream, &sizes, limit).await?;
+        if !points.is_empty() {
+            // The mirror may have missed that another node raised the limit.
+            self.index.fetch(&live_key(&stream.name)).await?;
+            if self.retention_bytes(stream) == limit {
+                let trims = points.into_iter().map(|(shard, up_to)| self.log.trim(shard, up_to));
+                futures::future::try_join_all(trims).await?;
+            }
+        }
+        Ok(state)
+    }
+
+    /// Returns the lowest replica count of a stream's shards, or `None` if the store does not replicate.
+    pub fn replicas(&self, stream: &Stream) -> Option<u32> {
+        stream
+            .shards
+            .iter()
+            .map(|shard| self.log.replicas(shard.id))
+            .try_fold(u32::MAX, |min, count| Some(min.min(count?)))
+    }
+
+    /// Returns the replica count of a new stream that does not choose one.
+    pub fn default_replicas(&self) -> u32 {
+        self.log.copies(None)
+    }
+
+    /// Raises the replica count of one stream, or of all, to `replicas` or to the default.
+    ///
+    /// Returns the streams that have more replicas than before, each with its new count. They include other streams
+    /// that the store keeps together with the named one.
+    ///
+    /// # Errors
+    /// [`Class::StreamNotFound`], [`Class::InvalidReplicaFactor`] if the store cannot keep that many, or any store
+    /// error. After a store error, some streams may have been changed.
+    pub async fn raise_replicas(
+        &self,
+        name: Option<&str>,
+        replicas: Option<u32>,
+    ) -> Result<Vec<(String, u32)>> {
+        self.catch_up().await?;
+        let shards = match name {
+            Some(name) => shard_ids(&*self.by_name(name).ok_or_else(|| not_found(name))?),
+            None => self.log.shards().into_iter().map(|spec| spec.shard).collect(),
+        };
+        let (wanted, max) = (replicas.unwrap_or_else(|| self.default_replicas()), self.log.max_replicas());
+        if !(1..=max).contains(&wanted) {
+            let text = format!("the replication factor is {wanted}; this store can keep 1 to {max} replicas");
+            return Err(ServerError::new(Class::InvalidReplicaFactor, text));
+        }
+        if wanted == 1 {
+            return Ok(Vec::new());
+        }
+        let before: Vec<_> =
+            self.with_prefix("").into_iter().map(|stream| (self.replicas(&stream), stream)).collect();
+        self.log.raise_replicas(&shards, wanted).await?;
+        let mut raised = Vec::new();
+        for (before, stream) in before {
+            self.record_replicas(&stream).await?;
+            let now = self.replicas(&stream).filter(|now| Some(*now) > before);
+            raised.extend(now.map(|now| (stream.name.clone(), now)));
+        }
+        Ok(raised)
+    }
+
+    /// Updates the replication factor of a stream whose shards have gained replicas.
+    pub(super) async fn record_replicas(&self, stream: &Stream) -> Result<()> {
+        let Some(count) = self.replicas(stream).filter(|count| *count > stream.replication_factor) else {
+            return Ok(());
+        };
+        let updated = self.update(&stream.name, |entry| {
+            if entry.stream.id != stream.id {
+                return Err(not_found(&stream.name));
+            }
+            entry.stream.replication_factor = entry.stream.replication_factor.max(count);
+            Ok(())
+        });
+        match updated.await {
+            Err(error) if error.class() != Some(Class::StreamNotFound) => Err(error),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The periodic task that enforces size limits, completes interrupted changes and warns about too few replicas.
+
+use super::super::index::Named;
+use super::super::{ReplicaWarning, StreamId};
+use super::Streams;
+use crate::error::Result;
+use futures::StreamExt as _;
+use hstream_store::{ShardId, background};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Interval between two rounds. A stream can exceed its size limit by what is appended in this time.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// One round in this many also checks the replicas, and the streams whose size has not changed.
+const FULL_ROUND_PERIOD: u64 = 12;
+/// Maximum number of streams processed concurrently.
+const MAX_CONCURRENT_STREAMS: usize = 8;
+
+/// The size limit and the size of each altered stream in the last round.
+type CheckedSizes = HashMap<StreamId, (u64, u64)>;
+
+impl Streams {
+    /// Starts the maintenance task, which runs until `stop` is cancelled or the catalog is dropped.
+    pub fn start_maintenance(self: &Arc<Self>, stop: CancellationToken) {
+        let streams = Arc::downgrade(self);
+        let rounds = async move {
+            let (mut checked, mut warned) = (CheckedSizes::new(), BTreeSet::new());
+            for round in 0_u64.. {
+                let Some(streams) = streams.upgrade() else { return };
+                if round % FULL_ROUND_PERIOD == 0 {
+                    checked.clear();
+                    let warning = streams.replicas_below_default(|_| true);
+                    if let Some(warning) = warning.filter(|warning| !warning.streams.is_subset(&warned)) {
+                        tracing::warn!("{}", warning.text);
+                        warned = warning.streams;
+                    }
+                }
+                checked = streams.maintain(&checked).await;
+                drop(streams);
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        background::spawn(async move { stop.run_until_cancelled(rounds).await });
+    }
+
+    /// Returns a warning about the streams that `is_seen` accepts and that have fewer replicas than the default.
+    pub fn replicas_below_default(&self, is_seen: impl Fn(&str) -> bool) -> Option<ReplicaWarning> {
+        let default = self.default_replicas();
+        if default <= 1 {
+            return None;
+        }
+        let mut streams = self.with_prefix("");
+        streams.retain(|stream| {
+            is_seen(&stream.name) && self.replicas(stream).is_some_and(|count| count < default)
+        });
+        ReplicaWarning::below_default(streams.iter().map(|stream| stream.name.clone()).collect(), default)
+    }
+
+    /// Runs one round.
+    pub(super) async fn maintain(&self, checked: &CheckedSizes) -> CheckedSizes {
+        if self.log.max_replicas() > 1 {
+            for stream in self.with_prefix("") {
+                if let Err(error) = self.record_replicas(&stream).await {
+                    tracing::debug!(stream = stream.name, %error, "cannot update the replication factor yet");
+                    break;
+                }
+            }
+        }
+        let altered = self.read().altered();
+        if altered.is_empty() {
+            return CheckedSizes::new();
+        }
+        let retentions: HashMap<ShardId, u32> =
+            self.log.shards().into_iter().map(|spec| (spec.shard, spec.retention_secs)).collect();
+        let retentions = &retentions;
+        let rounds = futures::stream::iter(altered).map(|named| async move {
+            let outcome = self.maintain_stream(&named, retentions, checked.get(&named.stream.id).copied()).await;
+            let failed = |error: &_| tracing::debug!(stream = named.stream.name, %error, "cannot enforce the retention yet");
+            outcome.inspect_err(failed).ok().map(|state| (named.stream.id, state))
+        });
+        rounds
+            .buffer_unordered(MAX_CONCURRENT_STREAMS)
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    async fn maintain_stream(
+        &self,
+        named: &Named,
+        retentions: &HashMap<ShardId, u32>,
+        checked: Option<(u64, u64)>,
+    ) -> Result<(u64, u64)> {
+        let stream = &named.stream;
+        if stream
+            .shards
+            .iter()
+            .any(|shard| retentions.get(&shard.id).is_some_and(|secs| *secs != stream.backlog_secs))
+        {
+            // If the entry is stale, the log ignores its revision.
+            self.apply_retention(named).await?;
+        }
+        self.enforce_size(stream, checked).await
+    }
+}

@@ -1,0 +1,57 @@
+//! Gives connectors access to the feeds of views, whose queries may belong to other nodes.
+
+use super::query::{delete_leftover, queries};
+use crate::auth::Principal;
+use crate::error::{Class, Result, ServerError};
+use crate::node::access::Access;
+use crate::node::context::NodeContext;
+use crate::stream::check_name;
+use hstream_connectors::view_feed::ViewFeeds;
+use std::sync::Weak;
+use tonic::Code;
+
+/// The feeds of the cluster. The reference is weak, because the node owns its connectors.
+#[derive(Debug)]
+pub(crate) struct ClusterFeeds(pub(crate) Weak<NodeContext>);
+
+impl ClusterFeeds {
+    fn access(&self, caller: Principal) -> Result<Access> {
+        let stopped = || ServerError::new(Class::ServerNotAvailable, "the server is stopping");
+        Ok(self.0.upgrade().ok_or_else(stopped)?.for_caller(caller))
+    }
+}
+
+#[tonic::async_trait]
+impl ViewFeeds for ClusterFeeds {
+    async fn key(&self, caller: &Principal, view: &str) -> Result<Option<Vec<String>>> {
+        queries(&self.access(caller.clone())?)?.feed_key(caller, view).await
+    }
+
+    async fn create(&self, caller: &Principal, feed: &str, view: &str) -> Result<()> {
+        check_name(Class::InvalidQueryId, feed)?;
+        let node = self.access(caller.clone())?;
+        let queries = queries(&node)?;
+        if queries.named(feed).await.is_ok() {
+            return Err(ServerError::new(Class::QueryExists, feed));
+        }
+        queries.create(caller, queries.new_feed(caller, feed, view).await?).await.map(drop)
+    }
+
+    async fn remove(&self, feed: &str, view: &str) -> Result<()> {
+        // The right to delete the connector includes its feed.
+        let node = self.access(Principal::anonymous())?;
+        if !node.as_server().queries.drop_feed_stream(feed, view).await? {
+            return Ok(());
+        }
+        match delete_leftover(&node, feed).await {
+            Err(status) if status.code() != Code::NotFound => {
+                let text = format!(
+                    "query {feed} is not deleted yet, and the server keeps trying: {}",
+                    status.message()
+                );
+                Err(ServerError::plain(Code::Unavailable, text))
+            }
+            _ => Ok(()),
+        }
+    }
+}

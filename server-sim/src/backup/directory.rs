@@ -1,0 +1,80 @@
+//! Backs up and restores a data directory.
+
+use super::output::{
+    PROGRESS_INTERVAL, print_contents, print_line, print_losses, print_progress, print_written, unfinished,
+};
+use crate::store::StoreError;
+use crate::store::disk::LocalDisk;
+use crate::store::embedded::transfer::{Item, RemoteExport};
+use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
+use crate::store::jetstream::backup::{BackupError, EmbeddedBackup, Restore};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+
+/// Longer than any backup. A backup of a stopped server does not remove expired records from its directory.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Asks the running server for a snapshot, or opens the directory if no server runs.
+pub(super) fn back_up(runtime: &Runtime, directory: &Path, folder: &Path) -> Result<(), String> {
+    let shown = directory.display();
+    if !LocalDisk::exists(directory) {
+        return Err(format!(
+            "there is no --store, and {shown} is not a data directory or cannot be read; give the server's --data-dir or \
+             --store, see \"Backup\" in docs/operating.md"
+        ));
+    }
+    if let Some(export) = RemoteExport::connect(directory).map_err(|error| error.to_string())? {
+        print_line(&format!("copying from the running server of {shown} to {}", folder.display()));
+        return write(folder, |each| export.for_each(each));
+    }
+    let disk = LocalDisk::open(directory).map_err(|error| {
+        format!(
+            "no server offers a backup (one that is starting or of an earlier release does not), and {error}"
+        )
+    })?;
+    let options = EmbeddedOptions {
+        retention_interval: RETENTION_INTERVAL,
+        compaction_bytes_per_sec: 0,
+        scrub_bytes_per_sec: 0,
+        ..EmbeddedOptions::default()
+    };
+    let failed = |error: StoreError| format!("cannot read {shown}: {error}");
+    let store = runtime.block_on(EmbeddedStore::open(Arc::new(disk), options)).map_err(failed)?;
+    print_line(&format!("copying from {shown}, where no server runs, to {}", folder.display()));
+    let export = runtime.block_on(store.export()).map_err(failed);
+    let written = export.and_then(|export| write(folder, |each| export.for_each(each)));
+    runtime.block_on(store.close());
+    written
+}
+
+/// Writes the items that `export` passes to its argument.
+fn write(
+    folder: &Path,
+    export: impl FnOnce(&mut dyn FnMut(Item) -> Result<(), BackupError>) -> Result<(), BackupError>,
+) -> Result<(), String> {
+    let mut backup = EmbeddedBackup::create(folder).map_err(|error| error.to_string())?;
+    let began = Instant::now();
+    let mut printed = began;
+    let exported = export(&mut |item| {
+        if printed.elapsed() >= PROGRESS_INTERVAL {
+            printed = Instant::now();
+            print_progress(backup.progress());
+        }
+        backup.add(&item)
+    });
+    let lost_batches = backup.lost_batches();
+    let written = exported.and_then(|()| backup.finish()).map_err(|error| unfinished(error, folder))?;
+    print_losses(&[], lost_batches);
+    print_written(folder, &written, began.elapsed());
+    Ok(())
+}
+
+pub(super) fn restore(backup: &Restore, directory: &Path) -> Result<(), String> {
+    let shown = directory.display();
+    print_contents("restoring", backup, &format!(" to {shown}"));
+    backup.put_into_directory(directory).map_err(|error| format!("cannot restore to {shown}: {error}"))?;
+    print_line(&format!("done: start the server with --data-dir {shown}"));
+    Ok(())
+}

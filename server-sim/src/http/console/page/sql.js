@@ -1,0 +1,187 @@
+// The SQL editor, with a table of results that updates while a statement runs.
+
+import { address, link } from './address.js'
+import { dialog } from './dialog.js'
+import { element, fill } from './elements.js'
+import { reason } from './server.js'
+import { isDestructive, run } from './statement.js'
+import { table } from './table.js'
+import { count, counted, stored } from './text.js'
+
+/** @import { Row } from './statement.js' */
+
+/**
+ * @typedef {object} Outcome
+ * @property {{ number: number, row: Row }[]} rows
+ * @property {number} received
+ * @property {string[]} warnings
+ * @property {boolean} isLive
+ * @property {'running' | 'ended' | 'stopped' | 'limited' | 'failed'} state
+ * @property {string} failure
+ */
+
+/** Maximum rows shown: the first ones of a finite result, or the newest ones of a live result. */
+const MAX_ROWS = 500
+const MAX_COLUMNS = 100
+/** Maximum characters shown of a value. */
+const MAX_VALUE_CHARS = 2000
+/** Minimum interval between updates of the table. */
+const RENDER_MS = 250
+
+/** The text in the editor, kept while the user visits other views. */
+let draft = ''
+
+/** @returns {import('./main.js').Tool} */
+export function sql() {
+  return { title: 'SQL', open }
+}
+
+/**
+ * @param {Element} container
+ * @param {AbortSignal} left
+ */
+function open(container, left) {
+  const editor = element('textarea', {
+    rows: '6',
+    'aria-label': 'Statement',
+    spellcheck: 'false',
+    autocapitalize: 'off',
+    placeholder: 'SELECT * FROM orders EMIT CHANGES;',
+  })
+  // A link only fills the editor. Another site must not be able to run a statement.
+  editor.value = draft = address().query.get('statement') ?? draft
+  const start = element('button', { type: 'submit', class: 'primary' }, 'Run')
+  const stop = element('button', { type: 'button', disabled: true }, 'Stop')
+  const hint = element('span', { class: 'note' }, 'Ctrl+Enter runs the statement, or the selected text.')
+  const form = element('form', { class: 'editor' }, editor, element('div', { class: 'actions' }, start, stop, hint))
+  const results = element('div', { class: 'results' })
+  let running = new AbortController()
+
+  /** @param {string} statement */
+  async function execute(statement) {
+    running.abort()
+    const own = (running = new AbortController())
+    history.replaceState(null, '', link(['sql'], { statement: editor.value }))
+    stop.disabled = false
+    await follow(statement, AbortSignal.any([own.signal, left]), (outcome) => own === running && show(results, outcome))
+    if (own === running) stop.disabled = true
+  }
+
+  form.addEventListener('submit', (event) => {
+    event.preventDefault()
+    const statement = editor.value.slice(editor.selectionStart, editor.selectionEnd).trim() || editor.value
+    if (statement.trim() === '') return
+    if (!isDestructive(statement)) return void execute(statement)
+    dialog({
+      title: 'Run this statement?',
+      content: [element('p', {}, 'It can permanently delete records or state.'), element('pre', {}, stored(statement))],
+      verb: 'Run',
+      isDestructive: true,
+      submit: async () => (execute(statement), null),
+    })
+  })
+  editor.addEventListener('input', () => (draft = editor.value))
+  editor.addEventListener('keydown', (event) => {
+    if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return
+    event.preventDefault()
+    form.requestSubmit()
+  })
+  stop.addEventListener('click', () => running.abort())
+  fill(container, element('h1', { tabindex: '-1' }, 'SQL'), form, results)
+}
+
+/**
+ * Runs a statement, and reports its outcome whenever that has changed.
+ * @param {string} statement
+ * @param {AbortSignal} signal
+ * @param {(outcome: Outcome) => void} report
+ */
+async function follow(statement, signal, report) {
+  /** @type {Outcome} */
+  const outcome = { rows: [], received: 0, warnings: [], isLive: false, state: 'running', failure: '' }
+  let timer = 0
+  const changed = () => (timer ||= setTimeout(() => ((timer = 0), report(outcome)), RENDER_MS))
+  report(outcome)
+  try {
+    await run(statement, signal, {
+      start(isLive) {
+        outcome.isLive = isLive
+        changed()
+      },
+      row(row) {
+        if (outcome.rows.length === MAX_ROWS) {
+          if (!outcome.isLive) outcome.state = 'limited'
+          if (!outcome.isLive) return false
+          outcome.rows.shift()
+        }
+        outcome.rows.push({ number: ++outcome.received, row })
+        changed()
+        return true
+      },
+      warnings(messages) {
+        outcome.warnings = messages
+        changed()
+      },
+    })
+    if (outcome.state === 'running') outcome.state = 'ended'
+  } catch (error) {
+    outcome.state = signal.aborted ? 'stopped' : 'failed'
+    const isLost = error instanceof TypeError
+    const lost = 'The response broke off, so the rows are incomplete. A change may have been applied.'
+    outcome.failure = isLost ? lost : reason(error)
+  }
+  clearTimeout(timer)
+  report(outcome)
+}
+
+/** @param {Outcome} outcome */
+function summary({ state, received, isLive }) {
+  const rows = counted(received, 'row') + (received > MAX_ROWS ? `, of which the newest ${MAX_ROWS} are shown` : '')
+  return {
+    running: isLive ? `Live: ${rows}. The newest row is first.` : 'Running …',
+    ended: received === 0 ? 'Done. No rows.' : `Done: ${rows}.`,
+    stopped: `Stopped after ${rows}.`,
+    limited: `The first ${count(MAX_ROWS)} rows are shown, and the statement was stopped. There are more.`,
+    failed: received === 0 ? 'Failed.' : `Failed after ${rows}.`,
+  }[state]
+}
+
+/** @param {string | undefined} json */
+function value(json) {
+  if (json === undefined || json === 'null') return element('span', { class: 'null' }, 'NULL')
+  const text = json.startsWith('"') ? JSON.parse(json) : json
+  const isCut = text.length > MAX_VALUE_CHARS
+  return [stored(text.slice(0, MAX_VALUE_CHARS)), isCut ? element('span', { class: 'null' }, ' (truncated)') : null]
+}
+
+/**
+ * @param {Element} container
+ * @param {Outcome} outcome
+ */
+function show(container, outcome) {
+  const rows = outcome.isLive ? [...outcome.rows].reverse() : outcome.rows
+  const names = [...new Set(outcome.rows.flatMap(({ row }) => [...row.keys()]))]
+  const columns = names.slice(0, MAX_COLUMNS).map((name) => ({
+    title: stored(name),
+    isNumber: rows.every(({ row }) => /^(-?\d|null$)/.test(row.get(name) ?? 'null')),
+    cell: (/** @type {Outcome['rows'][0]} */ { row }) => value(row.get(name)),
+  }))
+  const omitted = names.length > MAX_COLUMNS ? [`Only the first ${MAX_COLUMNS} columns are shown.`] : []
+  // A live count would be announced without end.
+  const role = outcome.state === 'running' ? null : 'status'
+  fill(
+    container,
+    element('div', { class: 'progress' }, element('p', { role }, summary(outcome))),
+    element(
+      'div',
+      {},
+      outcome.state === 'failed' ? element('pre', { class: 'failure', role: 'alert' }, stored(outcome.failure)) : null,
+      [...outcome.warnings, ...omitted].map((text) => element('p', { class: 'warning' }, stored(text))),
+    ),
+    rows.length === 0
+      ? null
+      : table('Results', [{ title: '#', cell: ({ number }) => count(number) }, ...columns], rows, ({ number }) =>
+          String(number),
+        ),
+  )
+}

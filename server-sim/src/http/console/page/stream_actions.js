@@ -1,0 +1,165 @@
+// Dialogs that create, change, trim and delete streams, and append a record.
+
+import { link } from './address.js'
+import { dialog } from './dialog.js'
+import { element } from './elements.js'
+import {
+  BYTES,
+  SECONDS,
+  checkbox,
+  confirmName,
+  field,
+  input,
+  limit,
+  limitOf,
+  position,
+  positionOf,
+  select,
+} from './fields.js'
+import { ask, call, reason } from './server.js'
+import { about, bytes, counted, stored } from './text.js'
+
+/** @import { StreamDetail, TrimPreview } from './answers.js' */
+/** @import { Values } from './dialog.js' */
+
+/** @param {string} name */
+const pathOf = (name) => `streams/${encodeURIComponent(name)}`
+
+export function createStream() {
+  dialog({
+    title: 'Create a stream',
+    content: [
+      field('Name', input('name', { required: true })),
+      field('Shards', input('shards', { type: 'number', min: '1', value: '1', required: true })),
+      field('Replicas', input('replicas', { type: 'number', min: '1', placeholder: 'the server’s default' })),
+      limit('Retention', 'retention', SECONDS, 0),
+    ],
+    verb: 'Create',
+    async submit(values) {
+      const name = values('name').trim()
+      await call('POST', 'streams', {
+        stream_name: name,
+        shard_count: Number(values('shards')),
+        replication_factor: values('replicas') === '' ? undefined : Number(values('replicas')),
+        backlog_duration: limitOf(values, 'retention'),
+      })
+      location.assign(link(['streams', name]))
+      return ['Created the stream ', stored(name), '.']
+    },
+  })
+}
+
+/** @param {StreamDetail} stream */
+export function changeRetention(stream) {
+  const current = { backlog_duration: stream.backlog_secs, retention_bytes: stream.retention_bytes }
+  const changes = (/** @type {Values} */ values) =>
+    Object.entries(current)
+      .map(([name, before]) => ({ name, before, after: limitOf(values, name) }))
+      .filter(({ before, after }) => before !== after)
+  dialog({
+    title: ['Change the retention of ', stored(stream.name)],
+    content: [
+      limit('Maximum age', 'backlog_duration', SECONDS, stream.backlog_secs),
+      limit('Maximum size', 'retention_bytes', BYTES, stream.retention_bytes),
+    ],
+    verb: 'Change',
+    async preview(values) {
+      const isLower = changes(values).some(({ before, after }) => (after || Infinity) < (before || Infinity))
+      return isLower ? checkbox('accepted', 'Permanently delete the records beyond the lower limit', true) : null
+    },
+    async submit(values) {
+      const body = changes(values).map(({ name, after }) => [name, after])
+      if (body.length === 0) return 'The retention is unchanged.'
+      const { notice } = await call('PATCH', pathOf(stream.name), Object.fromEntries(body))
+      return ['Changed the retention.', notice ? [' Note: ', stored(notice)] : null]
+    },
+  })
+}
+
+/** @param {StreamDetail} stream */
+export function trimStream({ name }) {
+  dialog({
+    title: ['Trim ', stored(name)],
+    content: position('Delete', [
+      ['time', 'The records before a time'],
+      ['latest', 'All records'],
+    ]),
+    verb: 'Trim',
+    isDestructive: true,
+    async preview(values, signal) {
+      const before = encodeURIComponent(positionOf(values))
+      /** @type {TrimPreview} */
+      const effect = await ask(`${pathOf(name)}/trim-preview?before=${before}`, signal)
+      const deleted = element('strong', {}, about(effect, counted(effect.deleted, 'record')))
+      const kept = about(effect, counted(effect.kept, 'record'))
+      return [
+        element('p', {}, 'Permanently deletes ', deleted, ` (${bytes(effect.deleted_bytes)}) and keeps ${kept}.`),
+        element('p', { class: 'note' }, 'Subscriptions and queries lose the records that they have not read.'),
+      ]
+    },
+    async submit(values) {
+      await call('POST', `${pathOf(name)}/trim`, { before: positionOf(values) })
+      return ['Trimmed the stream ', stored(name), '.']
+    },
+  })
+}
+
+/** @param {StreamDetail} stream */
+export function deleteStream(stream) {
+  const { name, subscriptions } = stream
+  const held = about(stream, counted(stream.records, 'record'))
+  const readers = `Delete it although it has ${counted(subscriptions.length, 'subscription')}`
+  dialog({
+    title: ['Delete ', stored(name)],
+    content: [
+      element('p', {}, `Permanently deletes the stream with ${held}. Queries and connectors that use it stop.`),
+      confirmName(name),
+      subscriptions.length === 0 ? null : checkbox('force', readers, true),
+    ],
+    verb: 'Delete',
+    isDestructive: true,
+    async submit(values) {
+      await call('DELETE', `${pathOf(name)}?force=${values('force') === 'true'}`)
+      location.assign(link(['streams']))
+      return ['Deleted the stream ', stored(name), '.']
+    },
+  })
+}
+
+/** @param {StreamDetail} stream */
+export function appendRecord({ name }) {
+  dialog({
+    title: ['Append a record to ', stored(name)],
+    content: [
+      field('Key', input('key', { placeholder: 'none' })),
+      field(
+        'Format',
+        select('format', [
+          ['json', 'JSON'],
+          ['text', 'Text'],
+        ]),
+      ),
+      field('Payload', element('textarea', { name: 'payload', rows: '6', spellcheck: 'false' })),
+    ],
+    verb: 'Append',
+    async submit(values) {
+      const data = values('format') === 'json' ? checkedJson(values('payload')) : JSON.stringify(values('payload'))
+      const body = `{"key": ${JSON.stringify(values('key'))}, "data": ${data}}`
+      const { ids } = await call('POST', `${pathOf(name)}/records`, body)
+      return ['Appended ', element('a', { href: link(['records', ids[0]]) }, 'the record'), '.']
+    },
+  })
+}
+
+/**
+ * Returns the text itself, so that its numbers keep their digits.
+ * @param {string} text
+ */
+function checkedJson(text) {
+  try {
+    JSON.parse(text)
+    return text
+  } catch (error) {
+    throw new Error(`The payload is not JSON: ${reason(error)}`)
+  }
+}

@@ -1,0 +1,196 @@
+//! REST endpoints that change existing streams and report their size.
+
+use super::calls::{Calls, Client};
+use super::grpc_status::status_to_problem;
+use super::input::{JsonBody, PathParams, whole};
+use super::table::Rows;
+use crate::error::Class;
+use crate::http::context::HttpContext;
+use crate::http::problem::Problem;
+use crate::stream::check_name;
+use axum::Json;
+use axum::http::StatusCode;
+use hstream_streams::status::status;
+use hstreamdb_proto::api::AdminCommandRequest;
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(super) fn routes() -> OpenApiRouter<HttpContext> {
+    OpenApiRouter::new()
+        .routes(routes!(alter_stream))
+        .routes(routes!(stream_storage))
+        .routes(routes!(raise_stream_replicas))
+        .routes(routes!(raise_all_replicas))
+}
+
+/// Runs `server stream COMMAND NAME` with the flags that have a value.
+async fn stream_command(
+    calls: &Calls,
+    command: &str,
+    name: Option<&str>,
+    flags: &[(&str, Option<u64>)],
+) -> Result<Rows, Problem> {
+    // A valid name needs no quotes, and cannot be taken for a flag.
+    if let Some(name) = name {
+        check_name(Class::InvalidStreamName, name).map_err(|error| status_to_problem(status(error)))?;
+    }
+    let flags: String =
+        flags.iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", (*value)?))).collect();
+    let message = AdminCommandRequest {
+        command: format!("server stream {command} {}{flags}", name.unwrap_or_default()),
+    };
+    let call = |mut client: Client, request| async move { client.send_admin_command(request).await };
+    Rows::read(&calls.here(message, call).await?.result)
+}
+
+fn no_row() -> Problem {
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the response of the node has no row")
+}
+
+fn given<'de, D: Deserializer<'de>, T: TryFrom<i64>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    whole(deserializer).map(Some)
+}
+
+/// New limits of a stream. An omitted limit is unchanged.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(min_properties = 1)]
+struct RetentionChange {
+    /// Retention in seconds; 0 keeps records forever.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 2147483647, value_type = u32, required = false)]
+    backlog_duration: Option<u32>,
+    /// Size in bytes above which the oldest records are deleted; 0 is unlimited.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 9007199254740991_u64, value_type = u64, required = false)]
+    retention_bytes: Option<u64>,
+}
+
+/// The limits of a stream after a change.
+#[derive(Debug, Serialize, ToSchema)]
+struct StreamRetention {
+    stream_name: String,
+    /// Retention in seconds; 0 keeps records forever.
+    backlog_duration: u32,
+    /// Size limit in bytes; 0 is unlimited.
+    retention_bytes: u64,
+    /// Whether stored records keep an earlier, shorter retention.
+    new_records_only: bool,
+    /// An explanation for the user if `new_records_only` is true.
+    notice: Option<String>,
+}
+
+/// Changes the retention of a stream.
+///
+/// A shorter retention or a lower size limit deletes stored records immediately.
+#[utoipa::path(patch, path = "/v1/streams/{stream}", tag = "Streams", params(("stream" = String, Path)),
+    request_body = RetentionChange, responses((status = OK, body = StreamRetention)))]
+async fn alter_stream(
+    calls: Calls,
+    PathParams(stream_name): PathParams<String>,
+    JsonBody(change): JsonBody<RetentionChange>,
+) -> Result<Json<StreamRetention>, Problem> {
+    let flags = [
+        ("backlog-duration", change.backlog_duration.map(u64::from)),
+        ("retention-bytes", change.retention_bytes),
+    ];
+    let table = stream_command(&calls, "alter", Some(&stream_name), &flags).await?;
+    let row = table.iter().next().ok_or_else(no_row)?;
+    Ok(Json(StreamRetention {
+        stream_name,
+        backlog_duration: row.get("Backlog Duration")?,
+        retention_bytes: row.get("Retention Bytes")?,
+        new_records_only: row.get("New Records Only")?,
+        notice: Some(row.get::<String>("Notice")?).filter(|notice| !notice.is_empty()),
+    }))
+}
+
+/// The size of a stream.
+#[derive(Debug, Serialize, ToSchema)]
+struct StreamStorage {
+    stream_name: String,
+    /// Size of the readable records as they were appended, for one replica.
+    bytes: u64,
+    /// Number of readable records.
+    records: u64,
+    /// Whether `bytes` and `records` are estimates.
+    is_estimate: bool,
+    /// Size limit in bytes; 0 is unlimited.
+    retention_bytes: u64,
+}
+
+/// Returns the size of a stream and its size limit.
+#[utoipa::path(get, path = "/v1/streams/{stream}/storage", tag = "Streams", params(("stream" = String, Path)),
+    responses((status = OK, body = StreamStorage)))]
+async fn stream_storage(
+    calls: Calls,
+    PathParams(stream_name): PathParams<String>,
+) -> Result<Json<StreamStorage>, Problem> {
+    let table = stream_command(&calls, "storage", Some(&stream_name), &[]).await?;
+    let row = table.iter().next().ok_or_else(no_row)?;
+    Ok(Json(StreamStorage {
+        stream_name,
+        bytes: row.get("Bytes")?,
+        records: row.get("Records")?,
+        is_estimate: row.get("Estimate")?,
+        retention_bytes: row.get("Retention Bytes")?,
+    }))
+}
+
+/// The replica count to raise streams to.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct NewReplicas {
+    /// Number of replicas of each record. Default: the server's setting for new streams.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(minimum = 1, maximum = 5, value_type = u32, required = false)]
+    replication_factor: Option<u32>,
+}
+
+/// The streams that got more replicas.
+#[derive(Debug, Serialize, ToSchema)]
+struct RaisedStreams {
+    streams: Vec<StreamReplicas>,
+}
+
+/// The replica count of a stream.
+#[derive(Debug, Serialize, ToSchema)]
+struct StreamReplicas {
+    stream_name: String,
+    replication_factor: u32,
+}
+
+async fn raise(calls: &Calls, name: Option<&str>, new: NewReplicas) -> Result<Json<RaisedStreams>, Problem> {
+    let flags = [("replication-factor", new.replication_factor.map(u64::from))];
+    let table = stream_command(calls, "raise-replicas", name, &flags).await?;
+    let streams = table.iter().map(|row| {
+        Ok(StreamReplicas {
+            stream_name: row.get("Stream Name")?,
+            replication_factor: row.get("Replication Factor")?,
+        })
+    });
+    Ok(Json(RaisedStreams { streams: streams.collect::<Result<_, Problem>>()? }))
+}
+
+/// Adds replicas to a stream, and to the streams that are stored with it.
+#[utoipa::path(post, path = "/v1/streams/{stream}/raise-replicas", tag = "Streams", params(("stream" = String, Path)),
+    request_body = NewReplicas, responses((status = OK, body = RaisedStreams)))]
+async fn raise_stream_replicas(
+    calls: Calls,
+    PathParams(name): PathParams<String>,
+    JsonBody(new): JsonBody<NewReplicas>,
+) -> Result<Json<RaisedStreams>, Problem> {
+    raise(&calls, Some(&name), new).await
+}
+
+/// Adds replicas to all streams that have fewer.
+#[utoipa::path(post, path = "/v1/raise-replicas", tag = "Streams", request_body = NewReplicas,
+    responses((status = OK, body = RaisedStreams)))]
+async fn raise_all_replicas(
+    calls: Calls,
+    JsonBody(new): JsonBody<NewReplicas>,
+) -> Result<Json<RaisedStreams>, Problem> {
+    raise(&calls, None, new).await
+}

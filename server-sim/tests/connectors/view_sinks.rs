@@ -1,0 +1,114 @@
+//! Tests of sinks that export a view.
+
+use super::io_node::{IoNode, TARGET, TIMEOUT};
+use hstream_testkit::{Postgres, Store, eventually};
+use serde_json::{Value, json};
+use tonic::Status;
+
+const VIEW: &str =
+    "CREATE VIEW worst AS SELECT line, SUM(delay) AS delay FROM rides GROUP BY line HAVING SUM(delay) > 0;";
+
+async fn sink(node: &IoNode, name: &str, mut config: Value) -> Result<(), Status> {
+    config["config"] =
+        json!({"notes": node.notes.folder(name), "file": node.folder().join(format!("{name}.jsonl"))});
+    config["state_every"] = json!("100ms");
+    node.create(name, "SINK", TARGET, &config).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sink_gets_the_rows_of_a_view_and_then_their_changes() {
+    let mut node = IoNode::start().await;
+    for sql in ["CREATE STREAM rides;", VIEW, "INSERT INTO rides (line, delay) VALUES ('U2', 5), ('U2', 2);"]
+    {
+        node.sql(sql).await;
+    }
+    node.sql("SELECT * FROM worst;").await;
+    sink(&node, "lake", json!({"view": "worst"})).await.unwrap();
+    node.until_delivered("lake", 1).await;
+    node.sql("INSERT INTO rides (line, delay) VALUES ('U2', 1);").await;
+    node.until_delivered("lake", 2).await;
+    node.kill_and_start().await;
+    node.sql("INSERT INTO rides (line, delay) VALUES ('U2', -8);").await;
+    let mut delivered = node.until_delivered("lake", 3).await;
+    // Unconfirmed records are sent again after the crash.
+    delivered.sort_by(|one, other| one.members["_hstream_order"].cmp(&other.members["_hstream_order"]));
+    delivered.dedup();
+    let changes: Vec<_> = delivered
+        .iter()
+        .map(|row| &row.members)
+        .map(|row| {
+            (row["_hstream_change"].trim_matches('"'), &*row["delay"], row.contains_key("_ab_cdc_deleted_at"))
+        })
+        .collect();
+    assert_eq!(changes, [("insert", "7", false), ("update", "8", false), ("delete", "8", true)]);
+    let catalog = &node.notes.starts("lake", "write")[0]["catalog"]["streams"][0];
+    assert_eq!((&catalog["stream"]["name"], &catalog["primary_key"]), (&json!("worst"), &json!([["line"]])));
+    assert_eq!(catalog["destination_sync_mode"], "append_dedup");
+    assert_eq!(node.notes.text("lake", "undeclared"), "");
+
+    let refused = node.alter("lake", &json!({"config": {}, "view": "other"})).await.unwrap_err();
+    assert!(refused.message().contains("cannot change"), "{refused}");
+    node.delete("lake").await;
+    let client = node.library().await;
+    let streams: Vec<_> =
+        client.list_streams().await.unwrap().into_iter().map(|stream| stream.name).collect();
+    assert_eq!((streams, client.list_queries().await.unwrap().len()), (vec!["rides".to_owned()], 1));
+    node.sql("DROP VIEW worst;").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_needs_a_key_and_its_sink_a_free_name() {
+    let node = IoNode::start().await;
+    for sql in [
+        "CREATE STREAM rides;",
+        "CREATE STREAM taken_changes;",
+        "CREATE VIEW unkeyed AS SELECT COUNT(*) AS n FROM rides GROUP BY line;",
+        "CREATE VIEW total AS SELECT COUNT(*) AS n FROM rides;",
+    ] {
+        node.sql(sql).await;
+    }
+    for (name, view, says) in [
+        ("a", "missing", "ViewNotFound"),
+        ("a", "unkeyed", "does not select a key"),
+        ("taken", "total", "name is taken"),
+    ] {
+        let refused = sink(&node, name, json!({"view": view})).await.unwrap_err();
+        assert!(refused.message().contains(says), "{refused}");
+    }
+    let client = node.library().await;
+    assert!(
+        client.list_connectors().await.unwrap().is_empty()
+            && client.stream_exists("taken_changes").await.unwrap()
+    );
+    assert_eq!(client.list_queries().await.unwrap().len(), 2);
+
+    sink(&node, "single", json!({"view": "total"})).await.unwrap();
+    sink(&node, "history", json!({"view": "total", "primary_key": []})).await.unwrap();
+    for (name, key) in [("single", json!([["_hstream_row"]])), ("history", json!([]))] {
+        assert_eq!(node.until_delivered(name, 1).await[0].members["n"], "0");
+        assert_eq!(node.notes.starts(name, "write")[0]["catalog"]["streams"][0]["primary_key"], key);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
+async fn a_table_follows_a_view() {
+    let postgres = Postgres::start().expect("a PostgreSQL server");
+    let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
+    let node = IoNode::start_with(Store::default(), &flags).await;
+    for sql in ["CREATE STREAM rides;", VIEW, "INSERT INTO rides (line, delay) VALUES ('U2', 5), ('S1', 2);"]
+    {
+        node.sql(sql).await;
+    }
+    let config = json!({"config": postgres.config(), "view": "worst", "state_every": "100ms"});
+    node.create("table", "SINK", "postgresql", &config).await.expect("it is created");
+    let until = async |expected: [[&str; 2]; 2]| {
+        let exists = || !postgres.query("SELECT 1 FROM pg_tables WHERE tablename = 'worst'").is_empty();
+        let is_there =
+            || exists() && postgres.query("SELECT line, delay FROM worst ORDER BY line") == expected;
+        eventually("the rows of the view", TIMEOUT, || async { is_there().then_some(()) }).await;
+    };
+    until([["S1", "2"], ["U2", "5"]]).await;
+    node.sql("INSERT INTO rides (line, delay) VALUES ('U2', 1), ('S1', -2), ('U8', 3);").await;
+    until([["U2", "6"], ["U8", "3"]]).await;
+}

@@ -1,0 +1,335 @@
+// The console's actions, search, SQL editor and layout, against one server with tokens.
+
+import assert from 'node:assert/strict'
+import { createServer } from 'node:http'
+import { after, before, test } from 'node:test'
+import { until } from './cluster.mjs'
+import { launch, startServer } from './single.mjs'
+
+const MARKUP = '<img src=x onerror=alert(1)>'
+const SOURCE = new URL('../../connectors/fixtures/source.py', import.meta.url).pathname
+
+let server
+let browser
+let page
+/** Script errors, violations of the content security policy, and requests to other origins. */
+const faults = []
+
+async function open(token, options = {}) {
+  const context = await browser.newContext({ httpCredentials: { username: 'any', password: token }, ...options })
+  const opened = await context.newPage()
+  opened.setDefaultTimeout(60_000)
+  opened.on('pageerror', (error) => faults.push(error.message))
+  opened.on('console', (message) => message.text().includes('Content Security Policy') && faults.push(message.text()))
+  opened.on('request', (request) => request.url().startsWith(url('')) || faults.push(request.url()))
+  return opened
+}
+
+const url = (path) => `http://${server.address}/${path}`
+const click = (name) => page.locator('main').getByRole('button', { name, exact: true }).click()
+const confirm = (name) => page.getByRole('dialog').getByRole('button', { name, exact: true }).click()
+const found = () => page.getByRole('list', { name: /Matching records/ }).locator('code')
+
+async function call(method, path, body) {
+  const headers = { authorization: 'Bearer admin', 'content-type': 'application/json' }
+  const response = await fetch(url(`v1/${path}`), { method, headers, body: JSON.stringify(body) })
+  return response.ok ? response.json() : response.status
+}
+
+async function runSql(statement) {
+  await page.getByLabel('Statement', { exact: true }).fill(statement)
+  await page.keyboard.press('Control+Enter')
+}
+
+before(async () => {
+  const tokens = ['admin name=admin all', 'reader name=reader read:orders', 'viewer name=viewer describe']
+  const flags = tokens.map((token) => `--token=${token}`)
+  server = await startServer(...flags, `--io-connector=source fixture python3 -B -S -E ${SOURCE}`)
+  browser = await launch('other.example')
+  page = await open('admin', { timezoneId: 'Asia/Kolkata' })
+  await call('POST', 'streams', { stream_name: 'orders', shard_count: 2 })
+  const order = (_, id) => ({ key: `k${id % 10}`, data: { id, note: id === 7 ? MARKUP : 'plain' } })
+  await call('POST', 'streams/orders/records', [...Array.from({ length: 120 }, order), { key: 'k3', data: 'text' }])
+  await call('POST', 'subscriptions', { subscription_id: 'billing', stream_name: 'orders' })
+  await call('POST', 'sql', { sql: 'CREATE STREAM copied AS SELECT id FROM orders' })
+})
+
+after(async () => {
+  await browser?.close()
+  await server?.stop()
+})
+
+test('a stream is created, appended to, changed, trimmed and deleted', async () => {
+  await page.goto(url('#/streams'))
+  await click('Create stream')
+  await page.getByLabel('Name', { exact: true }).fill('orders')
+  await confirm('Create')
+  await page.getByRole('dialog').getByRole('alert').getByText('orders').waitFor()
+  await page.getByLabel('Name', { exact: true }).fill('trial')
+  await page.getByLabel('Shards').fill('3')
+  await confirm('Create')
+  await page.getByRole('heading', { level: 1, name: 'trial' }).waitFor()
+  assert.equal((await call('GET', 'streams/trial')).shard_count, 3)
+
+  await click('Append')
+  await page.getByLabel('Payload').fill('[12345678901234567890')
+  await confirm('Append')
+  await page.getByText('The payload is not JSON').waitFor()
+  await page.getByLabel('Payload').fill('[12345678901234567890]')
+  await confirm('Append')
+  await page
+    .getByRole('list', { name: /Newest records/ })
+    .getByText('[12345678901234567890]')
+    .waitFor()
+
+  await click('Retention')
+  await page.getByLabel('Maximum age', { exact: true }).fill('7')
+  const consent = page.getByLabel('Permanently delete')
+  await consent.waitFor()
+  await confirm('Change')
+  assert.ok(await consent.evaluate((box) => box.validity.valueMissing), 'a lower limit needs consent')
+  await consent.check()
+  await confirm('Change')
+  await page.getByText('7 days').waitFor()
+  assert.equal((await call('GET', 'streams/trial')).backlog_duration, 7 * 86_400)
+
+  for (const answer of ['Cancel', 'Trim']) {
+    assert.equal((await call('GET', 'streams/trial/records')).records.length, 1)
+    await click('Trim')
+    await page.getByText('Permanently deletes 0 records').waitFor()
+    await page.getByRole('dialog').getByRole('combobox').selectOption('All records')
+    await page.getByText('Permanently deletes 1 record ').waitFor()
+    await confirm(answer)
+  }
+  await page.getByText('No records.').waitFor()
+
+  await click('Delete')
+  await page.getByLabel('to confirm').fill('tria')
+  await confirm('Delete')
+  assert.equal((await call('GET', 'streams/trial')).stream_name, 'trial')
+  await page.getByLabel('to confirm').fill('trial')
+  await confirm('Delete')
+  await page.getByText('Deleted the stream trial.').waitFor()
+  assert.equal(await call('GET', 'streams/trial'), 404)
+})
+
+test('records are found by key, time, condition and id', async () => {
+  await page.goto(url('#/streams/orders'))
+  await page.getByRole('link', { name: 'Find records' }).click()
+  await click('Find')
+  await page.getByText('50 records found so far').waitFor()
+  await click('More')
+  await page.getByText('100 records found so far').waitFor()
+  await click('More')
+  await page.getByText('Search complete: 121 records found').waitFor()
+
+  await page.getByLabel('Key', { exact: true }).fill('k3')
+  await click('Find')
+  await page.getByText('Search complete: 13 records found').waitFor()
+  assert.equal(await found().last().innerText(), 'text')
+
+  // The fields are in the browser's time zone.
+  const local = (minutes) => new Date(Date.now() + (330 + minutes) * 60_000).toISOString().slice(0, 16)
+  await page.getByLabel('From').fill(local(2))
+  await click('Find')
+  await page.getByText('Search complete: 0 records found').waitFor()
+  await page.getByLabel('From').fill(local(-30))
+  await page.getByLabel('Until').fill(local(2))
+  await page.getByLabel('Key', { exact: true }).fill('k7')
+  await page.getByLabel('SQL condition').fill("note LIKE '<%' OR id = 8 -- has another key")
+  await click('Find')
+  await page.getByText('Search complete: 1 record found').waitFor()
+  await page.reload()
+  assert.deepEqual(JSON.parse(await found().innerText()), { id: 7, note: MARKUP })
+  assert.equal(await page.locator('main img').count(), 0)
+  const target = await page
+    .getByRole('list', { name: /Matching/ })
+    .getByRole('link')
+    .getAttribute('href')
+
+  await page.getByLabel('SQL condition').fill('id >')
+  await click('Find')
+  await page.locator('main').getByRole('alert').waitFor()
+  await page.getByLabel('Record id').fill(target.split('/').at(-1))
+  await click('Find')
+  await page.locator('pre').getByText(MARKUP).waitFor()
+})
+
+test('a seek says how many records return', async () => {
+  await page.goto(url('#/subscriptions/billing'))
+  await click('Seek')
+  await page.getByLabel('Continue at').selectOption('The oldest record')
+  await page.getByText('Delivers 121 records again.').waitFor()
+  assert.equal((await call('GET', 'subscriptions/billing/lag')).records, 0)
+  await confirm('Seek')
+  await page.locator('.facts').getByText('121 records').waitFor()
+  await click('Seek')
+  await page.getByLabel('Continue at').selectOption('The end of the stream')
+  await page.getByText('Skips 121 records').waitFor()
+  await page.keyboard.press('Escape')
+  await page.getByRole('figure', { name: 'Lag' }).getByText('121', { exact: true }).waitFor()
+})
+
+test('a stream names some of its subscriptions and leads to all of them', async () => {
+  for (const name of ['many', 'many-more']) await call('POST', 'streams', { stream_name: name })
+  for (let number = 0; number <= 32; number += 1) {
+    await call('POST', 'subscriptions', { subscription_id: `s${number}`, stream_name: number ? 'many' : 'many-more' })
+  }
+  await page.goto(url('#/streams/many'))
+  await page.getByRole('link', { name: '27 more' }).click()
+  await page.getByText('32 subscriptions').waitFor()
+  await page.getByRole('link', { name: 's9', exact: true }).click()
+  await page.getByRole('heading', { level: 1, name: 's9' }).waitFor()
+  await click('Delete')
+  await page.getByLabel('to confirm').fill('s9')
+  await confirm('Delete')
+  await page.getByText('Deleted the subscription s9.').waitFor()
+  assert.equal(await call('GET', 'subscriptions/s9'), 404)
+})
+
+test('queries and connectors are paused and resumed, and a source stream is reset', async () => {
+  await call('POST', 'connectors', {
+    name: 'feed',
+    type: 'source',
+    target: 'fixture',
+    config: { config: {}, interval: '1h' },
+  })
+  for (const [kind, path, paused] of [
+    ['query', 'queries/copied', 'PAUSED'],
+    ['connector', 'connectors/feed', 'STOPPED'],
+  ]) {
+    await page.goto(url(`#/${path}`))
+    await click(`Pause ${kind}`)
+    await until(`the ${kind} is paused`, async () => (await call('GET', path)).status === paused)
+    await click(`Resume ${kind}`)
+    await until(`the ${kind} runs`, async () => (await call('GET', path)).status === 'RUNNING')
+  }
+  const count = async () => (await call('GET', 'streams/feed_items/records?limit=1000')).records.length
+  await until('the source has delivered', async () => (await count()) === 100)
+  await click('Run now')
+  await page.getByText(/Started a run|A run is in progress/).waitFor()
+  await click('Reset a stream')
+  await confirm('Reset')
+  await until('the source has delivered again', async () => (await count()) === 200)
+})
+
+test('the SQL editor shows exact values and live rows, and asks before it drops', async () => {
+  await page.goto(url('#/sql'))
+  const results = page.getByRole('table', { name: 'Results' })
+  await runSql(`SELECT 9007199254740993 AS big, '${MARKUP}"}' AS "<b>", NULL AS "1"`)
+  await page.getByText('Done: 1 row.').waitFor()
+  assert.deepEqual(await results.locator('thead th').allInnerTexts(), ['#', 'big', '<b>', '1'])
+  assert.deepEqual(await results.locator('td').allInnerTexts(), ['9007199254740993', `${MARKUP}"}`, 'NULL'])
+  assert.equal(await page.locator('main img, main b').count(), 0)
+  await runSql('SELECT a.id FROM orders a CROSS JOIN feed_items b')
+  await page.getByText('The first 500 rows are shown').waitFor()
+  await runSql('SELECT id FROM orders')
+  await page.getByText('Done: 120 rows.').waitFor()
+  await page.locator('.warning').waitFor()
+  await runSql('SELECT id FROM missing')
+  await page.locator('main').getByRole('alert').getByText('missing').waitFor()
+
+  await runSql('SELECT n FROM many EMIT CHANGES')
+  await page.getByText('Live: 0 rows').waitFor()
+  await call(
+    'POST',
+    'streams/many/records',
+    Array.from({ length: 600 }, (_, n) => ({ data: { n } })),
+  )
+  await page.getByText('Live: 600 rows, of which the newest 500').waitFor()
+  assert.equal(await results.locator('td').first().innerText(), '599')
+  await click('Stop')
+  await page.getByText('Stopped after 600 rows').waitFor()
+
+  await call('POST', 'streams', { stream_name: 'doomed' })
+  for (const answer of ['Cancel', 'Run']) {
+    assert.equal((await call('GET', 'streams/doomed')).stream_name, 'doomed')
+    await runSql('/* tidy */ drop stream doomed')
+    await confirm(answer)
+  }
+  await until('the stream is dropped', async () => (await call('GET', 'streams/doomed')) === 404)
+})
+
+test('the page offers only what the token allows', async () => {
+  for (const [token, offered] of [
+    ['reader', [[], ['Find records', 'Query'], ['Seek', 'Delete']]],
+    ['viewer', [[], [], [], []]],
+  ]) {
+    const restricted = await open(token)
+    for (const [index, actions] of offered.entries()) {
+      const path = ['Streams', 'streams/orders', 'subscriptions/billing', 'queries/copied'][index]
+      await restricted.goto(url(`#/${path.toLowerCase()}`))
+      await restricted.getByRole('heading', { level: 1, name: path.split('/').at(-1) }).waitFor()
+      assert.deepEqual(await restricted.locator('.heading .actions > *').allInnerTexts(), actions, `${token} ${path}`)
+    }
+    await restricted.getByText(`Signed in as ${token}.`).waitFor()
+    await restricted.close()
+  }
+})
+
+test('another site cannot act with the credentials of a signed-in browser', async () => {
+  const site = createServer((_, answer) => answer.end('<!doctype html><title>other</title>'))
+  await new Promise((resolve) => site.listen(0, '127.0.0.1', resolve))
+  const other = await page.context().newPage()
+  const drop = 'DROP STREAM copied'
+  try {
+    for (const host of ['other.example', '127.0.0.1']) {
+      await other.goto(`http://${host}:${site.address().port}/`)
+      const requests = [
+        [url('v1/sql'), { method: 'POST', mode: 'no-cors', body: drop }],
+        [url('v1/queries/copied/pause'), { method: 'POST', mode: 'no-cors' }],
+        [url('v1/streams/orders/trim'), { method: 'POST', mode: 'no-cors', body: '{"before":"latest"}' }],
+        [url('v1/subscriptions/billing'), { method: 'DELETE' }],
+      ]
+      await other.evaluate(
+        (all) => Promise.allSettled(all.map(([to, options]) => fetch(to, { ...options, credentials: 'include' }))),
+        requests,
+      )
+    }
+    // A link fills the editor, and does not run the statement.
+    await other.evaluate((to) => location.assign(to), url('#/sql?statement=PAUSE+QUERY+copied'))
+    await other.getByText('Signed in as admin').waitFor()
+    assert.equal(await other.getByLabel('Statement').inputValue(), 'PAUSE QUERY copied')
+    assert.equal(await other.locator('.results').innerText(), '')
+  } finally {
+    await other.close()
+    site.closeAllConnections()
+    site.close()
+  }
+  assert.equal((await call('GET', 'streams/copied')).stream_name, 'copied')
+  assert.equal((await call('GET', 'queries/copied')).status, 'RUNNING')
+  assert.equal((await call('GET', 'subscriptions/billing/lag')).records, 121)
+})
+
+test('every view fits a phone, and charts follow the colour scheme', async () => {
+  const phone = await open('admin', { viewport: { width: 360, height: 740 } })
+  const views = [
+    ['streams', 'table'],
+    ['streams/orders', 'canvas'],
+    ['streams/orders/find?key=k7', 'ol'],
+    ['subscriptions', 'table'],
+    ['subscriptions/billing', 'canvas'],
+    ['queries/copied', 'pre'],
+    ['connectors/feed', '.lead'],
+    ['sql', 'textarea'],
+    ['', 'canvas'],
+  ]
+  for (const [path, content] of views) {
+    await phone.goto('about:blank')
+    await phone.goto(url(`#/${path}`))
+    await phone.locator(`main ${content}`).first().waitFor()
+    assert.ok(await phone.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path)
+  }
+  const canvas = phone.getByRole('figure', { name: 'Records per second' }).locator('canvas')
+  /** Whether the first line has the colour of links. */
+  const hasAccent = (shown) => {
+    const accent = getComputedStyle(document.querySelector('footer a')).color
+    const { data } = shown.getContext('2d').getImageData(0, 0, shown.width, shown.height)
+    return data.some((_, at) => at % 4 === 0 && `rgb(${data.slice(at, at + 3).join(', ')})` === accent)
+  }
+  for (const colorScheme of ['light', 'dark']) {
+    await phone.emulateMedia({ colorScheme })
+    await until(`the chart is drawn in ${colorScheme} colours`, () => canvas.evaluate(hasAccent))
+  }
+  assert.deepEqual(faults, [])
+})

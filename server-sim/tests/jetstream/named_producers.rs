@@ -1,0 +1,80 @@
+//! Tests that a named producer stores each record once while its program and the nodes are killed.
+
+use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{Port, ServerOptions, ServerProcess, Store};
+use hstreamdb::{Client, Offset, Producer, Record, RecordId, StreamOptions};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const NODES: usize = 3;
+const RECORDS_PER_RUN: u64 = 300;
+
+async fn start(options: &ServerOptions) -> ServerProcess {
+    let options = options.clone();
+    tokio::task::spawn_blocking(move || ServerProcess::start(&options).unwrap()).await.unwrap()
+}
+
+/// Queues the first `records` numbers, and returns the result for the number `awaited`.
+async fn run(producer: &Producer, records: u64, awaited: u64) -> RecordId {
+    let mut receipts = Vec::new();
+    for number in 0..records {
+        let record = Record::raw("x").with_key(number.to_string());
+        receipts.push(producer.append_with_sequence(record, number).await.unwrap());
+    }
+    receipts.swap_remove(awaited as usize).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runs_that_are_cut_off_together_with_a_node_store_each_record_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
+    let ports = [(); NODES].map(|()| [Port::keep(), Port::keep()]);
+    let seeds: Vec<String> = ports.iter().map(|[_, port]| format!("127.0.0.1:{}", port.number())).collect();
+    let options = ports.iter().enumerate().map(|(position, [port, internal])| {
+        let id = (position + 1).to_string();
+        ServerOptions {
+            store: Store::At(nats.store_url("named")),
+            port: port.number(),
+            internal_port: internal.number(),
+            flags: ["--server-id", &id, "--seed-nodes", &seeds.join(","), "--auto-init"]
+                .map(str::to_owned)
+                .into(),
+            ..ServerOptions::new(dir.path().join(id))
+        }
+    });
+    let options: Vec<ServerOptions> = options.collect();
+    let mut nodes = futures::future::join_all(options.iter().map(start)).await;
+    let client = Client::connect(&nodes[0].url()).await.unwrap();
+    client.create_stream("s", StreamOptions::new().shard_count(6)).await.unwrap();
+    let open = async |batch| client.producer("s").name("job").batch_max_records(batch).build().await.unwrap();
+
+    // Earlier instances keep sending, as the program on an unreachable machine would.
+    let mut earlier = Vec::new();
+    for (round, options) in (1..).zip(&options) {
+        let producer = open(round as u32).await;
+        let first_new = (round - 1) * RECORDS_PER_RUN;
+        assert!(!run(&producer, round * RECORDS_PER_RUN, first_new + 10).await.is_duplicate());
+        nodes.remove(0).kill().unwrap();
+        earlier.push(producer);
+        earlier.push(open(50).await);
+        nodes.push(start(options).await);
+    }
+    let (last, records) = (open(17).await, (NODES as u64 + 1) * RECORDS_PER_RUN);
+    assert!(run(&last, records, 10).await.is_duplicate());
+    last.flush().await.unwrap();
+    for producer in earlier {
+        assert_eq!(producer.close(Duration::from_secs(60)).await.unwrap().unresolved, 0);
+    }
+
+    let reader = client.stream_reader("s").until(Offset::Latest).open().await.unwrap();
+    let mut shards = BTreeMap::<u64, Vec<u64>>::new();
+    while let Some(batch) = reader.next_batch().await.unwrap() {
+        for record in batch.records().unwrap() {
+            shards.entry(record.id.shard_id).or_default().push(record.key.parse().unwrap());
+        }
+    }
+    assert!(shards.values().all(|numbers| numbers.is_sorted()), "{shards:?}");
+    let mut all: Vec<u64> = shards.into_values().flatten().collect();
+    all.sort_unstable();
+    assert_eq!(all, (0..records).collect::<Vec<_>>());
+}

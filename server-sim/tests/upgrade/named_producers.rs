@@ -1,0 +1,77 @@
+//! Tests of named producers with nodes of the earlier release.
+
+use crate::queries::old_server_where_sql_is;
+use crate::seats;
+use crate::support::{append, connect, create, payloads, poll, read_all};
+use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
+use hstreamdb::{Client, ErrorKind, Record};
+
+/// Appends the numbers below `end` with a new instance, and returns which of them were duplicates.
+async fn run(url: &str, end: u64) -> hstreamdb::Result<Vec<bool>> {
+    let producer = Client::connect(url).await?.producer("s").name("job").build().await?;
+    let mut duplicates = Vec::new();
+    for number in 0..end {
+        let id = producer.append_with_sequence(Record::raw(number.to_string()), number).await?.await?;
+        duplicates.push(id.is_duplicate());
+    }
+    Ok(duplicates)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sequence_numbers_survive_a_rollback_of_the_data_directory() {
+    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = ServerOptions { store: Store::Embedded, ..ServerOptions::new(dir.path()) };
+    let mut start = async |binary| {
+        options.binary = binary;
+        let server = ServerProcess::start(&options).unwrap();
+        (connect(server.port()).await, server)
+    };
+    let (mut client, server) = start(old.clone()).await;
+    let shard = create(&mut client, "s", 1).await[0];
+    let refused = run(&server.url(), 1).await.unwrap_err();
+    assert!(
+        refused.kind() == ErrorKind::Unimplemented && refused.message().contains("named producers"),
+        "{refused}"
+    );
+    server.stop().unwrap();
+    let (_, server) = start(server_binary()).await;
+    assert_eq!(run(&server.url(), 3).await.unwrap(), [false; 3]);
+    server.kill().unwrap();
+
+    let (mut client, server) = start(old).await;
+    append(&mut client, shard, "old").await;
+    server.stop().unwrap();
+    let (mut client, server) = start(server_binary()).await;
+    assert_eq!(run(&server.url(), 4).await.unwrap(), [true, true, true, false]);
+    assert_eq!(payloads(&read_all(&mut client, shard).await), ["0", "1", "2", "old", "3"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn names_are_refused_until_the_last_node_is_upgraded() {
+    let Some(old) = crate::old_server() else { return };
+    let new = server_binary();
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| {
+        for (seat, release) in seats.iter_mut().zip([&old, &new, &new]) {
+            scope.spawn(move || seat.start(release));
+        }
+    });
+    let mut client = connect(seats[1].options.port).await;
+    poll("the node sees three", async || {
+        client.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
+    })
+    .await;
+    create(&mut client, "s", 1).await;
+    let url = format!("hstream://127.0.0.1:{}", seats[1].options.port);
+    let refused = run(&url, 1).await.unwrap_err();
+    assert!(
+        refused.kind() == ErrorKind::Unimplemented && refused.to_string().contains("named producers"),
+        "{refused}"
+    );
+    seats[0].replace(&new);
+    poll("the upgrade is known", async || run(&url, 2).await.is_ok()).await;
+    assert_eq!(run(&url, 3).await.unwrap(), [true, true, false]);
+}

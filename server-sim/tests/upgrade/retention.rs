@@ -1,0 +1,72 @@
+//! Tests of changed retention with nodes of an earlier release.
+
+use crate::support::worker::table;
+use crate::support::{append, connect, create, payloads, poll, read_all};
+use crate::{old_server, seats};
+use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
+use hstreamdb_proto::api::{AdminCommandRequest, GetStreamRequest};
+use tonic::Code;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
+    let Some(old) = crate::queries::old_server_where_sql_is(true).await else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = ServerOptions::new(dir.path());
+    options.store = Store::Embedded;
+    let mut start = async |binary| {
+        options.binary = binary;
+        let server = ServerProcess::start(&options).unwrap();
+        (connect(server.port()).await, server)
+    };
+    let (mut client, server) = start(old.clone()).await;
+    let shard = create(&mut client, "s", 1).await[0];
+    append(&mut client, shard, "a").await;
+    server.stop().unwrap();
+    let (mut client, server) = start(server_binary()).await;
+    table(&mut client, "server stream alter s -b 6000 --retention-bytes 1000").await;
+    server.kill().unwrap();
+
+    let (mut client, _server) = start(old).await;
+    let stream = client.get_stream(GetStreamRequest { name: "s".into() }).await.unwrap().into_inner().stream;
+    assert_eq!(stream.unwrap().backlog_duration, 6000);
+    assert_eq!(payloads(&read_all(&mut client, shard).await), ["a"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_the_earlier_release_serves_a_changed_stream_and_prevents_a_longer_retention() {
+    let Some(old) = old_server() else { return };
+    let new = server_binary();
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| {
+        for (seat, release) in seats.iter_mut().zip([&old, &new, &new]) {
+            scope.spawn(move || seat.start(release));
+        }
+    });
+    let (mut earlier, mut client) =
+        (connect(seats[0].options.port).await, connect(seats[1].options.port).await);
+    for node in [&mut earlier, &mut client] {
+        poll("the node sees three", async || {
+            node.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
+        })
+        .await;
+    }
+    let shard = create(&mut earlier, "s", 1).await[0];
+    append(&mut earlier, shard, "a").await;
+    table(&mut client, "server stream alter s -b 600 --retention-bytes 100000").await;
+    append(&mut earlier, shard, "b").await;
+    assert_eq!(payloads(&read_all(&mut earlier, shard).await), ["a", "b"]);
+    assert_eq!(table(&mut client, "server stream storage s").await[0][2], "2");
+
+    let longer = AdminCommandRequest { command: "server stream alter s -b 6000".into() };
+    let status = client.send_admin_command(longer.clone()).await.unwrap_err();
+    assert!(status.code() == Code::Unimplemented && status.message().contains("node 1"), "{status}");
+    seats[0].replace(&new);
+    poll("the retention is extended", async || client.send_admin_command(longer.clone()).await.is_ok()).await;
+
+    seats[0].replace(&old);
+    let mut earlier = connect(seats[0].options.port).await;
+    append(&mut earlier, shard, "c").await;
+    assert_eq!(payloads(&read_all(&mut earlier, shard).await), ["a", "b", "c"]);
+}
