@@ -76,7 +76,8 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     };
     if let Some((command, folder)) = settings.command {
         let node = &settings.node;
-        let store = node.store.as_ref().map_or(Location::Directory(&node.data_dir), Location::Nats);
+        let directory = Location::Directory { path: &node.data_dir, serve_damaged: node.serve_damaged_log };
+        let store = node.store.as_ref().map_or(directory, Location::Nats);
         let done = backup::run_on(command, &folder, store, backup_flags);
         drop(log);
         return done.map_or_else(|text| fail(&text), |()| ExitCode::SUCCESS);

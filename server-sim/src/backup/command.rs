@@ -50,7 +50,7 @@ pub(crate) fn with_help_of(command: Command, program: clap::Command) -> clap::Co
         Command::Backup => (
             "backup",
             "Copy a data directory or a NATS store to a new folder. The server can keep running.",
-            &["verify", "skip_unreachable"],
+            &["verify", "skip_unreachable", "serve_damaged_log"],
         ),
         Command::Restore => (
             "restore",

@@ -17,7 +17,12 @@ use tokio::runtime::Runtime;
 const RETENTION_INTERVAL: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Asks the running server for a snapshot, or opens the directory if no server runs.
-pub(super) fn back_up(runtime: &Runtime, directory: &Path, folder: &Path) -> Result<(), String> {
+pub(super) fn back_up(
+    runtime: &Runtime,
+    directory: &Path,
+    serve_damaged: bool,
+    folder: &Path,
+) -> Result<(), String> {
     let shown = directory.display();
     if !LocalDisk::exists(directory) {
         return Err(format!(
@@ -35,6 +40,7 @@ pub(super) fn back_up(runtime: &Runtime, directory: &Path, folder: &Path) -> Res
         )
     })?;
     let options = EmbeddedOptions {
+        serve_damaged,
         retention_interval: RETENTION_INTERVAL,
         compaction_bytes_per_sec: 0,
         scrub_bytes_per_sec: 0,

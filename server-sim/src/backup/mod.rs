@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The store that a command works on.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Location<'a> {
-    Directory(&'a Path),
+    Directory { path: &'a Path, serve_damaged: bool },
     Nats(&'a JetStreamOptions),
 }
 
@@ -45,8 +45,10 @@ pub(crate) fn run_on(
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
     let done = match (command, store) {
-        (Command::Backup, Location::Directory(path)) => directory::back_up(&runtime, path, folder),
-        (Command::Restore, Location::Directory(path)) => directory::restore(&check(folder)?, path),
+        (Command::Backup, Location::Directory { path, serve_damaged }) => {
+            directory::back_up(&runtime, path, serve_damaged, folder)
+        }
+        (Command::Restore, Location::Directory { path, .. }) => directory::restore(&check(folder)?, path),
         (Command::Backup, Location::Nats(store)) => {
             runtime.block_on(nats::back_up(store, folder, flags.skip_unreachable))
         }

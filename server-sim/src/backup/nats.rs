@@ -37,11 +37,12 @@ pub(super) async fn back_up(
     let incomplete = streams_with(&*survey.meta(), &survey.unreachable_shards())
         .await
         .map_err(|error| error.to_string())?;
-    if !incomplete.is_empty() && !skip_unreachable {
+    let lanes = survey.unreachable_lanes();
+    if !lanes.is_empty() && !skip_unreachable {
         return Err(format!(
             "nothing was backed up, because NATS does not answer for {}, which hold records of these streams: {}; start the \
              missing NATS servers, or give --skip-unreachable to back up everything else",
-            survey.unreachable_lanes().join(", "),
+            lanes.join(", "),
             incomplete.join(", ")
         ));
     }

@@ -36,8 +36,8 @@ pub(super) fn print_losses(incomplete_streams: &[String], lost_batches: u64) {
     }
     if lost_batches > 0 {
         print_line(&format!(
-            "warning: the backup lacks {lost_batches} batches that were damaged in the data directory; a server on a restored \
-             directory needs --serve-damaged-log"
+            "warning: the backup lacks {lost_batches} of the batches because of damage in the data directory; a server on a \
+             restored directory needs --serve-damaged-log"
         ));
     }
 }

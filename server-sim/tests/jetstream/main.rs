@@ -9,6 +9,7 @@ mod backup;
 mod concurrent_starts;
 mod deploy;
 mod loss;
+mod moving;
 mod named_producers;
 mod quota;
 mod replicas;

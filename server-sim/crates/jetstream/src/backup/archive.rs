@@ -43,8 +43,12 @@ pub(super) fn now_ns() -> i64 {
 
 /// Creates the folder with owner-only access. An existing folder must be empty.
 pub(super) fn create_folder(folder: &Path) -> Result<(), BackupError> {
-    let failed = BackupError::file(folder);
+    let (failed, is_new) = (BackupError::file(folder), !folder.exists());
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(&failed)?;
+    // A new folder must survive a power failure. A parent that this user may not read cannot be synced.
+    if is_new && let Ok(parent) = File::open(folder.join("..")) {
+        parent.sync_all().map_err(&failed)?;
+    }
     match std::fs::read_dir(folder).map_err(failed)?.next() {
         None => Ok(()),
         Some(_) => Err(BackupError::Occupied { folder: folder.to_owned() }),
@@ -128,8 +132,12 @@ impl ArchiveWriter {
         let mut head = Vec::with_capacity(HEADER_BYTES + subject.len());
         head.extend(seq.to_le_bytes());
         head.extend(time_ns.to_le_bytes());
-        for len in [subject.len(), headers.len(), payload.len()] {
-            head.extend(u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes());
+        for (len, longest) in [subject.len(), headers.len(), payload.len()].into_iter().zip(MAX_FIELD_BYTES) {
+            let Some(len) = u32::try_from(len).ok().filter(|len| *len <= longest) else {
+                let reason = format!("an entry has {len} bytes, and a restore could read only {longest}");
+                return Err(BackupError::file(&self.path)(io::Error::other(reason)));
+            };
+            head.extend(len.to_le_bytes());
         }
         head.extend(subject.as_bytes());
         let written =

@@ -2,6 +2,7 @@
 
 use super::archive::Stored;
 use super::error::BackupError;
+use super::listed_file::ListedFile;
 use super::manifest::Manifest;
 use super::part::{Part, shard_of};
 use crate::log::directory;
@@ -49,7 +50,7 @@ impl VerifiedBackup {
         let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
         let (mut shards, mut values) =
             (HashSet::new(), LiveMessages { last: metadata.last, ..LiveMessages::default() });
-        metadata.verify(folder, |message| {
+        ListedFile::new(folder, metadata).verify(|message| {
             values.count(message);
             let found = directory::shards_in(&message.subject, &message.payload);
             shards.extend(found.map_err(|error| BackupError::damaged(&folder.join(&metadata.name), error))?);
@@ -59,7 +60,7 @@ impl VerifiedBackup {
         for (part, listed) in files {
             let mut counting =
                 LiveMessages { last: listed.last, shards: shards.clone(), ..LiveMessages::default() };
-            listed.verify(folder, |message| {
+            ListedFile::new(folder, listed).verify(|message| {
                 counting.floors.extend(removed(part, message));
                 if counting.has(part, message) {
                     counting.count(message);

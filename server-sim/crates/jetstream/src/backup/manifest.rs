@@ -1,6 +1,6 @@
 //! The manifest that lists a backup's files. It is written last, so a backup without one is incomplete.
 
-use super::archive::{ArchiveReader, FileDigest, Stored};
+use super::archive::FileDigest;
 use super::error::BackupError;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
@@ -74,33 +74,6 @@ struct Any {}
 impl ManifestEntry {
     pub fn new(name: String, sum: FileDigest, messages: u64, last: u64) -> ManifestEntry {
         ManifestEntry { name, bytes: sum.bytes, sha256: sum.sha256, messages, last }
-    }
-
-    /// Reads the whole file and checks it against this entry.
-    pub fn verify(
-        &self,
-        folder: &Path,
-        mut each: impl FnMut(&Stored) -> Result<(), BackupError>,
-    ) -> Result<(), BackupError> {
-        let path = folder.join(&self.name);
-        let damaged = |reason: &str| Err(BackupError::damaged(&path, reason));
-        let mut file = ArchiveReader::open(&path)?;
-        let (mut messages, mut last) = (0, 0);
-        while let Some(message) = file.next()? {
-            if message.seq <= last {
-                return damaged("its messages are out of order");
-            }
-            (messages, last) = (messages + 1, message.seq);
-            each(&message)?;
-        }
-        let FileDigest { bytes, sha256 } = file.finish()?;
-        if (bytes, &sha256) != (self.bytes, &self.sha256) {
-            return damaged("its checksum does not match the manifest");
-        }
-        if messages != self.messages || last > self.last {
-            return damaged("its messages do not match the manifest");
-        }
-        Ok(())
     }
 }
 

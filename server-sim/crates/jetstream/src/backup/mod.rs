@@ -13,6 +13,7 @@
 //! | `part` | the streams of a store and their file names |
 //! | `archive` | the backup file format |
 //! | `manifest` | the list of files, written last |
+//! | `listed_file` | reads a file and checks it against the manifest |
 //! | `check` | verifies a backup and selects the messages to restore |
 //! | `restore` | runs a restore |
 //! | `target`, `marker` | the servers of a restore; the stream that marks it as unfinished |
@@ -26,6 +27,7 @@ mod check;
 mod embedded;
 mod error;
 mod image;
+mod listed_file;
 mod manifest;
 mod marker;
 mod part;

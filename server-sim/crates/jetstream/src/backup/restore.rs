@@ -3,6 +3,7 @@
 use super::check::VerifiedBackup;
 use super::embedded::{self, AdaptValue, VerifiedExport};
 use super::error::BackupError;
+use super::listed_file::ListedFile;
 use super::manifest::{Manifest, Origin};
 use super::marker::{self, Marker};
 use super::part::Part;
@@ -166,10 +167,15 @@ impl Restore {
     /// streams come first and large ones before small ones, because the later ones can go to whichever peer has storage left.
     fn transfers(&self, target: &Target, replicas: u32) -> Result<Vec<Transfer<'_>>, BackupError> {
         let mut transfers = match &self.verified {
-            Verified::Nats(backup) => Vec::from_iter(backup.parts.iter().map(|(part, live)| {
-                let stream = part.stream(&target.connection, &target.jetstream, replicas);
-                Transfer::of_file(*part, stream, self.folder.join(part.file()), live)
-            })),
+            Verified::Nats(backup) => {
+                let mut transfers = Vec::new();
+                for (part, live) in &backup.parts {
+                    let stream = part.stream(&target.connection, &target.jetstream, replicas);
+                    let file = ListedFile::find(&self.folder, &self.manifest.files, &part.file())?;
+                    transfers.push(Transfer::of_file(*part, stream, file, live));
+                }
+                transfers
+            }
             Verified::Embedded(export) => embedded::transfers(export, target, replicas, self.adapt)?,
         };
         transfers.sort_by_key(|transfer| {

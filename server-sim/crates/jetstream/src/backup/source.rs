@@ -115,7 +115,7 @@ impl Backup {
     pub async fn moment(&mut self, newer: impl Fn(&str) -> bool) -> Result<SnapshotPoint, BackupError> {
         let before = self.mark_ends().await?;
         let taken = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
-        let mut metadata = self.meta.list("").await?;
+        let metadata = self.meta.list("").await?;
         self.find_parts().await?;
         // Stamp snapshots must not be ahead of the records, so mark their end first.
         let mut now = BTreeMap::new();
@@ -124,13 +124,8 @@ impl Backup {
         }
         now.extend(self.mark_ends().await?.into_iter().filter(|(part, _)| *part != Part::Producers));
         let after = self.mark_ends().await?;
-        let later: BTreeMap<String, Versioned> =
-            self.meta.list("").await?.into_iter().filter(|(key, _)| newer(key)).collect();
-        for (key, value) in &mut metadata {
-            if let Some(later) = later.get(key) {
-                value.value.clone_from(&later.value);
-            }
-        }
+        let later = self.meta.list("").await?.into_iter().filter(|(key, _)| newer(key));
+        let metadata = overlay(metadata, later);
         Ok(SnapshotPoint { taken, metadata, ends: [before, now, after] })
     }
 
@@ -219,6 +214,18 @@ impl Backup {
         });
         copied.buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
     }
+}
+
+/// Adds the `later` values to the metadata. A key that exists keeps its version.
+pub(super) fn overlay(
+    metadata: Vec<(String, Versioned)>,
+    later: impl IntoIterator<Item = (String, Versioned)>,
+) -> Vec<(String, Versioned)> {
+    let mut all = BTreeMap::from_iter(metadata);
+    for (key, later) in later {
+        all.entry(key).and_modify(|earlier| earlier.value.clone_from(&later.value)).or_insert(later);
+    }
+    Vec::from_iter(all)
 }
 
 fn write_metadata(

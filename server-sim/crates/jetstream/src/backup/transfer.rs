@@ -1,9 +1,10 @@
 //! Turns messages from a backup into a NATS stream.
 
-use super::archive::{ArchiveReader, Stored, now_ns};
+use super::archive::{Stored, now_ns};
 use super::check::{LiveMessages, header};
 use super::error::BackupError;
 use super::image::Image;
+use super::listed_file::ListedFile;
 use super::part::{Part, Stream};
 use super::space::Demand;
 use super::stream_copy::{END_MARK, END_MARK_TTL_SECS, encode_headers};
@@ -12,7 +13,6 @@ use super::upload::{CHUNK_BYTES, Upload};
 use crate::meta;
 use async_nats::HeaderMap;
 use serde_json::Value;
-use std::path::PathBuf;
 
 /// Number of sequences that a restored lane skips after its last message. The old cluster may have issued record ids
 /// after the backup. The gap keeps those ids from being reused, unless the lane stored more messages than this since.
@@ -68,11 +68,10 @@ impl<'a> Transfer<'a> {
     }
 
     /// Transfers the live messages of a file.
-    pub fn of_file(part: Part, stream: Stream, path: PathBuf, live: &'a LiveMessages) -> Self {
+    pub fn of_file(part: Part, stream: Stream, file: ListedFile, live: &'a LiveMessages) -> Self {
         let extent = Extent { last: live.last, messages: live.messages, bytes: live.bytes };
         Transfer::new(part, stream, extent, move || {
-            let mut file = ArchiveReader::open(&path)?;
-            let messages = std::iter::from_fn(move || file.next().transpose());
+            let messages = file.open()?;
             Ok(messages
                 .filter(move |message| !message.as_ref().is_ok_and(|message| !live.has(part, message))))
         })

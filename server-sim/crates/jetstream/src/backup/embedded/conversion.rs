@@ -36,7 +36,7 @@ pub(in crate::backup) fn transfers<'a>(
     check_limits(export, target)?;
     let stream = |part: Part| part.stream(&target.connection, &target.jetstream, replicas);
     let (mut transfers, mut all) = (Vec::new(), Vec::new());
-    for number in 0..RECORD_FILES {
+    for (number, file) in (0..).zip(&export.records) {
         let shards = place(export, number);
         if shards.is_empty() {
             continue;
@@ -44,7 +44,7 @@ pub(in crate::backup) fn transfers<'a>(
         all.extend_from_slice(&shards);
         let (part, extent) = (Part::Lane(LaneId { replicas, number }), lane_extent(&shards));
         transfers.push(Transfer::new(part, stream(part), extent, move || {
-            Ok(LaneMessages::new(Batches::open(&export.folder, number)?, shards.clone()))
+            Ok(LaneMessages::new(Batches::open(file)?, shards.clone()))
         }));
     }
     all.retain(|placed| placed.range.tail > lsn::EMPTY_TAIL);
@@ -94,7 +94,7 @@ fn place(export: &VerifiedExport, lane: u32) -> Vec<PlacedShard<'_>> {
 }
 
 fn lane_extent(shards: &[PlacedShard<'_>]) -> Extent {
-    // Each shard can also have a trim record and a mark.
+    // Each shard can also have a trim record, and a mark or the placeholder of a lost batch.
     let messages: u64 = shards.iter().map(|placed| placed.size.batches + 2).sum();
     let bytes =
         shards.iter().map(|placed| placed.size.bytes).sum::<u64>() + messages * MAX_FRAME_HEADER_BYTES;

@@ -1,7 +1,8 @@
 //! The files of a backup of an embedded store.
 
-use crate::backup::archive::{ArchiveReader, Stored};
+use crate::backup::archive::Stored;
 use crate::backup::error::BackupError;
+use crate::backup::listed_file::{CheckedMessages, ListedFile};
 use hstream_store::embedded::transfer::Item;
 use hstream_store::{ShardId, StoredBatch};
 use std::path::{Path, PathBuf};
@@ -29,18 +30,17 @@ pub(super) fn item_in(path: &Path, message: &Stored) -> Result<Item, BackupError
 /// Reads the batches of a verified file.
 pub(super) struct Batches {
     path: PathBuf,
-    file: ArchiveReader,
+    messages: CheckedMessages,
 }
 
 impl Batches {
-    pub fn open(folder: &Path, number: u32) -> Result<Batches, BackupError> {
-        let path = folder.join(records_file(number));
-        Ok(Batches { file: ArchiveReader::open(&path)?, path })
+    pub fn open(file: &ListedFile) -> Result<Batches, BackupError> {
+        Ok(Batches { path: file.path.clone(), messages: file.open()? })
     }
 
-    /// Returns the next batch, or `None` at the end.
+    /// Returns the next batch, or `None` at the end of an intact file.
     pub fn next(&mut self) -> Result<Option<(ShardId, StoredBatch)>, BackupError> {
-        match self.file.next()?.map(|message| item_in(&self.path, &message)).transpose()? {
+        match self.messages.next().map(|message| item_in(&self.path, &message?)).transpose()? {
             Some(Item::Batch(shard, batch)) => Ok(Some((shard, batch))),
             Some(_) => Err(self.changed()),
             None => Ok(None),

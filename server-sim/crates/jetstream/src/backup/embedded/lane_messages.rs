@@ -1,7 +1,10 @@
 //! Turns the batches of one backup file into the messages of a lane.
 //!
 //! Each shard has its own range of sequences: a trim record if it was trimmed, and then one frame per batch, or a mark if
-//! it has none. A lost batch leaves its sequence unused. The frames have no stamps, because a snapshot holds the producers.
+//! all were trimmed. The frames have no stamps, because a snapshot holds the producers.
+//!
+//! A lost batch leaves its sequence unused, and the next frame reveals the gap. A lost last batch has no such frame, so it
+//! becomes an empty one with a wrong checksum. That keeps the tail, and readers report the loss.
 
 use super::files::Batches;
 use super::verified::ShardSize;
@@ -17,7 +20,7 @@ use crate::log::totals::{self, Totals};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use hstream_store::embedded::transfer::ShardSnapshot;
-use hstream_store::{ShardId, StoredBatch};
+use hstream_store::{Lsn, ShardId, StoredBatch};
 
 /// A shard and its place in a lane.
 #[derive(Debug, Clone, Copy)]
@@ -46,7 +49,8 @@ pub(super) struct LaneMessages<'a> {
 /// The progress within a shard.
 struct Cursor<'a> {
     placed: PlacedShard<'a>,
-    /// The totals and the append time of the last frame.
+    /// The public LSN, the totals and the append time of the last frame.
+    last: Lsn,
     totals: Totals,
     time_ms: u64,
 }
@@ -60,10 +64,14 @@ impl<'a> LaneMessages<'a> {
         let time_ns = self.time_ns;
         loop {
             let Some(mut cursor) = self.current.take() else {
-                let Some(placed) = self.shards.next() else { return Ok(None) };
+                let Some(placed) = self.shards.next() else {
+                    // Reading to the end verifies the checksum.
+                    return self.batches.next()?.map_or(Ok(None), |_| Err(self.batches.changed()));
+                };
                 let range = placed.range;
                 let trimmed = range.stored(range.trimmed);
-                self.current = Some(Cursor { placed, totals: Totals::at(trimmed), time_ms: 0 });
+                self.current =
+                    Some(Cursor { placed, last: range.trimmed, totals: Totals::at(trimmed), time_ms: 0 });
                 if trimmed == EMPTY_TAIL {
                     continue;
                 }
@@ -71,16 +79,23 @@ impl<'a> LaneMessages<'a> {
                 return Ok(Some(Stored { subject: format!("{}.{TRIM}", range.shard), time_ns, ..record }));
             };
             let PlacedShard { shard, range, size } = cursor.placed;
-            if size.batches == 0 {
+            if range.tail == range.trimmed {
                 let (tail, stamped) = (Some(range.stored(range.tail)), cursor.placed.stamped());
                 let mark =
                     FrameHeader::Mark(Mark { id: rand::random(), tail, time_ms: shard.time_ms, stamped });
                 return Ok(Some(Stored { time_ns, ..message(range.shard, range.mark_seq(), &mark, None) }));
             }
-            let batch = self.batches.next()?.filter(|(id, _)| *id == range.shard);
-            let (_, batch) = batch.ok_or_else(|| self.batches.changed())?;
-            let frame = cursor.frame(batch, time_ns);
-            if cursor.totals.frames < size.batches {
+            let frame = if cursor.totals.frames < size.batches {
+                let batch = self.batches.next()?.filter(|(id, _)| *id == range.shard);
+                let (_, batch) = batch.ok_or_else(|| self.batches.changed())?;
+                let crc = crc32c::crc32c(&batch.bytes);
+                cursor.frame(batch, crc, time_ns)
+            } else {
+                let lost =
+                    StoredBatch { lsn: range.tail, time_ms: shard.time_ms, records: 0, bytes: Bytes::new() };
+                cursor.frame(lost, !crc32c::crc32c(&[]), time_ns)
+            };
+            if cursor.last < range.tail {
                 self.current = Some(cursor);
             }
             return Ok(Some(frame));
@@ -98,22 +113,21 @@ impl Iterator for LaneMessages<'_> {
 
 impl Cursor<'_> {
     /// Returns the message for the shard's next batch.
-    fn frame(&mut self, batch: StoredBatch, time_ns: i64) -> Stored {
+    fn frame(&mut self, batch: StoredBatch, crc: u32, time_ns: i64) -> Stored {
         let PlacedShard { shard, range, .. } = self.placed;
         let StoredBatch { lsn: public, time_ms, records, bytes } = batch;
+        let prev = public.saturating_sub(1);
+        // The time of a lost batch is unknown. Its upper bound keeps readers from taking the loss for expiry.
+        let prev_ms = if prev == self.last { self.time_ms } else { time_ms };
+        (self.last, self.time_ms) = (public, time_ms);
         let mut frame = Frame {
             id: rand::random(),
             first: false,
-            prev: range.stored(public.saturating_sub(1)),
-            prev_ms: std::mem::replace(&mut self.time_ms, time_ms),
+            prev: range.stored(prev),
+            prev_ms,
             time_ms,
             stamped: self.placed.stamped(),
-            batches: vec![Batch {
-                len: bytes.len() as u32,
-                crc: crc32c::crc32c(&bytes),
-                records,
-                stamp: None,
-            }],
+            batches: vec![Batch { len: bytes.len() as u32, crc, records, stamp: None }],
             totals: None,
         };
         self.totals = self.totals.after(frame.amount_from(0));

@@ -2,6 +2,7 @@
 
 use super::files::{Batches, RECORD_FILES, STATE_FILE, file_of, item_in, records_file};
 use crate::backup::error::BackupError;
+use crate::backup::listed_file::ListedFile;
 use crate::backup::manifest::Manifest;
 use hstream_store::disk::Disk;
 use hstream_store::embedded::EmbeddedOptions;
@@ -15,6 +16,8 @@ use std::path::{Path, PathBuf};
 pub struct VerifiedExport {
     pub(super) folder: PathBuf,
     pub(super) state: StoreState,
+    /// The files with batches, by number.
+    pub(super) records: Vec<ListedFile>,
     /// The shards that have batches.
     sizes: HashMap<ShardId, ShardSize>,
     /// The size of the largest batch in bytes.
@@ -31,14 +34,10 @@ pub(super) struct ShardSize {
 impl VerifiedExport {
     /// Reads and verifies every file.
     pub fn read(folder: &Path, manifest: &Manifest) -> Result<VerifiedExport, BackupError> {
-        let listed = |name: &str| {
-            let reason = format!("its manifest does not name {name}");
-            let found = manifest.files.iter().find(|listed| listed.name == name);
-            found.ok_or_else(|| BackupError::Unusable { folder: folder.to_owned(), reason })
-        };
+        let listed = |name: &str| ListedFile::find(folder, &manifest.files, name);
         let misplaced = |path: &Path| Err(BackupError::damaged(path, "an entry is out of place"));
         let (path, mut state) = (folder.join(STATE_FILE), StoreState::default());
-        listed(STATE_FILE)?.verify(folder, |message| {
+        listed(STATE_FILE)?.verify(|message| {
             match item_in(&path, message)? {
                 Item::Summary { last_version, .. } => state.last_version = last_version,
                 Item::Value(key, value) if (1..=state.last_version).contains(&value.version) => {
@@ -50,15 +49,17 @@ impl VerifiedExport {
             Ok(())
         })?;
         let (mut sizes, mut largest_batch) = (HashMap::<ShardId, ShardSize>::new(), 0);
-        for number in 0..RECORD_FILES {
-            let (path, mut previous) = (folder.join(records_file(number)), (0, 0));
-            listed(&records_file(number))?.verify(folder, |message| {
-                let Item::Batch(id, batch) = item_in(&path, message)? else { return misplaced(&path) };
+        let records = (0..RECORD_FILES).map(|number| listed(&records_file(number)));
+        let records: Vec<ListedFile> = records.collect::<Result<_, _>>()?;
+        for (number, file) in (0..).zip(&records) {
+            let (path, mut previous) = (file.path.as_path(), (0, 0));
+            file.verify(|message| {
+                let Item::Batch(id, batch) = item_in(path, message)? else { return misplaced(path) };
                 let shard = state.shards.binary_search_by_key(&id, |shard| shard.spec.shard).ok();
                 let shard = shard.and_then(|at| state.shards.get(at));
                 let is_live = shard.is_some_and(|shard| shard.trimmed < batch.lsn && batch.lsn <= shard.tail);
                 if !is_live || file_of(id) != number || (id, batch.lsn) <= previous {
-                    return misplaced(&path);
+                    return misplaced(path);
                 }
                 previous = (id, batch.lsn);
                 let size = sizes.entry(id).or_default();
@@ -68,7 +69,7 @@ impl VerifiedExport {
                 Ok(())
             })?;
         }
-        Ok(VerifiedExport { folder: folder.to_owned(), state, sizes, largest_batch })
+        Ok(VerifiedExport { folder: folder.to_owned(), state, records, sizes, largest_batch })
     }
 
     pub(super) fn size_of(&self, shard: ShardId) -> ShardSize {
@@ -85,8 +86,8 @@ impl VerifiedExport {
     /// Writes the store to an empty disk. Blocks.
     pub fn restore(&self, disk: &dyn Disk) -> Result<(), BackupError> {
         let mut import = Import::begin(disk, &self.state, EmbeddedOptions::default().segment_bytes)?;
-        for number in 0..RECORD_FILES {
-            let mut batches = Batches::open(&self.folder, number)?;
+        for file in &self.records {
+            let mut batches = Batches::open(file)?;
             while let Some((shard, batch)) = batches.next()? {
                 import.add(shard, &batch)?;
             }

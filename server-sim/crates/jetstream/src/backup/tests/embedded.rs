@@ -2,7 +2,7 @@
 
 use super::*;
 use hstream_store::contract::{ALL, read_from};
-use hstream_store::disk::{Disk, FaultDisk};
+use hstream_store::disk::{Disk, FaultDisk, LocalDisk};
 use hstream_store::embedded::transfer::Item;
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_store::{FIRST_LSN, GapKind, LogStore, ReadLimits, ShardId, now_ms};
@@ -119,20 +119,48 @@ async fn records_keep_their_ids_times_and_stamps_in_nats_and_in_its_backups() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_that_the_store_had_lost_stays_a_gap() {
+async fn batches_that_the_store_had_lost_stay_gaps() {
     let (nats, folder) = (Nats::shared().unwrap(), tempfile::tempdir().unwrap());
-    let lost = FIRST_LSN + 5;
+    // The last batch of a shard, the first one of a shard with a retention, and one in the middle.
+    let lost: [(ShardId, u64); 3] = [(1, FIRST_LSN + 11), (2, FIRST_LSN), (17, FIRST_LSN + 5)];
     let store = filled(now_ms() - 60_000).await;
-    back_up(&store, folder.path(), |item| !matches!(item, Item::Batch(17, batch) if batch.lsn == lost)).await;
+    let is_lost =
+        |item: &Item| matches!(item, Item::Batch(shard, batch) if lost.contains(&(*shard, batch.lsn)));
+    back_up(&store, folder.path(), |item| !is_lost(item)).await;
     let (restore, target) = (Restore::check(folder.path()).unwrap(), options(nats, "gap"));
-    assert_eq!(restore.lost_batches(), 1);
+    assert_eq!(restore.lost_batches(), 3);
     restore.put_into(&target).await.unwrap();
-    let (gaps, batches) = read_all(&*JetStreamStore::open(target).await.unwrap().log(), 17).await;
-    assert_eq!(
-        Vec::from_iter(gaps.iter().map(|gap| (gap.kind, gap.from, gap.to))),
-        [(GapKind::DataLoss, lost, lost)]
-    );
-    assert_eq!(batches.len(), 11);
+    let restored = JetStreamStore::open(target).await.unwrap();
+    let (original, log) = (store.log(), restored.log());
+    let checks = lost.map(async |(shard, lsn): (ShardId, u64)| {
+        assert_eq!(log.tail(shard), original.tail(shard));
+        let next = log.append(shard, batch("next")).await.unwrap().lsn;
+        let (gaps, batches) = read_all(&*log, shard).await;
+        let losses = gaps.iter().filter(|gap| gap.kind == GapKind::DataLoss);
+        assert_eq!(Vec::from_iter(losses.map(|gap| (gap.from, gap.to))), [(lsn, lsn)], "{shard}");
+        let kept = read_all(&*original, shard).await.1.into_iter().map(|batch| batch.lsn);
+        let expected = Vec::from_iter(kept.filter(|kept| *kept != lsn).chain([next]));
+        assert_eq!(Vec::from_iter(batches.iter().map(|batch| batch.lsn)), expected, "{shard}");
+    });
+    futures::future::join_all(checks).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_that_changes_after_its_check_fails_the_restore() {
+    let (nats, folder) = (Nats::shared().unwrap(), tempfile::tempdir().unwrap());
+    let [backup, other, data] = ["backup", "other", "data"].map(|name| folder.path().join(name));
+    // The batches of the two stores differ only in their times.
+    back_up(&filled(now_ms() - 60_000).await, &backup, |_| true).await;
+    back_up(&filled(now_ms()).await, &other, |_| true).await;
+    let restore = Restore::check(&backup).unwrap();
+    std::fs::copy(other.join("records-1.zst"), backup.join("records-1.zst")).unwrap();
+    let into_nats = restore.put_into(&options(nats, "changed")).await.unwrap_err();
+    for refused in [into_nats, restore.put_into_directory(&data).unwrap_err()] {
+        assert!(refused.to_string().contains("records-1.zst is damaged: its checksum"), "{refused}");
+    }
+    let disk = Arc::new(LocalDisk::open(&data).unwrap());
+    let refused = EmbeddedStore::open(disk, EmbeddedOptions::default()).await.unwrap_err().to_string();
+    assert!(refused.contains("a restore into it did not finish"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

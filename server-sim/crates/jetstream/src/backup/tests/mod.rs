@@ -11,7 +11,7 @@ use crate::log::lane::LaneId;
 use crate::{JetStreamOptions, JetStreamStore};
 use bytes::Bytes;
 use hstream_store::contract::{batch, read_all, spec, stamped, texts};
-use hstream_store::{Expect, ShardSpec};
+use hstream_store::{Expect, ShardSpec, Versioned};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use std::path::Path;
 
@@ -202,6 +202,27 @@ fn a_backup_that_is_cut_damaged_or_foreign_is_refused_with_the_reason() {
             "{reason:?}: {refused:?}"
         );
     }
+}
+
+#[test]
+fn an_entry_that_no_restore_could_read_fails_the_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut file = ArchiveWriter::create(&folder.path().join("file")).unwrap();
+    let oversized = Stored { seq: 1, payload: vec![0; (64 << 20) + 1].into(), ..Stored::default() };
+    let refused = file.write(&oversized).unwrap_err().to_string();
+    assert!(refused.contains("an entry has 67108865 bytes"), "{refused}");
+}
+
+#[test]
+fn a_key_that_must_not_lag_is_kept_even_if_it_was_created_at_the_snapshot_point() {
+    let entry = |key: &str, value: &'static str, version| {
+        (key.to_owned(), Versioned { value: value.into(), version })
+    };
+    let later = [entry("changed", "new", 7), entry("created", "new", 8)];
+    assert_eq!(
+        source::overlay(vec![entry("changed", "old", 1), entry("other", "old", 2)], later),
+        [entry("changed", "new", 1), entry("created", "new", 8), entry("other", "old", 2)]
+    );
 }
 
 #[test]
