@@ -100,6 +100,7 @@ async fn records_keep_their_ids_times_and_stamps_in_nats_and_in_its_backups() {
             assert_eq!((repeat.lsn, repeat.repeat), (tail, true));
             let mut watch = log.watch_tail(shard).unwrap();
             let next = log.append(shard, stamped("next", 7, 0, 12)).await.unwrap().lsn;
+            tokio::time::timeout(std::time::Duration::from_secs(30), watch.moved()).await.unwrap().unwrap();
             assert_eq!((watch.latest(), log.tail(shard)), (next, Ok(next)));
             for from in [tail + 1, tail + 5000, next] {
                 let (gaps, batches) = read_from(&*log, shard, from, ALL).await;
