@@ -40,10 +40,14 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     let arguments = match Arguments::read() {
         Ok(arguments) => arguments,
         Err(error) if error.use_stderr() => {
-            // The first line names the flag and the problem. Leave usage and hints to --help.
+            // The first line names the flag and the problem, or introduces a list of arguments. Leave usage
+            // and hints to --help.
             let text = error.to_string();
-            let line = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
-            return fail(&format!("{line}; see --help"));
+            let mut lines = text.lines().map(str::trim).take_while(|line| !line.is_empty());
+            let first = lines.next().unwrap_or_default().trim_start_matches("error: ");
+            let listed: String =
+                lines.filter(|_| first.ends_with(':')).flat_map(|line| [" ", line]).collect();
+            return fail(&format!("{first}{listed}; see --help"));
         }
         Err(help) => {
             // A failure to print cannot be reported anywhere.

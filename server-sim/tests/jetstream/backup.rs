@@ -271,6 +271,8 @@ fn each_command_has_its_own_help_and_flags() {
             "{help}"
         );
         assert!(!help.contains(other) && !help.contains("--port"), "{help}");
+        let said = String::from_utf8(output(&[command]).stderr).unwrap();
+        assert!(said.contains("were not provided: <FOLDER>; see --help"), "{said}");
     }
     let empty = tempfile::tempdir().unwrap();
     for (command, reason) in
