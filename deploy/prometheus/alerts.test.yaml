@@ -21,7 +21,7 @@ tests:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
               summary: "The log of node a is full: appends are refused"
-              description: "Trim or delete streams, shorten the retention, or enlarge the disk or the NATS account limit."
+              description: "Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the disk or the NATS account limit."
       - alertname: HStreamAppendsFail
         eval_time: 18h
         exp_alerts:
@@ -190,7 +190,7 @@ tests:
           - exp_labels: { severity: warning, job: prod/hstream-nats, instance: a, server_id: hstream-nats-0 }
             exp_annotations:
               summary: "NATS peer hstream-nats-0 uses 90% of its disk"
-              description: "Appends are refused when the disks are almost full. Trim or delete streams, shorten the retention, or enlarge the volumes."
+              description: "Appends are refused when the disks are almost full. Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the volumes."
 
   - name: a backup that failed or never succeeded is an alert, and one that runs or succeeded is not
     interval: 1m
@@ -318,3 +318,30 @@ tests:
             exp_annotations:
               summary: "The server certificate of node a has expired"
               description: "New connections fail until it is renewed."
+
+  - name: a stream is one alert if it stays well above its size limit
+    interval: 1m
+    input_series:
+      - series: hstream_stream_bytes{job="hstream",instance="a",stream="over"}
+        values: "2147483648x60"
+      - series: hstream_stream_bytes{job="hstream",instance="b",stream="over"}
+        values: "2147483648x60"
+      - series: hstream_stream_retention_bytes{job="hstream",instance="a",stream="over"}
+        values: "1073741824x60"
+      - series: hstream_stream_bytes{job="hstream",instance="a",stream="small"}
+        values: "1000000x60"
+      - series: hstream_stream_retention_bytes{job="hstream",instance="a",stream="small"}
+        values: "1000x60"
+      - series: hstream_stream_bytes{job="hstream",instance="a",stream="unlimited"}
+        values: "2147483648x60"
+    alert_rule_test:
+      - alertname: HStreamStreamOverSizeLimit
+        eval_time: 20m
+        exp_alerts: []
+      - alertname: HStreamStreamOverSizeLimit
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: hstream, stream: over }
+            exp_annotations:
+              summary: "Stream over holds 2GiB, well above its size limit"
+              description: "Trims fail, or the size of its oldest records is only an estimate. Check the nodes' logs, or trim the stream."

@@ -35,7 +35,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The log of node {{ $labels.instance }} is full: appends are refused"
-          description: "Trim or delete streams, shorten the retention, or enlarge the disk or the NATS account limit."
+          description: "Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the disk or the NATS account limit."
 
       - alert: HStreamStreamsUnreachable
         # Every node reports the cluster-wide count.
@@ -68,7 +68,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the disk of node {{ $labels.instance }} is free"
-          description: "Appends are refused when it is full. Trim or delete streams, shorten the retention, or enlarge the disk."
+          description: "Appends are refused when it is full. Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the disk."
 
       - alert: HStreamNoRoomSoon
         expr: predict_linear(hstream_log_free_bytes[6h], 24 * 3600) < 0 and hstream_log_free_bytes < +Inf
@@ -76,7 +76,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The log of node {{ $labels.instance }} will be full within a day at the current rate"
-          description: "Trim or delete streams, shorten the retention, or enlarge the disk or the NATS account limit."
+          description: "Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the disk or the NATS account limit."
+
+      - alert: HStreamStreamOverSizeLimit
+        # A stream normally exceeds its limit by a batch per shard and by a few seconds of appends.
+        expr: max by (job, stream) (hstream_stream_bytes) > max by (job, stream) (hstream_stream_retention_bytes) * 1.25 + 64 * 1024 * 1024
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Stream {{ $labels.stream }} holds {{ $value | humanize1024 }}B, well above its size limit"
+          description: "Trims fail, or the size of its oldest records is only an estimate. Check the nodes' logs, or trim the stream."
 
       - alert: HStreamSubscriptionLagGrows
         # Also fires if a backlog has no consumers and no new records arrive.
@@ -225,4 +234,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "NATS peer {{ $labels.server_id }} uses {{ $value | humanizePercentage }} of its disk"
-          description: "Appends are refused when the disks are almost full. Trim or delete streams, shorten the retention, or enlarge the volumes."
+          description: "Appends are refused when the disks are almost full. Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the volumes."

@@ -268,6 +268,14 @@ def test_grafana_finds_the_dashboard() -> None:
     assert found["data"] == {"hstream.json": dashboard}
 
 
+def test_panels_and_their_queries_have_unique_ids() -> None:
+    panels = json.loads((CHART / "dashboard.json").read_text(encoding="utf-8"))["panels"]
+    assert len({panel["id"] for panel in panels}) == len(panels)
+    for panel in panels:
+        ids = [target["refId"] for target in panel.get("targets", [])]
+        assert len(set(ids)) == len(ids), panel["title"]
+
+
 def test_prometheus_finds_every_node_once_and_is_let_in() -> None:
     examples = [values(CHART.parent / "examples" / f"{name}.yaml") for name in ("secured", "monitored")]
     release = Release({**examples[0], **examples[1]})
