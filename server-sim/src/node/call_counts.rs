@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use hstreamdb_proto::DESCRIPTORS;
-use hstreamdb_proto::extension::{APPEND_BATCHES, PUSH_QUERY, READ_SHARDS, SELECT};
+use hstreamdb_proto::extension;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
@@ -41,6 +41,18 @@ const STATUSES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
+/// The methods that the upstream descriptors lack.
+const EXTENSIONS: [&str; 9] = [
+    extension::APPEND_BATCHES,
+    extension::LIST_SOURCE_STREAMS,
+    extension::OPEN_PRODUCER,
+    extension::PUSH_QUERY,
+    extension::READ_SHARDS,
+    extension::RESET_CONNECTOR_STREAM,
+    extension::RUN_CONNECTOR,
+    extension::SELECT,
+    extension::TEST_CONNECTOR,
+];
 const HTTP_METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
 /// The method, route and status of an HTTP request.
@@ -55,12 +67,12 @@ pub(crate) struct CallCounts {
 }
 
 impl CallCounts {
-    /// Knows the upstream methods and the extensions that carry records. Any other method is known from its first
-    /// successful call.
+    /// Knows the upstream methods and the extensions. Any other method, such as a health check, is known from its
+    /// first successful call.
     pub(super) fn new() -> Arc<CallCounts> {
         let files = FileDescriptorSet::decode(DESCRIPTORS).unwrap_or_default().file;
         let upstream = files.into_iter().flat_map(|file| file.service).flat_map(|service| service.method);
-        let extensions = [APPEND_BATCHES, READ_SHARDS, PUSH_QUERY, SELECT, OTHER].map(method_of);
+        let extensions = EXTENSIONS.into_iter().map(method_of).chain([OTHER]);
         let methods = upstream.filter_map(|method| method.name).chain(extensions.map(str::to_owned));
         let grpc = Mutex::new(methods.map(|method| (method, Default::default())).collect());
         Arc::new(CallCounts { grpc, http: Mutex::default() })
@@ -208,6 +220,7 @@ mod tests {
             ("GetStream", Code::NotFound),
             ("Invented", Code::Unauthenticated),
             ("AlsoInvented", Code::Unauthenticated),
+            ("OpenProducer", Code::Unavailable),
             ("Check", Code::Ok),
             ("Check", Code::DataLoss),
         ] {
@@ -217,6 +230,7 @@ mod tests {
             ("Check", "DATA_LOSS", 1),
             ("Check", "OK", 1),
             ("GetStream", "NOT_FOUND", 1),
+            ("OpenProducer", "UNAVAILABLE", 1),
             ("other", "UNAUTHENTICATED", 2),
         ];
         assert_eq!(
