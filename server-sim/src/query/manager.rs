@@ -73,6 +73,12 @@ fn read_up_to(definition: &Definition, report: &Report) -> impl Iterator<Item = 
     positions.into_iter().map(|(shard, next)| (shard, next.saturating_sub(1)))
 }
 
+/// Adds up the lags of a query's shards. The sum is an estimate if an existing shard cannot be measured.
+fn total_lag(shards: Vec<Result<Measured, StoreError>>) -> Measured {
+    let or_unknown = |error| Measured::new(Lag::default(), 0, !matches!(error, StoreError::ShardNotFound(_)));
+    shards.into_iter().map(|shard| shard.unwrap_or_else(or_unknown)).sum()
+}
+
 /// A query as users see it.
 #[derive(Debug, Clone)]
 pub struct QueryDetails {
@@ -193,7 +199,7 @@ impl Queries {
         let report = self.report_of(&definition.id);
         let journals = &self.context.journals;
         let measures = read_up_to(&definition, &report).map(|(shard, after)| journals.measure(shard, after));
-        let measured: Measured = join_all(measures).await.into_iter().flatten().sum();
+        let measured = total_lag(join_all(measures).await);
         // A standalone node owns everything and stores no owners.
         let node = self.context.ownership.owner_of(Kind::Query, &definition.id).await.ok();
         QueryDetails { report, node, behind: measured.lag, is_estimate: measured.is_estimate, definition }
@@ -291,5 +297,18 @@ impl Keeper for Queries {
 
     fn look(&self) {
         self.manager.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreachable_shard_makes_the_lag_an_estimate_and_a_deleted_one_does_not() {
+        let behind = |is_estimate| Measured::new(Lag { records: 3, oldest_ms: Some(9) }, 30, is_estimate);
+        let with = |error| total_lag(vec![Ok(behind(false)), Err(error)]);
+        assert_eq!(with(StoreError::ShardNotFound(2)), behind(false));
+        assert_eq!(with(StoreError::Unreachable("no answer in time".into())), behind(true));
     }
 }
