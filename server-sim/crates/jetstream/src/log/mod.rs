@@ -11,7 +11,7 @@
 //! | `imported` | keeps the LSNs of shards that were imported from an embedded store |
 //! | `frame_header` | encodes the header of a message |
 //! | `api`, `responses` | send JetStream requests and parse the responses |
-//! | `reads`, `recent` | fetch messages over their own connection; size those fetches |
+//! | `reads`, `recent`, `read_timeout` | fetch messages over their own connection; size and time those fetches |
 //! | `totals`, `lag_index`, `lag_lookup`, `lag_count` | compute consumer lag from the running totals of frames |
 //! | `quota` | tracks the account's remaining storage |
 //! | `lane`, `barrier` | the streams and their read barriers |
@@ -56,6 +56,7 @@ mod precondition;
 mod quota;
 mod read_ahead;
 mod read_ahead_slots;
+mod read_timeout;
 mod reader;
 mod reads;
 mod recent;

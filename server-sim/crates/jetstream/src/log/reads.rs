@@ -4,6 +4,7 @@
 //! traffic on a connection waits behind those bytes. [`Reads`] therefore limits the bytes requested at once, regardless
 //! of the number of readers or the network speed, and its connection carries only reads.
 
+use super::read_timeout::{RESPONSE_TIMEOUT, ReadTimeout};
 use super::responses::{ApiFailure, Stored, parse_response, stored, stored_json, unreachable};
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::connection::State;
@@ -20,8 +21,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// A request without a response for this long is lost, unless the response is queued behind others.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The reason for a request that was lost although the connection works.
+const NO_ANSWER: &str = "no answer in time";
 /// If an echo takes longer than this, the connection is considered broken.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -36,6 +37,7 @@ pub struct Reads {
     largest: usize,
     /// How long calls keep retrying.
     timeout: Duration,
+    read_timeout: Arc<ReadTimeout>,
 }
 
 /// A request for messages of one subject.
@@ -81,7 +83,8 @@ impl Reads {
     /// Creates a reader with at most `room` bytes in flight. `largest` is the maximum message size.
     pub fn new(client: Client, room: usize, largest: usize, timeout: Duration) -> Reads {
         let max_bytes = room.clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
-        Reads { client, room: Arc::new(Semaphore::new(max_bytes)), max_bytes, largest, timeout }
+        let room = Arc::new(Semaphore::new(max_bytes));
+        Reads { client, room, max_bytes, largest, timeout, read_timeout: Arc::default() }
     }
 
     /// The connection.
@@ -133,7 +136,7 @@ impl Reads {
         loop {
             let answer = async {
                 let mut answers = self.ask(&subject, &request).await?;
-                self.next(&mut answers).await
+                self.next(&mut answers, RESPONSE_TIMEOUT).await
             };
             let failure = match answer.await.map(|answer| parse_response(&answer)) {
                 Ok(Ok(mut answer)) => {
@@ -192,14 +195,21 @@ impl Reads {
         let subject = format!("$JS.API.DIRECT.GET.{stream}");
         let deadline = Instant::now() + self.timeout;
         let mut backoff = REQUEST_BACKOFF;
+        let (mut attempt, mut was_lost) = (0, false);
         loop {
-            let failed = match self.messages_once(&subject, request).await {
+            let sent = Instant::now();
+            let first_timeout = self.read_timeout.of_attempt(attempt, sent);
+            let failed = match self.messages_once(&subject, request, first_timeout).await {
                 Ok(found) => {
+                    if was_lost {
+                        self.read_timeout.observe_retry(sent, Instant::now());
+                    }
                     asked.end();
                     return Ok(found);
                 }
                 Err(reason) => reason,
             };
+            (attempt, was_lost) = (attempt + 1, failed == NO_ANSWER);
             if back_off(&mut backoff, deadline).await.is_err() {
                 asked.end();
                 return Err(unreachable("reading", &failed));
@@ -207,11 +217,17 @@ impl Reads {
         }
     }
 
-    async fn messages_once(&self, subject: &str, request: &Value) -> Result<Vec<Message>, String> {
+    async fn messages_once(
+        &self,
+        subject: &str,
+        request: &Value,
+        first_timeout: Duration,
+    ) -> Result<Vec<Message>, String> {
         let mut answers = self.ask(subject, request).await?;
         let mut found = Vec::new();
         loop {
-            let message = self.next(&mut answers).await?;
+            let limit = if found.is_empty() { first_timeout } else { RESPONSE_TIMEOUT };
+            let message = self.next(&mut answers, limit).await?;
             match message.status {
                 None => found.push(message),
                 Some(StatusCode::NOT_FOUND) => break,
@@ -238,18 +254,18 @@ impl Reads {
         asked.await.map_err(|_| "the connection to the servers is stuck")?
     }
 
-    /// Receives the next response message. It may be queued behind other reads, so it counts as lost only once a later
-    /// echo has arrived.
-    async fn next(&self, answers: &mut Subscriber) -> Result<Message, String> {
+    /// Receives the next response message. It may be queued behind other reads, so after `limit` it counts as lost only
+    /// once a later echo has arrived.
+    async fn next(&self, answers: &mut Subscriber, limit: Duration) -> Result<Message, String> {
         let lost = "the connection was lost";
-        if let Ok(message) = timeout(RESPONSE_TIMEOUT, answers.next()).await {
+        if let Ok(message) = timeout(limit, answers.next()).await {
             return message.ok_or_else(|| lost.into());
         }
         tokio::select! {
             biased;
             message = answers.next() => message.ok_or_else(|| lost.into()),
             passed = timeout(ECHO_TIMEOUT, self.echo()) => match passed {
-                Ok(Ok(())) => Err("no answer in time".into()),
+                Ok(Ok(())) => Err(NO_ANSWER.into()),
                 Ok(Err(reason)) => Err(reason),
                 Err(_) => Err("the connection to the servers is stuck".into()),
             },

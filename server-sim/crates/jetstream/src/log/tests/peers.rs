@@ -1,6 +1,7 @@
 //! Tests with three servers and three replicas.
 
 use super::super::lsn;
+use super::super::reads::ReadRequest;
 use super::*;
 use hstream_store::ShardId;
 use hstream_testkit::sample;
@@ -137,6 +138,30 @@ async fn a_copy_that_lags_is_not_taken_for_a_gap() {
         let (gaps, batches) = read_all(&*reader, 1).await;
         assert_eq!((gaps, batches.len()), (vec![], count), "round {round}");
     }
+}
+
+/// About 20 of the requests go to the frozen replica. With the usual timeout they would take 40 s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_replica_delays_reads_only_briefly() {
+    let nats = three();
+    let mut world = World::on(&nats).await;
+    world.settings.timeout = SOON;
+    let log = world.node().await;
+    log.create_shards(&[copied(1)]).await.unwrap();
+    log.append(1, batch("a")).await.unwrap();
+    nats.ready().await.unwrap();
+    let shard = log.engine.directory.find(1).unwrap();
+    let (stream, subject) = (&shard.lane.stream, shard.subject());
+    let leader = nats.leader_of(stream).unwrap();
+    let reader = world.node_at(vec![nats.urls()[leader].clone()]).await;
+    let wanted = ReadRequest { from: 1, max_messages: 1, bytes: 1, known: None };
+    nats.pause((leader + 1) % 3).unwrap();
+    let reads = async {
+        for _ in 0..40 {
+            reader.engine.jetstream.reads.batch(stream, &subject, wanted).await.unwrap();
+        }
+    };
+    timeout(Duration::from_secs(25), reads).await.expect("the reads end in time");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
