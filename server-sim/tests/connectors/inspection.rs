@@ -1,7 +1,9 @@
 //! Tests of checking configurations and listing the streams of sources.
 
 use super::io_node::{IoNode, TARGET};
-use hstreamdb::{ConnectorKind, Error};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use hstreamdb::{ConnectorKind, Error, ErrorKind};
 use serde_json::{Value, json};
 
 fn reason(error: &Error) -> &str {
@@ -61,6 +63,20 @@ async fn a_test_finds_mistakes_without_showing_secrets_or_creating_anything() {
         0
     );
     assert!(!node.log().contains("hunter22"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tests_that_hang_fill_their_queue_but_do_not_delay_a_new_connector() {
+    let node = IoNode::start().await;
+    let client = node.library().await;
+    let hangs = json!({"config": {"events": [{"at": 0, "do": "sleep", "command": "check"}]}}).to_string();
+    let mut tests: FuturesUnordered<_> =
+        (0..19).map(|_| client.test_connector_config(ConnectorKind::Source, TARGET, &hangs)).collect();
+    let refused = tests.next().await.unwrap().unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Overloaded, "{refused}");
+    node.source("people", json!({}), json!({})).await;
+    node.reaches("people", "COMPLETED").await;
+    assert!(tests.next().now_or_never().is_none(), "the other tests are still waiting");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

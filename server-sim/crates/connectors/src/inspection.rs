@@ -58,13 +58,14 @@ impl Connectors {
     /// that the source offers. Returns warnings.
     ///
     /// # Errors
-    /// Those of [`Connectors::create`] and [`Connectors::get`].
+    /// Those of [`Connectors::create`] and [`Connectors::get`]; `RESOURCE_EXHAUSTED` if too many tests are waiting.
     pub async fn test(&self, caller: &Principal, subject: Subject<'_>) -> Result<Vec<String>> {
         let mut inspection = self.inspect(caller, subject).await?;
         if !inspection.is_stored {
             self.context.resolve_view(caller, &mut inspection.definition).await?;
         }
         self.check_streams(caller, &inspection.definition, &[]).await?;
+        let _slot = self.context.run_slots.inspection().await?;
         let scratch_dir = self.context.scratch_dir().await.map_err(|error| failed(error.why))?;
         let (checked, update) = self
             .check(&inspection.program, &inspection.definition, &scratch_dir.folder, &scratch_dir.log)
@@ -114,7 +115,10 @@ impl Connectors {
         };
         let catalog = match cached {
             Some(catalog) => catalog,
-            None => self.discover(&mut inspection).await?,
+            None => {
+                let _slot = self.context.run_slots.inspection().await?;
+                self.discover(&mut inspection).await?
+            }
         };
         Ok(source::list_streams(&catalog, &inspection.settings, &positions))
     }

@@ -1,13 +1,22 @@
 //! Limits the number of programs that run concurrently.
 
 use super::registry::{ConnectorKind, Program, Registry};
+use hstream_streams::error::{Class, Result, ServerError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
 /// Limit for short commands (`spec`, `check`). They have their own slots, because runs may never
 /// end.
 const MAX_CONCURRENT_COMMANDS: usize = 4;
+/// Limit for tests and stream listings. The other command slots stay free for creating and changing connectors.
+const MAX_CONCURRENT_INSPECTIONS: usize = 2;
+/// Maximum tests and stream listings that wait for a slot.
+const MAX_QUEUED_INSPECTIONS: usize = 16;
+/// Maximum wait of a test or stream listing for a slot.
+const INSPECTION_QUEUE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The slots for programs on this node, granted in FIFO order.
 #[derive(Debug)]
@@ -15,6 +24,8 @@ pub(super) struct RunSlots {
     all: Arc<Semaphore>,
     programs: BTreeMap<(ConnectorKind, String), Arc<Semaphore>>,
     commands: Arc<Semaphore>,
+    inspections: Arc<Semaphore>,
+    inspection_queue: Semaphore,
 }
 
 /// A permit to run one program. Dropping it frees the slot.
@@ -30,6 +41,8 @@ impl RunSlots {
             all: room(registry.max_running),
             programs: registry.programs().map(of_one).collect(),
             commands: room(MAX_CONCURRENT_COMMANDS),
+            inspections: room(MAX_CONCURRENT_INSPECTIONS),
+            inspection_queue: Semaphore::new(MAX_QUEUED_INSPECTIONS),
         }
     }
 
@@ -48,6 +61,21 @@ impl RunSlots {
     /// Waits for a slot for a short command.
     pub async fn command(&self) -> RunSlot {
         RunSlot(self.commands.clone().acquire_owned().await.into_iter().collect())
+    }
+
+    /// Waits for a slot for a test or a stream listing. Each of its commands also needs a command slot.
+    ///
+    /// # Errors
+    /// [`Class::ResourceExhausted`] if the queue is full or the wait times out.
+    pub async fn inspection(&self) -> Result<RunSlot> {
+        let busy = || {
+            let text = "this node is busy with other connector tests and stream listings, so it has not started the \
+                        program; try again later";
+            ServerError::new(Class::ResourceExhausted, text)
+        };
+        let _queued = self.inspection_queue.try_acquire().map_err(|_| busy())?;
+        let permit = timeout(INSPECTION_QUEUE_TIMEOUT, self.inspections.clone().acquire_owned()).await;
+        Ok(RunSlot(permit.map_err(|_| busy())?.into_iter().collect()))
     }
 }
 
@@ -75,5 +103,18 @@ mod tests {
         drop(first);
         assert!(take(&one).is_some());
         drop(others);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn inspections_are_refused_if_their_queue_is_full_or_slow() {
+        let slots = RunSlots::new(&Registry::default());
+        let (first, _second) = (slots.inspection().await.unwrap(), slots.inspection().await.unwrap());
+        let mut queued: Vec<_> = (0..MAX_QUEUED_INSPECTIONS).map(|_| Box::pin(slots.inspection())).collect();
+        assert!(queued.iter_mut().all(|waiting| waiting.now_or_never().is_none()));
+        let refused = slots.inspection().now_or_never().unwrap().unwrap_err();
+        assert_eq!(refused.class(), Some(Class::ResourceExhausted));
+        drop(first);
+        let outcomes = futures::future::join_all(queued).await;
+        assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 1, "the others time out");
     }
 }
