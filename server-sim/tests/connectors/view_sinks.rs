@@ -2,6 +2,7 @@
 
 use super::io_node::{IoNode, TARGET, TIMEOUT};
 use hstream_testkit::{Postgres, Store, eventually};
+use hstreamdb::{Client, ConnectorKind, ErrorKind};
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -88,6 +89,51 @@ async fn a_view_needs_a_key_and_its_sink_a_free_name() {
         assert_eq!(node.until_delivered(name, 1).await[0].members["n"], "0");
         assert_eq!(node.notes.starts(name, "write")[0]["catalog"]["streams"][0]["primary_key"], key);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sink_of_a_view_needs_rights_to_the_sources_and_to_its_stream() {
+    let tokens = [
+        "admin-token",
+        "team-token name=team read:rides,worst_* write:worst_* manage:worst_*",
+        "blind-token name=blind read:worst* write:worst* manage:worst*",
+        "reader-token name=reader read:rides manage:other",
+    ];
+    let flags: Vec<String> =
+        tokens.into_iter().flat_map(|token| ["--token", token]).map(str::to_owned).collect();
+    let node = IoNode::start_with(Store::default(), &flags).await;
+    let connect =
+        async |token| Client::builder().url(node.url()).auth_token(token).unwrap().connect().await.unwrap();
+    let admin = connect("admin-token").await;
+    for sql in ["CREATE STREAM rides;", VIEW, "INSERT INTO rides (line, delay) VALUES ('U2', 5);"] {
+        admin.execute_query(sql).await.unwrap();
+    }
+    let own = json!({"notes": node.notes.folder("lake"), "file": node.folder().join("lake.jsonl")});
+    let config = json!({"config": own, "view": "worst", "state_every": "100ms"}).to_string();
+    for token in ["blind-token", "reader-token"] {
+        let client = connect(token).await;
+        let tested = client.test_connector_config(ConnectorKind::Sink, TARGET, &config).await;
+        let created = client.create_connector("worst_lake", ConnectorKind::Sink, TARGET, &config).await;
+        for refused in [tested.unwrap_err(), created.unwrap_err()] {
+            assert_eq!(refused.kind(), ErrorKind::PermissionDenied, "{token}: {refused}");
+        }
+    }
+    assert!(node.notes.starts("lake", "check").is_empty(), "a refused call starts no check");
+
+    let (team, reader) = (connect("team-token").await, connect("reader-token").await);
+    team.test_connector_config(ConnectorKind::Sink, TARGET, &config).await.unwrap();
+    team.create_connector("worst_lake", ConnectorKind::Sink, TARGET, &config).await.unwrap();
+    assert_eq!(node.until_delivered("lake", 1).await[0].members["delay"], "5");
+    for refused in [
+        reader.test_connector("worst_lake").await.unwrap_err(),
+        reader.list_connector_streams("worst_lake").await.unwrap_err(),
+        reader.run_connector("worst_lake").await.unwrap_err(),
+        reader.reset_connector_stream("worst_lake", "worst").await.unwrap_err(),
+    ] {
+        assert_eq!(refused.kind(), ErrorKind::PermissionDenied, "{refused}");
+    }
+    team.delete_connector("worst_lake").await.unwrap();
+    assert!(!admin.stream_exists("worst_lake_changes").await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

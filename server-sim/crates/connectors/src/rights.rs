@@ -7,6 +7,7 @@
 use super::definition::Definition;
 use super::registry::ConnectorKind;
 use super::settings::Settings;
+use super::view_feed::feed_name;
 use hstream_streams::auth::{Principal, Right, StreamPattern, Tokens};
 use hstream_streams::error::{Class, Result, ServerError};
 
@@ -25,13 +26,14 @@ impl Definition {
     }
 
     /// Like [`Definition::check_rights`], for a configuration without a name. A default prefix could then be any.
+    /// The sink of a view is checked as if it had the view's name.
     ///
     /// # Errors
     /// As [`Definition::check_rights`].
     pub(super) fn check_rights_unnamed(&self, caller: &Principal) -> Result<()> {
         let mut settings = self.valid_settings()?;
-        if settings.view.is_some() {
-            settings.streams.clear();
+        if let Some(view) = &settings.view {
+            settings.streams = vec![feed_name(view)];
         }
         if self.kind == ConnectorKind::Sink || self.has_setting("prefix") {
             return self.check_moves(caller, settings);
