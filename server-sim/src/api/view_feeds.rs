@@ -37,6 +37,11 @@ impl ViewFeeds for ClusterFeeds {
         queries.create(caller, queries.new_feed(caller, feed, view).await?).await.map(drop)
     }
 
+    async fn warning(&self, feed: &str, view: &str) -> Option<String> {
+        let node = self.access(Principal::anonymous()).ok()?;
+        node.as_server().queries.feed_warning(feed, view).await
+    }
+
     async fn remove(&self, feed: &str, view: &str) -> Result<()> {
         // The right to delete the connector includes its feed.
         let node = self.access(Principal::anonymous())?;

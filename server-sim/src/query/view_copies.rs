@@ -125,7 +125,8 @@ impl QueryContext {
         Some(ServerError::new(Class::ViewNotFound, text))
     }
 
-    fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
+    /// Returns `dropped` or `replaced` if the view no longer matches its copy.
+    pub(super) fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
         let Some(view) = self.catalog.read().view(&copy.name).cloned() else { return Some("dropped") };
         (!view.to_copy().is_same(copy, self.engine.as_deref()?)).then_some("replaced")
     }

@@ -1,19 +1,31 @@
 //! The queries that write the changes of a view to a stream for a sink.
 
+use super::definition::Definition;
+use super::inputs::ViewCopy;
 use super::manager::Queries;
 use super::statement::{NewQuery, refused};
 use crate::auth::Principal;
 use crate::error::{Class, Result};
+use crate::task::{Activity, DesiredState};
 use hstream_connectors::view_feed::CHANGE_COLUMN;
 
 /// The constant key of a view that has only one row.
 const SINGLE_ROW_KEY: &str = "_hstream_row";
 
+impl Definition {
+    /// Returns the query's copy of a view, if the query is a feed of that view.
+    fn fed_view(&self, view: &str) -> Option<&ViewCopy> {
+        let is_feed = !self.is_view && self.result.name == self.id && self.sql.contains(CHANGE_COLUMN);
+        self.copies().find(|copy| is_feed && copy.name == view)
+    }
+}
+
 impl Queries {
     /// Returns the columns that identify a row in a feed of the view, or `None` if the view does not select a key.
     ///
     /// # Errors
-    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; [`Class::InvalidQuerySql`] if a stream hides the view; store errors.
+    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; [`Class::InvalidQuerySql`] if a stream hides the view or a
+    /// node runs an earlier release; store errors.
     pub async fn feed_key(&self, caller: &Principal, view: &str) -> Result<Option<Vec<String>>> {
         let engine = &**self.context.engine()?;
         self.context.catalog.catch_up().await?;
@@ -22,6 +34,11 @@ impl Queries {
         if self.context.streams.find(view).await?.is_some() {
             return Err(refused(format!(
                 "a stream is also named {view}, so no query can read the view; rename the view"
+            )));
+        }
+        if let Some(node) = self.earlier_node() {
+            return Err(refused(format!(
+                "node {node} runs an earlier release, which cannot export a view; upgrade it first"
             )));
         }
         let key = definition
@@ -44,6 +61,31 @@ impl Queries {
         Ok(NewQuery { id: feed.to_owned(), sql, namespace: String::new(), parameters: String::new() })
     }
 
+    /// Explains why a feed does not follow the view. Returns `None` if it does, or if the store fails.
+    pub async fn feed_warning(&self, feed: &str, view: &str) -> Option<String> {
+        const REMEDY: &str = "delete the sink, empty its table, and create the sink again";
+        let query = match self.manager.find(feed).await {
+            Err(error) if error.class() == Some(Class::QueryNotFound) => None,
+            found => Some(found.ok()?),
+        };
+        let Some((query, copy)) = query.as_ref().and_then(|query| Some((query, query.fed_view(view)?)))
+        else {
+            return Some(format!(
+                "query {feed} was dropped or replaced, so the view is not exported; {REMEDY}"
+            ));
+        };
+        if let Some(change) = self.context.change_of(copy) {
+            return Some(format!(
+                "view {view} was {change}, and the sink has its previous definition; {REMEDY}"
+            ));
+        }
+        if query.intent.wanted != DesiredState::Running {
+            return Some(format!("query {feed} is stopped, so no changes arrive; run RESUME QUERY {feed}"));
+        }
+        (self.report_of(feed).task.activity == Activity::Failed)
+            .then(|| format!("query {feed} has failed, so no changes arrive; SHOW QUERIES has the reason"))
+    }
+
     /// Deletes the stream of a feed. Returns `false` and does nothing if no query of this name is a feed of the view.
     /// The caller deletes the query last, because only the query identifies the stream after a crash.
     ///
@@ -55,10 +97,7 @@ impl Queries {
             Err(error) if error.class() == Some(Class::QueryNotFound) => return Ok(false),
             found => found?,
         };
-        if query.is_view
-            || !query.sql.contains(CHANGE_COLUMN)
-            || !query.copies().any(|copy| copy.name == view)
-        {
+        if query.fed_view(view).is_none() {
             return Ok(false);
         }
         if self.context.streams.find(feed).await?.is_some_and(|stream| stream.id == query.result.stream) {

@@ -58,6 +58,39 @@ async fn a_sink_gets_the_rows_of_a_view_and_then_their_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sink_reports_that_it_no_longer_follows_its_view() {
+    let node = IoNode::start().await;
+    let client = node.library().await;
+    for sql in ["CREATE STREAM rides;", VIEW] {
+        node.sql(sql).await;
+    }
+    sink(&node, "lake", json!({"view": "worst"})).await.unwrap();
+    let replacement = VIEW.replace("CREATE", "CREATE OR REPLACE").replace("> 0", "> 9");
+    for (sql, says) in [
+        ("PAUSE QUERY lake_changes;", Some("run RESUME QUERY lake_changes")),
+        ("RESUME QUERY lake_changes;", None),
+        (replacement.as_str(), Some("view worst was replaced")),
+        ("TERMINATE QUERY lake_changes;", Some("view worst was replaced")),
+        ("DROP VIEW worst;", Some("view worst was dropped")),
+        (VIEW, Some("view worst was replaced")),
+        ("DROP QUERY lake_changes;", Some("query lake_changes was dropped")),
+    ] {
+        node.sql(sql).await;
+        let warnings = client.test_connector("lake").await.unwrap().warnings;
+        let status = node.get("lake").await.docker_status;
+        match says {
+            Some(says) => {
+                assert!(warnings.concat().contains(says) && status.contains(says), "{sql} {status}")
+            }
+            None => assert!(warnings.is_empty(), "{sql} {warnings:?}"),
+        }
+    }
+    // Without its query, the stream may belong to a user.
+    node.delete("lake").await;
+    assert!(client.stream_exists("lake_changes").await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_needs_a_key_and_its_sink_a_free_name() {
     let node = IoNode::start().await;
     for sql in [

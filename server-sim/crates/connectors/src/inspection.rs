@@ -61,7 +61,9 @@ impl Connectors {
     /// Those of [`Connectors::create`] and [`Connectors::get`]; `RESOURCE_EXHAUSTED` if too many tests are waiting.
     pub async fn test(&self, caller: &Principal, subject: Subject<'_>) -> Result<Vec<String>> {
         let mut inspection = self.inspect(caller, subject).await?;
-        if !inspection.is_stored {
+        if inspection.is_stored {
+            inspection.warnings.extend(self.context.feed_warning(&inspection.definition).await);
+        } else {
             self.context.resolve_view(caller, &mut inspection.definition).await?;
         }
         self.check_streams(caller, &inspection.definition, &[]).await?;

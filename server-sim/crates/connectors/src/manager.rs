@@ -181,6 +181,11 @@ impl Connectors {
         {
             status = status.stranded(why);
         }
+        if let Some(warning) = self.context.feed_warning(&definition).await {
+            // The status line shows only the last note.
+            let earlier = status.notes.pop().map(|note| note + "; ").unwrap_or_default();
+            status.notes.push(earlier + &warning);
+        }
         let ownership = &self.context.ownership;
         let node = match status.activity {
             Activity::Stranded => None,

@@ -23,6 +23,9 @@ pub trait ViewFeeds: Debug + Send + Sync {
     /// Those of [`ViewFeeds::key`] and of creating a query, also if the name is taken.
     async fn create(&self, caller: &Principal, feed: &str, view: &str) -> Result<()>;
 
+    /// Explains why a feed does not follow the view, and what to do. The text quotes no rows.
+    async fn warning(&self, feed: &str, view: &str) -> Option<String>;
+
     /// Removes a feed. Does nothing if no query of this name is a feed of the view.
     ///
     /// # Errors

@@ -58,6 +58,12 @@ impl ConnectorContext {
         })
     }
 
+    /// Explains why the feed of a sink does not follow its view.
+    pub async fn feed_warning(&self, definition: &Definition) -> Option<String> {
+        let view = definition.view()?;
+        self.feeds().ok()?.warning(&feed_name(&definition.name), view).await
+    }
+
     /// Removes the feed of a sink, if it has a view.
     pub async fn remove_feed(&self, definition: &Definition) -> Result<()> {
         let Some(view) = definition.view() else { return Ok(()) };
