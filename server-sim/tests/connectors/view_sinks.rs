@@ -109,6 +109,8 @@ async fn a_view_needs_a_key_and_its_sink_a_free_name() {
         let refused = sink(&node, name, json!({"view": view})).await.unwrap_err();
         assert!(refused.message().contains(says), "{refused}");
     }
+    let refused = sink(&node, "a", json!({"view": "total", "primary_key": "n"})).await.unwrap_err();
+    assert!(refused.message().contains("is not in the key of view total"), "{refused}");
     let client = node.library().await;
     assert!(
         client.list_connectors().await.unwrap().is_empty()

@@ -20,14 +20,24 @@ impl Definition {
     }
 
     fn check_view_key(&self) -> Result<()> {
-        match self.view() {
-            Some(view) if self.view_key.is_none() && !self.has_setting("primary_key") => {
-                Err(refused(format!(
-                    "view {view} does not select a key: select all its GROUP BY values, or its partition and ROW_NUMBER, \
-                 or name the columns that identify a row in \"primary_key\""
-                )))
+        let Some(view) = self.view() else { return Ok(()) };
+        let Some(key) = &self.view_key else {
+            if self.has_setting("primary_key") {
+                return Ok(());
             }
-            _ => Ok(()),
+            return Err(refused(format!(
+                "view {view} does not select a key: select all its GROUP BY values and its window_start, or its \
+                 partition and ROW_NUMBER, or name the columns that identify a row in \"primary_key\""
+            )));
+        };
+        // An update does not delete the previous version, so only the columns of the view's key identify it.
+        match self.settings().map_err(refused)?.primary_key.iter().find(|column| !key.contains(column)) {
+            Some(column) => Err(refused(format!(
+                "{column:?} is not in the key of view {view} ({}), so outdated rows could stay in the table; remove \
+                 it from \"primary_key\"",
+                key.join(", ")
+            ))),
+            None => Ok(()),
         }
     }
 }

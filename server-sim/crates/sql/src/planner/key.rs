@@ -7,6 +7,7 @@ use crate::expression::Expression;
 use crate::node_plans::OverFunction;
 use crate::plan::Item;
 use crate::record::Column;
+use crate::window::Shape;
 
 /// Returns the key columns of a result, or `None` if it has no key or does not select all of it.
 pub(crate) fn key_columns(blocks: &Blocks) -> Option<Vec<String>> {
@@ -25,8 +26,10 @@ fn of_groups(block: &Block) -> Option<Vec<String>> {
     let name = |column| name_of(block, &Expression::Column(column));
     let values = grouping.by.len();
     let mut key: Vec<String> = (0..values).map(name).collect::<Option<_>>()?;
-    if grouping.window.is_some() {
-        key.push(name(values).or_else(|| name(values + 1))?);
+    if let Some(window) = &grouping.window {
+        // The end of a session moves with each update.
+        let has_fixed_end = !matches!(window.shape, Shape::Session { .. });
+        key.push(name(values).or_else(|| name(values + 1).filter(|_| has_fixed_end))?);
     }
     Some(key)
 }
@@ -107,6 +110,8 @@ mod tests {
                 "SELECT a, COUNT(*) AS n FROM TUMBLE(s, INTERVAL 1 HOUR) GROUP BY a".into(),
                 Some("a window_start"),
             ),
+            ("SELECT window_end, COUNT(*) AS n FROM TUMBLE(s, INTERVAL 1 HOUR)".into(), Some("window_end")),
+            ("SELECT window_end, COUNT(*) AS n FROM SESSION(s, INTERVAL 1 HOUR)".into(), None),
             ("SELECT COUNT(*) AS n FROM s".into(), Some("")),
             ("SELECT a, COUNT(*) AS n FROM s GROUP BY a, b".into(), None),
             ("SELECT a + 1 AS next, COUNT(*) AS n FROM s GROUP BY a".into(), None),
