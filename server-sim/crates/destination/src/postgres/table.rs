@@ -491,7 +491,7 @@ impl Table {
             columns.iter().map(|column| format!("kept.{} = sent.c{column}", names[*column])).collect();
         Some(format!(
             "DELETE FROM {} AS kept USING {waiting} AS sent
-             WHERE sent.c{change} = '{DELETE}' AND kept.{} = '{DELETE}' AND {}",
+             WHERE sent.c{change}::text = '{DELETE}' AND kept.{}::text = '{DELETE}' AND {}",
             self.sql,
             names[change],
             key.join(" AND ")
