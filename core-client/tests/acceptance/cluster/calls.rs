@@ -98,6 +98,12 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "alter_connector_config" => |client| client.alter_connector_config("c", "{}");
         "pause_connector" => |client| client.pause_connector("c");
         "resume_connector" => |client| client.resume_connector("c");
+        "test_connector" => |client| client.test_connector("c");
+        "test_connector_config" => |client| client.test_connector_config(ConnectorKind::Sink, "mysql", "{}");
+        "discover_source_streams" => |client| client.discover_source_streams("mysql", "{}");
+        "list_connector_streams" => |client| client.list_connector_streams("c");
+        "run_connector" => |client| client.run_connector("c");
+        "reset_connector_stream" => |client| client.reset_connector_stream("c", "s");
         "delete_connector" => |client| client.delete_connector("c");
         "create_subscription" => |client| client.create_subscription("c", "s", SubscriptionOptions::new());
         "delete_subscription" => |client| client.delete_subscription("c", true);
@@ -218,7 +224,16 @@ async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
         for (name, error) in run_all(&client).await {
             // These calls may be slow on the server, so only the total timeout limits them.
             let patient = name.ends_with("_connector") && name != "get_connector"
-                || ["connector_spec", "alter_connector_config"].contains(&name);
+                || [
+                    "connector_spec",
+                    "alter_connector_config",
+                    "test_connector_config",
+                    "discover_source_streams",
+                    "list_connector_streams",
+                    "reset_connector_stream",
+                    "raise_replicas",
+                ]
+                .contains(&name);
             check(name, &error, if patient { " within " } else { " within 300ms" });
         }
         // The owner lookup failed, so the call itself was never sent.
