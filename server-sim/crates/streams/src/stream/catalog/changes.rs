@@ -7,9 +7,10 @@ use super::super::index::{Altered, Entry, Named, encode, live_key};
 use super::super::{Stream, size_limit};
 use super::{MAX_ATTEMPTS, Streams, contended, not_found};
 use crate::error::{Class, Result, ServerError};
-use hstream_store::{Expect, Measured, RECLAIM_TIMEOUT, ShardId, StoreError};
+use hstream_store::{Expect, RECLAIM_TIMEOUT, ShardId, StoreError};
 use std::sync::Arc;
 use tokio::time::timeout;
+use tonic::Code;
 
 /// New limits of a stream. `None` leaves a limit unchanged, and 0 removes it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -62,6 +63,15 @@ pub(super) fn shard_ids(stream: &Stream) -> Vec<ShardId> {
     stream.shards.iter().map(|shard| shard.id).collect()
 }
 
+/// The error of a change that is in the catalog and has not reached the log.
+fn unfinished(name: &str, cause: &ServerError) -> ServerError {
+    let text = format!(
+        "the new limits of stream {name} are stored, and take effect as soon as the store accepts them: {cause}; \
+         repeat the call to confirm that"
+    );
+    ServerError::plain(Code::Unavailable, text)
+}
+
 impl Streams {
     /// Changes the retention of a stream. The change is durable on return.
     ///
@@ -91,7 +101,7 @@ impl Streams {
         });
         let named = named.await?;
         let earlier_secs = match change.backlog_secs {
-            Some(_) => self.apply_retention(&named).await?,
+            Some(_) => self.apply_retention(&named).await.map_err(|error| unfinished(name, &error))?,
             None => None,
         };
         // The maintenance task does what this leaves undone.
@@ -142,7 +152,7 @@ impl Streams {
     /// # Errors
     /// Returns any store error.
     pub async fn storage(&self, stream: &Stream) -> Result<StreamStorage> {
-        let all: Measured = size_limit::measure(&*self.log, stream).await?.into_iter().sum();
+        let all = size_limit::measure(&*self.log, &shard_ids(stream)).await?;
         let retention_bytes = self.retention_bytes(stream);
         Ok(StreamStorage {
             bytes: all.bytes,
@@ -174,13 +184,18 @@ impl Streams {
         if limit == 0 {
             return Ok((0, 0));
         }
-        let measured = size_limit::measure(&*self.log, stream).await?;
-        let sizes: Vec<u64> = measured.iter().map(|shard| shard.bytes).collect();
-        let state = (limit, sizes.iter().copied().fold(0, u64::saturating_add));
-        if checked == Some(state) {
+        let shards = shard_ids(stream);
+        let all = size_limit::measure(&*self.log, &shards).await?;
+        let state = (limit, all.bytes);
+        // A search among batches of unknown size reads them, so it is not repeated after every append.
+        let is_checked =
+            |(last_limit, bytes): (u64, u64)| last_limit == limit && (bytes == all.bytes || all.is_estimate);
+        if all.bytes <= limit || checked.is_some_and(is_checked) {
             return Ok(state);
         }
-        let points = size_limit::trim_points(&*self.log, stream, &sizes, limit).await?;
+        // Another node may have trimmed some shards, which leaves more of the limit to the others.
+        self.log.catch_up(&shards).await?;
+        let points = size_limit::trim_points(&*self.log, &shards, limit).await?;
         if !points.is_empty() {
             // The mirror may have missed that another node raised the limit.
             self.index.fetch(&live_key(&stream.name)).await?;

@@ -3,7 +3,7 @@
 use super::super::index::Named;
 use super::super::{ReplicaWarning, StreamId};
 use super::Streams;
-use crate::error::Result;
+use crate::error::{Class, Result};
 use futures::StreamExt as _;
 use hstream_store::{ShardId, background};
 use std::collections::{BTreeSet, HashMap};
@@ -18,8 +18,8 @@ const FULL_ROUND_PERIOD: u64 = 12;
 /// Maximum number of streams processed concurrently.
 const MAX_CONCURRENT_STREAMS: usize = 8;
 
-/// The size limit and the size of each altered stream in the last round.
-type CheckedSizes = HashMap<StreamId, (u64, u64)>;
+/// The size limit and the size of each altered stream in the last round, or `None` if the round failed for it.
+type CheckedSizes = HashMap<StreamId, Option<(u64, u64)>>;
 
 impl Streams {
     /// Starts the maintenance task, which runs until `stop` is cancelled or the catalog is dropped.
@@ -30,7 +30,7 @@ impl Streams {
             for round in 0_u64.. {
                 let Some(streams) = streams.upgrade() else { return };
                 if round % FULL_ROUND_PERIOD == 0 {
-                    checked.clear();
+                    checked.retain(|_, state| state.is_none());
                     let warning = streams.replicas_below_default(|_| true);
                     if let Some(warning) = warning.filter(|warning| !warning.streams.is_subset(&warned)) {
                         tracing::warn!("{}", warning.text);
@@ -76,17 +76,17 @@ impl Streams {
             self.log.shards().into_iter().map(|spec| (spec.shard, spec.retention_secs)).collect();
         let retentions = &retentions;
         let rounds = futures::stream::iter(altered).map(|named| async move {
-            let outcome = self.maintain_stream(&named, retentions, checked.get(&named.stream.id).copied()).await;
-            let failed = |error: &_| tracing::debug!(stream = named.stream.name, %error, "cannot enforce the retention yet");
-            outcome.inspect_err(failed).ok().map(|state| (named.stream.id, state))
+            let last = checked.get(&named.stream.id).copied();
+            let outcome = self.maintain_stream(&named, retentions, last.flatten()).await;
+            if let Err(error) = &outcome
+                && last != Some(None)
+                && error.class() != Some(Class::ShardNotFound)
+            {
+                tracing::warn!(stream = named.stream.name, %error, "cannot enforce the retention; retrying");
+            }
+            (named.stream.id, outcome.ok())
         });
-        rounds
-            .buffer_unordered(MAX_CONCURRENT_STREAMS)
-            .collect::<Vec<_>>()
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+        rounds.buffer_unordered(MAX_CONCURRENT_STREAMS).collect().await
     }
 
     async fn maintain_stream(
