@@ -8,7 +8,7 @@ use crate::table::table;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use hstreamdb::{Client, Offset, ReadFrom, bindings::Value};
-use hstreamdb_proto::parse::{duration, size};
+use hstreamdb_proto::parse::duration;
 use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
@@ -44,7 +44,7 @@ pub(crate) enum Stream {
         #[arg(long, short, group = "limits", value_parser = duration::seconds)]
         backlog_duration: Option<u32>,
         /// Size of the stream above which its oldest records are deleted, such as 10GB; 0 is unlimited
-        #[arg(long, group = "limits", value_name = "SIZE", value_parser = size::parse)]
+        #[arg(long, group = "limits", value_name = "SIZE", value_parser = stream_storage::parse_limit)]
         retention_bytes: Option<u64>,
     },
     /// Add replicas to existing streams

@@ -40,6 +40,17 @@ fn storage_table(storage: &StreamStorage) -> String {
     table(["Size", "Records", "Size Limit"], [row])
 }
 
+/// Parses a size limit. `10.000` may mean ten thousand, and a limit of ten bytes would empty the stream.
+pub(crate) fn parse_limit(text: &str) -> Result<u64, String> {
+    let bytes = hstreamdb_proto::parse::size::parse(text)?;
+    if text.contains('.') && !text.contains(|c| "kKmMgGtTpP".contains(c)) {
+        return Err(
+            "a number of bytes has no decimal point: write it as 10000, or with a unit as 1.5GB".into()
+        );
+    }
+    Ok(bytes)
+}
+
 /// Changes the retention of a stream and shows the result.
 pub(crate) async fn alter(
     client: &Client,

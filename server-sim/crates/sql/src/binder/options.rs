@@ -96,6 +96,12 @@ impl Binder<'_> {
         for setting in settings {
             let is_unlimited = matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"));
             match setting.name.to_ascii_uppercase().as_str() {
+                "DURATION" if duration_secs.is_some() => {
+                    return Err(self.error(setting.at, "DURATION is given twice"));
+                }
+                "RETENTION_BYTES" if retention_bytes.is_some() => {
+                    return Err(self.error(setting.at, "RETENTION_BYTES is given twice"));
+                }
                 "DURATION" if is_unlimited => duration_secs = Some(0),
                 "DURATION" => {
                     let settings = std::slice::from_ref(setting);
@@ -125,10 +131,12 @@ impl Binder<'_> {
     fn size(&mut self, setting: &Setting) -> Result<u64, SqlError> {
         let bytes = match self.evaluated(&setting.value)? {
             Value::Integer(number) => u64::try_from(number).ok(),
+            // `'10.000'` may mean ten thousand, and a limit of ten bytes would empty the stream.
+            Value::Text(text) if text.contains('.') && !text.contains(|c| "kKmMgGtTpP".contains(c)) => None,
             Value::Text(text) => size::parse(&text).ok(),
             _ => None,
         };
-        let expected = "RETENTION_BYTES must be a positive number, a size such as '10GB', or UNLIMITED";
+        let expected = "RETENTION_BYTES must be a positive integer, a size such as '10GB', or UNLIMITED";
         bytes.filter(|bytes| *bytes > 0).ok_or_else(|| self.error(setting.value.tokens.start, expected))
     }
 

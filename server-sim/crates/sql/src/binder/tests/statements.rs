@@ -200,9 +200,12 @@ fn the_limits_of_a_stream_are_changed() {
         assert_eq!(parse(options).unwrap(), expected, "{options}");
     }
     for (options, reason) in [
-        ("RETENTION_BYTES = -1", "must be a positive number"),
+        ("RETENTION_BYTES = -1", "must be a positive integer"),
+        ("RETENTION_BYTES = '10.000'", "must be a positive integer"),
         ("RETENTION_BYTES = 'much'", "such as '10GB'"),
         ("DURATION = INTERVAL '30000' DAY", "at most 24855 days"),
+        ("RETENTION_BYTES = 5, retention_bytes = UNLIMITED", "given twice"),
+        ("DURATION = UNLIMITED, DURATION = INTERVAL '1' DAY", "given twice"),
         ("SHARDS = 2", "SHARDS cannot be changed"),
         ("REPLICATE = 3", "raise-replicas"),
     ] {
