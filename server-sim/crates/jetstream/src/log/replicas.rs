@@ -98,6 +98,23 @@ impl Lane {
         }
     }
 
+    /// Waits for a limited time until the new replicas follow the leader. Before that, their servers report that they
+    /// are healthy, although the lane cannot survive the loss of its first server.
+    async fn wait_for_replicas(&self, wanted: u32) {
+        let (deadline, mut backoff) = (Instant::now() + self.jetstream.timeout, REQUEST_BACKOFF);
+        let have_joined = |status: ReplicaStatus| {
+            status.leader.is_some() && status.copies >= wanted as usize && status.missing.is_empty()
+        };
+        while !self.replica_status().await.is_ok_and(have_joined) {
+            // A long copy continues in the background, and the periodic check reports a replica that stays behind.
+            if back_off(&mut backoff, deadline).await.is_err() {
+                return;
+            }
+        }
+        // NATS may not count the vote of a replica that has not received any message.
+        let _ = self.catch_up().await;
+    }
+
     /// Checks the replicas, and adds more if the lane was created while too few servers were up, or was restored.
     async fn check_replicas(&self, is_followed: bool) {
         let found = match self.replica_status().await {
@@ -132,9 +149,12 @@ impl Engine {
             lanes.filter(|lane| lane.replicas() < wanted).map(|lane| (lane.id, lane)).collect();
         let raised = lanes.into_values().map(|lane| async move {
             lane.scale_up(wanted).await?;
-            self.directory.record_replicas(lane.id, wanted).await
+            self.directory.record_replicas(lane.id, wanted).await?;
+            lane.wait_for_replicas(wanted).await;
+            Ok(())
         });
-        futures::future::join_all(raised).await.into_iter().collect()
+        let outcomes: Vec<Result<()>> = futures::future::join_all(raised).await;
+        outcomes.into_iter().collect()
     }
 
     /// Returns those of the new shards whose lanes are unreachable.
