@@ -123,6 +123,16 @@ test('records are found by key, time, condition and id', async () => {
   await click('More')
   await page.getByText('Search complete: 121 records found').waitFor()
 
+  await page.getByLabel('SQL condition').fill('id >= 10')
+  await click('Find')
+  await page.getByText('50 records found so far').waitFor()
+  await click('More')
+  await page.getByText('100 records found so far').waitFor()
+  await click('More')
+  await page.getByText('Search complete: 110 records found').waitFor()
+  assert.equal(new Set(await found().allInnerTexts()).size, 110)
+  await page.getByLabel('SQL condition').fill('')
+
   await page.getByLabel('Key', { exact: true }).fill('k3')
   await click('Find')
   await page.getByText('Search complete: 13 records found').waitFor()
@@ -147,8 +157,9 @@ test('records are found by key, time, condition and id', async () => {
     .getByRole('link')
     .getAttribute('href')
 
-  await page.getByLabel('SQL condition').fill('id >')
-  await click('Find')
+  // A condition cannot end the statement, even with the help of the key.
+  const forged = new URLSearchParams({ where: "note = '", key: ') EMIT CHANGES --' })
+  await page.goto(url(`#/streams/orders/find?${forged}`))
   await page.locator('main').getByRole('alert').waitFor()
   await page.getByLabel('Record id').fill(target.split('/').at(-1))
   await click('Find')
@@ -228,6 +239,11 @@ test('the SQL editor shows exact values and live rows, and asks before it drops'
   await page.locator('.warning').waitFor()
   await runSql('SELECT id FROM missing')
   await page.locator('main').getByRole('alert').getByText('missing').waitFor()
+
+  assert.match(page.url(), /missing/)
+  await runSql("CREATE SOURCE CONNECTOR c FROM unknown WITH (password = 'hunter2')")
+  await page.locator('main').getByRole('alert').getByText('unknown').waitFor()
+  assert.doesNotMatch(page.url(), /hunter2/)
 
   await runSql('SELECT n FROM many EMIT CHANGES')
   await page.getByText('Live: 0 rows').waitFor()

@@ -119,11 +119,11 @@ function byKey(name, { from, until, key }) {
 function byCondition(name, { from, until, key, where }) {
   const time = (/** @type {number} */ ms) => `TIMESTAMP ${literal(new Date(ms).toISOString())}`
   const conditions = [
-    // The line break ends a comment in the condition.
-    `(\n${where}\n)`,
     Number.isNaN(from) ? '' : `@time >= ${time(from)}`,
     Number.isNaN(until) ? '' : `@time <= ${time(until)}`,
     key === '' ? '' : `@key = ${literal(key)}`,
+    // A link can supply the condition. It comes last and the line break ends its comments, so it cannot hide the `LIMIT`.
+    `(\n${where}\n)`,
   ]
   const columns = '@id AS "@@id", @time AS "@@time", @key AS "@@key", *'
   const select = `SELECT ${columns} FROM ${identifier(name)} WHERE ${conditions.filter(Boolean).join(' AND ')}`

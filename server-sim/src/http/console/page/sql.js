@@ -61,7 +61,9 @@ function open(container, left) {
   async function execute(statement) {
     running.abort()
     const own = (running = new AbortController())
-    history.replaceState(null, '', link(['sql'], { statement: editor.value }))
+    // The configuration of a connector has secrets, which must stay out of the browser's history.
+    const hasSecrets = /\bCONNECTOR\b/i.test(editor.value)
+    history.replaceState(null, '', link(['sql'], { statement: hasSecrets ? null : editor.value }))
     stop.disabled = false
     await follow(statement, AbortSignal.any([own.signal, left]), (outcome) => own === running && show(results, outcome))
     if (own === running) stop.disabled = true

@@ -54,7 +54,7 @@ function hasFields(value, names) {
  */
 export function isDestructive(sql) {
   const words = sql.replace(/(--|\/\/)[^\r\n]*|\/\*.*?\*\//gs, ' ')
-  return /^\s*(DROP|TERMINATE|ALTER|CREATE\s+OR\s+REPLACE)\b/i.test(words)
+  return /^\W*(DROP|TERMINATE|ALTER|CREATE\s+OR\s+REPLACE)\b/i.test(words)
 }
 
 /**
