@@ -235,7 +235,7 @@ function nodes(seen) {
         },
       },
       { title: 'Written/s', isNumber: true, cell: (node) => rateOf(node.traffic, 'records_in') },
-      { title: 'Read/s', isNumber: true, cell: (node) => rateOf(node.traffic, 'records_out') },
+      { title: 'Read/s', isNumber: true, needs: 'wide', cell: (node) => rateOf(node.traffic, 'records_out') },
       { title: 'Subscriptions', isNumber: true, needs: 'wider', cell: (node) => node.subscriptions ?? '–' },
       { title: 'Connectors', isNumber: true, needs: 'wider', cell: (node) => node.connectors ?? '–' },
       { title: 'Queries', isNumber: true, needs: 'wider', cell: (node) => node.queries ?? '–' },

@@ -7,7 +7,7 @@ import { records } from './records.js'
 import { identifier } from './statement.js'
 import { appendRecord, changeRetention, createStream, deleteStream, trimStream } from './stream_actions.js'
 import { filter, pager, table } from './table.js'
-import { about, bytes, count, counted, duration, moment, percent, rate, stored } from './text.js'
+import { about, bytes, count, counted, moment, percent, period, rate, stored } from './text.js'
 
 /** @import { Page, Stream, StreamDetail } from './answers.js' */
 
@@ -26,7 +26,6 @@ export function streams() {
 function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty = given === '' ? 'No streams yet.' : ['No stream name contains ', stored(given), '.']
-  const perSecond = (/** @type {number} */ value) => `${bytes(value)}`
   fill(
     container,
     heading(null, 'Streams', page.can_create ? button('Create stream', createStream, 'primary') : null),
@@ -47,7 +46,7 @@ function show(container, page) {
               sort: 'bytes_in',
               isNumber: true,
               needs: 'wide',
-              cell: (row) => perSecond(row.bytes_in),
+              cell: (row) => bytes(row.bytes_in),
             },
             { title: 'Read/s', sort: 'records_out', isNumber: true, cell: (row) => rate(row.records_out) },
             {
@@ -55,7 +54,7 @@ function show(container, page) {
               sort: 'bytes_out',
               isNumber: true,
               needs: 'wide',
-              cell: (row) => perSecond(row.bytes_out),
+              cell: (row) => bytes(row.bytes_out),
             },
             { title: 'Size', sort: 'bytes', isNumber: true, cell: (row) => about(row, bytes(row.bytes)) },
             { title: 'Shards', sort: 'shards', isNumber: true, needs: 'wide', cell: (row) => count(row.shards) },
@@ -114,7 +113,7 @@ function actions(stream) {
 
 /** @param {StreamDetail} stream */
 function retention({ backlog_secs: seconds, retention_bytes: size }) {
-  const limits = [seconds === 0 ? '' : duration(seconds * 1000), size === 0 ? '' : `at most ${bytes(size)}`]
+  const limits = [seconds === 0 ? '' : period(seconds), size === 0 ? '' : `at most ${bytes(size)}`]
   return limits.filter(Boolean).join(', ') || 'until trimmed'
 }
 
@@ -141,14 +140,18 @@ function subscriptions({ name, subscriptions: all }) {
  */
 function detail(container, stream, history, newest) {
   const { traffic, shards } = stream
+  const parts = (/** @type {string} */ first, /** @type {string} */ second) => [
+    `${first}, `,
+    element('span', { class: 'part' }, second),
+  ]
   fill(
     container,
     heading(element('a', { href: link(['streams']) }, 'Streams'), stored(stream.name), actions(stream)),
     facts([
-      ['Written', `${rate(traffic.records_in)} records/s, ${bytes(traffic.bytes_in)}/s`],
-      ['Read', `${rate(traffic.records_out)} records/s, ${bytes(traffic.bytes_out)}/s`],
+      ['Written', parts(`${rate(traffic.records_in)} records/s`, `${bytes(traffic.bytes_in)}/s`)],
+      ['Read', parts(`${rate(traffic.records_out)} records/s`, `${bytes(traffic.bytes_out)}/s`)],
       ['Failed appends', traffic.failures === 0 ? 'none' : `${rate(traffic.failures)}/s`],
-      ['Size', about(stream, `${counted(stream.records, 'record')}, ${bytes(stream.bytes)}`)],
+      ['Size', parts(about(stream, counted(stream.records, 'record')), bytes(stream.bytes))],
       ['Retention', retention(stream)],
       ['Replicas', count(stream.replication_factor)],
       ['Created', moment(stream.created_ms)],
@@ -161,7 +164,10 @@ function detail(container, stream, history, newest) {
     table(
       'Shards',
       [
-        { title: 'Shard', cell: (/** @type {StreamDetail['shards']['rows'][0]} */ shard) => shard.id },
+        {
+          title: 'Shard',
+          cell: (/** @type {StreamDetail['shards']['rows'][0]} */ shard) => element('code', {}, shard.id),
+        },
         { title: 'Records', isNumber: true, cell: (shard) => about(shard, count(shard.records)) },
         { title: 'Size', isNumber: true, needs: 'wide', cell: (shard) => about(shard, bytes(shard.bytes)) },
         { title: 'Oldest', needs: 'wide', cell: (shard) => (shard.oldest_ms === null ? '–' : moment(shard.oldest_ms)) },

@@ -36,7 +36,7 @@ export function seekSubscription({ id }) {
           : element('p', {}, verb, element('strong', {}, about(effect, counted(records, 'record'))), rest)
       const lag = `The lag goes from ${count(effect.lag_before)} to ${count(effect.lag_after)}.`
       return [
-        line('Delivers ', effect.returned, ' again.'),
+        line('Delivers ', effect.returned, ' again.') ?? element('p', {}, 'No acknowledged records return.'),
         line('Skips ', effect.skipped, ' without acknowledgement.'),
         element('p', { class: 'note' }, effect.lag_before === effect.lag_after ? 'The lag does not change.' : lag),
         disconnect(effect.consumers),

@@ -176,7 +176,10 @@ function detail(container, seen, history) {
       : table(
           'Shards',
           [
-            { title: 'Shard', cell: (/** @type {SubscriptionDetail['shards']['rows'][0]} */ shard) => shard.id },
+            {
+              title: 'Shard',
+              cell: (/** @type {SubscriptionDetail['shards']['rows'][0]} */ shard) => element('code', {}, shard.id),
+            },
             { title: 'Lag', isNumber: true, cell: (shard) => about(shard, count(shard.records_behind)) },
             { title: 'Oldest pending', isNumber: true, cell: (shard) => about(shard, age(shard.oldest_ms)) },
             { title: 'In flight', isNumber: true, needs: 'wide', cell: (shard) => count(shard.unacked) },

@@ -79,6 +79,16 @@ export function duration(ms) {
   return seconds < 172800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86400)} days`
 }
 
+/**
+ * Formats a setting without rounding it.
+ * @param {number} seconds
+ */
+export function period(seconds) {
+  if (seconds % 86_400 === 0) return counted(seconds / 86_400, 'day')
+  if (seconds % 3600 === 0) return `${count(seconds / 3600)} h`
+  return seconds % 60 === 0 ? `${count(seconds / 60)} min` : `${count(seconds)} s`
+}
+
 /** @param {number | null} oldest append time of the oldest pending record */
 export function age(oldest) {
   return oldest === null ? '0 s' : duration(Date.now() - oldest)
