@@ -5,6 +5,7 @@ use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
 use super::view::View;
 use crate::api::query_progress::{live_queries, live_query};
+use crate::auth::Right;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use crate::query::QueryDetails;
@@ -28,8 +29,9 @@ pub(super) enum Sort {
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     pub(super) name: String,
-    /// The result stream.
+    /// The result stream or the view.
     result: String,
+    is_view: bool,
     pub(super) node: Option<u32>,
     pub(super) status: &'static str,
     /// The reason why the query is stalled or has failed.
@@ -51,6 +53,7 @@ impl Row {
         Row {
             name: definition.id.clone(),
             result: result.name.clone(),
+            is_view: definition.is_view,
             node: node.map(|node| node.0),
             status: report
                 .state(definition.intent, definition.terminated)
@@ -108,7 +111,8 @@ pub(super) struct Detail {
     written: u64,
     held_bytes: u64,
     reasons: Vec<Reason>,
-    is_view: bool,
+    /// Whether the caller may read the results.
+    can_read: bool,
     /// Whether the caller may pause and resume the query.
     can_change: bool,
 }
@@ -144,7 +148,10 @@ pub(super) async fn show(
         written: report.written,
         held_bytes: report.held_bytes,
         reasons: reasons.collect(),
-        is_view: definition.is_view,
+        can_read: match definition.is_view {
+            true => definition.check_read(node.caller()).is_ok(),
+            false => node.stream(Right::Read, &definition.result.name).is_ok(),
+        },
         can_change: definition.check_change(node.caller()).is_ok(),
     }))
 }

@@ -42,7 +42,7 @@ async function runSql(statement) {
 }
 
 before(async () => {
-  const tokens = ['admin name=admin all', 'reader name=reader read:orders', 'viewer name=viewer describe']
+  const tokens = ['admin name=admin all', 'reader name=reader read:orders,copied', 'viewer name=viewer describe']
   const flags = tokens.map((token) => `--token=${token}`)
   server = await startServer(...flags, `--io-connector=source fixture python3 -B -S -E ${SOURCE}`)
   browser = await launch('other.example')
@@ -268,7 +268,7 @@ test('the SQL editor shows exact values and live rows, and asks before it drops'
 
 test('the page offers only what the token allows', async () => {
   for (const [token, offered] of [
-    ['reader', [[], ['Find records', 'Query'], ['Seek', 'Delete']]],
+    ['reader', [[], ['Find records', 'Query'], ['Seek', 'Delete'], ['Query']]],
     ['viewer', [[], [], [], []]],
   ]) {
     const restricted = await open(token)

@@ -159,6 +159,7 @@ export interface Connector {
 export interface Query {
   name: string
   result: string
+  is_view: boolean
   node: number | null
   status: string
   trouble: string | null
@@ -176,7 +177,7 @@ export interface QueryDetail extends Query {
   read: number
   written: number
   held_bytes: number
-  is_view: boolean
+  can_read: boolean
   can_change: boolean
   reasons: { reason: string; records: number; last: string | null; why: string }[]
 }

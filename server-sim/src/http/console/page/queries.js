@@ -27,6 +27,11 @@ function streamLink(name) {
   return element('a', { href: link(['streams', name]) }, stored(name))
 }
 
+/** @param {Query} query */
+function output({ result, is_view: isView }) {
+  return isView ? ['the view ', stored(result)] : streamLink(result)
+}
+
 /**
  * @param {Element} container
  * @param {Page<Query>} page
@@ -65,7 +70,7 @@ function show(container, page) {
               cell: (row) => about(row, age(row.oldest_ms)),
             },
             { title: 'Dropped', sort: 'dropped', isNumber: true, needs: 'wide', cell: (row) => count(row.dropped) },
-            { title: 'Output', sort: 'result', needs: 'wide', cell: (row) => streamLink(row.result) },
+            { title: 'Output', sort: 'result', needs: 'wide', cell: output },
             { title: 'Results/s', isNumber: true, needs: 'wider', cell: (row) => rate(row.results) },
             { title: 'Node', isNumber: true, needs: 'wider', cell: (row) => row.node ?? '–' },
           ],
@@ -86,7 +91,7 @@ export function query(name) {
 }
 
 /** @param {QueryDetail} query */
-function actions({ name, result, status, is_view: isView, can_change: canChange }) {
+function actions({ name, result, status, is_view: isView, can_read: canRead, can_change: canChange }) {
   const statement = `SELECT * FROM ${identifier(result)}${isView ? '' : ' EMIT CHANGES'};`
   const [label, verb, done] = ['PAUSED', 'TERMINATED', 'ABORTED'].includes(status)
     ? ['Resume query', 'resume', 'Resumed']
@@ -95,9 +100,10 @@ function actions({ name, result, status, is_view: isView, can_change: canChange 
     await call('POST', `queries/${encodeURIComponent(name)}/${verb}`)
     return [`${done} the query `, stored(name), '.']
   }
-  return canChange
-    ? [element('a', { class: 'button', href: link(['sql'], { statement }) }, 'Query'), button(label, () => act(change))]
-    : null
+  return [
+    canRead ? element('a', { class: 'button', href: link(['sql'], { statement }) }, 'Query') : null,
+    canChange ? button(label, () => act(change)) : null,
+  ]
 }
 
 /**
@@ -112,12 +118,7 @@ function detail(container, seen) {
     element('p', { class: 'lead' }, status(seen), seen.trouble === null ? null : [' ', stored(seen.trouble)]),
     facts([
       ['Sources', seen.sources.map((name, index) => [index > 0 ? ', ' : '', streamLink(name)])],
-      [
-        'Output',
-        seen.is_view
-          ? ['the view ', stored(seen.result)]
-          : [streamLink(seen.result), `, ${rate(seen.results)} records/s`],
-      ],
+      ['Output', [output(seen), seen.is_view ? null : `, ${rate(seen.results)} records/s`]],
       [
         'Lag',
         [
