@@ -162,8 +162,12 @@ struct StreamReplicas {
     replication_factor: u32,
 }
 
-async fn raise(calls: &Calls, name: Option<&str>, new: NewReplicas) -> Result<Json<RaisedStreams>, Problem> {
-    let flags = [("replication-factor", new.replication_factor.map(u64::from))];
+async fn raise(
+    calls: &Calls,
+    name: Option<&str>,
+    new: Option<NewReplicas>,
+) -> Result<Json<RaisedStreams>, Problem> {
+    let flags = [("replication-factor", new.and_then(|new| new.replication_factor).map(u64::from))];
     let table = stream_command(calls, "raise-replicas", name, &flags).await?;
     let streams = table.iter().map(|row| {
         Ok(StreamReplicas {
@@ -176,21 +180,21 @@ async fn raise(calls: &Calls, name: Option<&str>, new: NewReplicas) -> Result<Js
 
 /// Adds replicas to a stream, and to the streams that are stored with it.
 #[utoipa::path(post, path = "/v1/streams/{stream}/raise-replicas", tag = "Streams", params(("stream" = String, Path)),
-    request_body = NewReplicas, responses((status = OK, body = RaisedStreams)))]
+    request_body = Option<NewReplicas>, responses((status = OK, body = RaisedStreams)))]
 async fn raise_stream_replicas(
     calls: Calls,
     PathParams(name): PathParams<String>,
-    JsonBody(new): JsonBody<NewReplicas>,
+    JsonBody(new): JsonBody<Option<NewReplicas>>,
 ) -> Result<Json<RaisedStreams>, Problem> {
     raise(&calls, Some(&name), new).await
 }
 
 /// Adds replicas to all streams that have fewer.
-#[utoipa::path(post, path = "/v1/raise-replicas", tag = "Streams", request_body = NewReplicas,
+#[utoipa::path(post, path = "/v1/raise-replicas", tag = "Streams", request_body = Option<NewReplicas>,
     responses((status = OK, body = RaisedStreams)))]
 async fn raise_all_replicas(
     calls: Calls,
-    JsonBody(new): JsonBody<NewReplicas>,
+    JsonBody(new): JsonBody<Option<NewReplicas>>,
 ) -> Result<Json<RaisedStreams>, Problem> {
     raise(&calls, None, new).await
 }
