@@ -97,6 +97,8 @@ build() {
 install_python() {
     HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
     export HSTREAM_CONFORMANCE_PYTHON
+    # For the tracing scenario.
+    "$HSTREAM_CONFORMANCE_PYTHON" -m pip install -q --disable-pip-version-check opentelemetry-sdk
 }
 
 # `make test` runs two of these at a time, since one alone leaves the processors partly idle.

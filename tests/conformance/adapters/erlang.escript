@@ -143,6 +143,19 @@ run(<<"typed">>, #{<<"from">> := From, <<"to">> := To}, State) ->
     {ok, Sample} = hstreamdb:value(first_record(Reader), ?SAMPLE),
     {ok, Producer} = hstreamdb:producer(client(State), To, #{codec => ?SAMPLE}),
     {with(hstreamdb:append(Producer, <<>>, Sample), fun(_) -> #{} end), State};
+run(<<"trace">>, #{<<"from">> := From, <<"subscription">> := Id, <<"to">> := To, <<"context">> := Context}, State) ->
+    {ok, Client} = hstreamdb:connect(maps:get(url, State), #{tracing => true}),
+    {ok, _} = hstreamdb:append_many(Client, From, [{<<>>, <<"request">>, Context}]),
+    Reply = fun(#{consumer := Consumer}, _Number, _Log) ->
+        {ok, _} = hstreamdb:append_many(Client, To, [{<<>>, <<"reply">>}]),
+        stop(Consumer)
+    end,
+    {ok, []} = handle(Client, #{subscription => Id}, Reply),
+    {ok, Reader} = hstreamdb:stream_reader(Client, To, #{}),
+    #{attributes := #{<<"traceparent">> := Parent, <<"tracestate">> := TraceState}} = first_record(Reader),
+    ok = hstreamdb:close(Client, ?CLOSE_MS),
+    [_, TraceId, _, Flags] = binary:split(Parent, <<"-">>, [global]),
+    {{ok, #{<<"trace_id">> => TraceId, <<"flags">> => Flags, <<"tracestate">> => TraceState}}, State};
 run(<<"detach">>, #{<<"consumer">> := Name}, State) ->
     Report = hstreamdb:unsubscribe(maps:get({consumer, Name}, State), ?CLOSE_MS),
     {with(Report, fun(#{clean := Clean}) -> #{<<"clean">> => Clean} end), maps:remove({consumer, Name}, State)};

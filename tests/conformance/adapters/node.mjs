@@ -15,9 +15,12 @@ const waitMs = 100
 const camel = (name) => name.replace(/_([a-z0-9])/g, (_, letter) => letter.toUpperCase())
 const snake = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
 
-/** The schema of the typed scenarios. zod is loaded only for them. */
+/** Loads a development dependency of the package, when a scenario needs it. */
+const require = createRequire(new URL('../../../bindings-node/', import.meta.url))
+
+/** The schema of the typed scenarios. */
 function sampleSchema() {
-  const { z } = createRequire(new URL('../../../bindings-node/', import.meta.url))('zod')
+  const { z } = require('zod')
   return z.object({
     count: z.int(),
     big: z.coerce.bigint(),
@@ -157,6 +160,22 @@ const commands = {
     consumer.on('failure', () => undefined)
     await consumer.runRecords(handle, { retries: 2, onError: 'acknowledge' })
     return { counts }
+  },
+  trace: async ({ from, subscription, to, context }) => {
+    const { NodeTracerProvider } = require('@opentelemetry/sdk-trace-node')
+    new NodeTracerProvider().register()
+    const traced = await connect(address, { tracing: true })
+    await traced.append(from, 'request', { attributes: context })
+    const consumer = await traced.consumer(subscription)
+    await consumer.runRecords(async () => {
+      await traced.append(to, 'reply')
+      await consumer.stop()
+    })
+    const [reply] = (await (await traced.streamReader(to)).nextBatch()).records
+    const attributes = Object.fromEntries(reply.attributes)
+    await traced.close({ timeoutMs })
+    const [, trace_id, , flags] = attributes.traceparent.split('-')
+    return { trace_id, flags, tracestate: attributes.tracestate }
   },
   leave_in_handler: async ({ subscription, close }) => {
     const consumer = await client.consumer(subscription)

@@ -260,6 +260,22 @@ class Adapter:
             await consumer.run_records(handle, retries=2, on_error="acknowledge")
         return {"counts": counts}
 
+    async def trace(self, subscription, to, context, **source):
+        from opentelemetry.sdk.trace import TracerProvider
+
+        async def reply(_record):
+            await client.append(to, b"reply")
+            await consumer.stop()
+
+        async with hstreamdb.connect(self.url, tracing=TracerProvider()) as client:
+            await client.append(source["from"], b"request", attributes=context)
+            async with client.consumer(subscription) as consumer:
+                await consumer.run_records(reply)
+            async with client.stream_reader(to) as reader:
+                attributes = dict((await reader.next_batch()).records[0].attributes)
+        _, trace_id, _, flags = attributes["traceparent"].split("-")
+        return {"trace_id": trace_id, "flags": flags, "tracestate": attributes["tracestate"]}
+
     async def detach(self, consumer):
         report = await self.consumers.pop(consumer).stop(CLOSE_SECONDS)
         return {"clean": report.clean}

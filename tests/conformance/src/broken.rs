@@ -128,6 +128,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::WrongErrors, "a record of a result stream can be read as plain values"),
     (Fault::ForgetAppends, "typed values keep their digits and their SQL types through a codec"),
     (Fault::DropAcks, "a record that a codec refuses follows the error policy and never reaches the handler"),
+    (Fault::DropAcks, "a handler's append continues the trace of its record"),
     // Without a cluster identity, the client cannot detect the other cluster.
     (Fault::Published, "another cluster at an announced address is left alone"),
     (Fault::ForgetAppends, "closing a producer sends what it has and reports what stays open"),

@@ -187,6 +187,7 @@ impl Adapter {
             "first_row" => return first_row(&self.client()?, text(command, "stream")).await,
             "typed" => copy_typed(&self.client()?, command).await?,
             "handle_typed" => return handle_typed(&self.client()?, command).await,
+            "trace" => return trace(&self.url, command).await,
             "close_query" => self.rows.take().ok_or_else(|| missing("query"))?.close().await?,
             "close" => self.client()?.close(CLOSE).await?,
             "call" => return manage(&self.client()?, command).await,
@@ -488,4 +489,35 @@ async fn handle_typed(client: &Client, command: &Value) -> Result<Value, Error> 
     });
     run.await?;
     Ok(json!({ "counts": *handled.borrow() }))
+}
+
+/// Appends a record with a trace context, and returns the context of the record that its handler appends.
+async fn trace(url: &str, command: &Value) -> Result<Value, Error> {
+    let provider = opentelemetry_sdk::trace::SdkTracerProvider::builder().build();
+    opentelemetry::global::set_tracer_provider(provider);
+    let client = Client::builder().url(url).tracing(true).connect().await?;
+    let request = ["traceparent", "tracestate"].into_iter().fold(Record::raw("request"), |record, name| {
+        record.with_attribute(name, text(&command["context"], name))
+    });
+    client.append(text(command, "from"), request).await?;
+
+    let consumer = client.consumer(text(command, "subscription")).start().await?;
+    let (handle, replies) = (consumer.clone(), client.producer(text(command, "to")).build().await?);
+    let reply = move |_, _| {
+        let (handle, replies) = (handle.clone(), replies.clone());
+        async move {
+            replies.append(Record::raw("reply")).await?.await?;
+            handle.stop(HANDLER_TIMEOUT).await.map(drop)
+        }
+    };
+    consumer.run_records(reply).await?;
+
+    let reader = client.stream_reader(text(command, "to")).open().await?;
+    let records = reader.next_batch().await?.ok_or_else(|| missing("batch"))?.records()?;
+    client.close(CLOSE).await?;
+    let reply = records.first().ok_or_else(|| missing("record"))?;
+    let parts: Vec<&str> = reply.attribute("traceparent").unwrap_or_default().split('-').collect();
+    Ok(
+        json!({ "trace_id": parts.get(1), "flags": parts.get(3), "tracestate": reply.attribute("tracestate") }),
+    )
 }
