@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hstreamdb::{
     BatchReport, Posted, Producer, ProducerBuilder, RecordBatch,
-    bindings::{Value, drain, post_views},
+    bindings::{Value, drain, post_views, stop_if_named},
 };
 use napi::bindgen_prelude::{Env, Result};
 use napi_derive::napi;
@@ -107,6 +107,12 @@ impl NativeProducer {
         })?;
         let waits = posted.accepted().is_none();
         Ok(SubmittedAppend { invalid, waits, posted: revocable.then(|| NativePosted(posted)) })
+    }
+
+    /// Stops a named producer, because valid records were refused.
+    #[napi]
+    pub fn stop_if_named(&self, reason: String) {
+        stop_if_named(&self.inner, reason);
     }
 
     /// Responds when no earlier record is waiting for buffer space.

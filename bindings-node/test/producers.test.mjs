@@ -180,7 +180,9 @@ test('records are appended without a producer, too', async () => {
 test('a named producer keeps the numbers of the records around an invalid one', async () => {
   await client.createStream('named')
   const first = await client.producer('named', { name: 'job' })
-  const results = await Promise.allSettled(['a', '\ud800', 'c'].map((text, sequence) => first.append(text, { sequence })))
+  const results = await Promise.allSettled(
+    ['a', '\ud800', 'c'].map((text, sequence) => first.append(text, { sequence })),
+  )
   assert.deepEqual(
     results.map(({ status }) => status),
     ['fulfilled', 'rejected', 'fulfilled'],
@@ -191,13 +193,29 @@ test('a named producer keeps the numbers of the records around an invalid one', 
     ids.map((id) => id.isDuplicate),
     [true, false],
   )
-  for (const sequence of [-1, 1.5, 2 ** 53, 2n ** 64n, '4', null]) {
-    await assert.rejects(second.append('x', { sequence }), /a sequence number is/)
-  }
-  await assert.rejects(second.appendMany(['x'], null, { sequences: [4, 5] }), /as many sequence numbers/)
   const [numbered, unnumbered] = await Promise.allSettled([second.append('e', { sequence: 4 }), second.append('x')])
   assert.equal(numbered.status, 'fulfilled')
   assert.match(unnumbered.reason.message, /needs a sequence number/)
   assert.deepEqual(await stored('named'), ['a', 'c', 'd', 'e'])
   await Promise.all([first.close(), second.close()])
+})
+
+test('a call that refuses valid records stops a named producer', async () => {
+  await client.createStream('stopped')
+  const numbers = [-1, 1.5, 2 ** 53, 2n ** 64n, '4', null]
+  const calls = [
+    ...numbers.map((sequence) => [(producer) => producer.append('x', { sequence }), /a sequence number is/]),
+    [(producer) => producer.appendMany(['x'], null, { sequences: [4, 5] }), /as many sequence numbers/],
+    [(producer) => producer.appendMany(['x', 7], null, { sequences: [4, 5] }), /payload/],
+    [(producer) => producer.append('x', { sequence: 4, signal: AbortSignal.abort() }), /aborted/],
+  ]
+  for (const [call, reason] of calls) {
+    const producer = await client.producer('stopped', { name: 'job' })
+    const earlier = producer.append('a', { sequence: 1 })
+    await assert.rejects(call(producer), reason)
+    await assert.rejects(producer.append('y', { sequence: 9 }), /has stopped/)
+    await earlier
+    await producer.close()
+  }
+  assert.deepEqual(await stored('stopped'), ['a'])
 })

@@ -80,6 +80,7 @@ export interface NativeProducer {
     records: NativeRecords,
     revocable: boolean,
   ): { invalid: InvalidRecord[]; waits: boolean; posted?: { takeBack(): boolean } }
+  stopIfNamed(reason: string): void
   drain(to: number): void
   flush(...call: [...CallTarget, key?: string]): void
   close(to: number, timeoutMs: number): void

@@ -97,12 +97,15 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * rejects with `OverloadedError`. With `whenFull: 'fail'` it rejects instead of queueing.
    */
   append(payload: T | ReceivedRecord, options?: AppendOptions): Promise<RecordId> {
+    let record: Ready | undefined
     try {
       checkOptions(options)
-      const record = this.#ready(payload as Payload, options?.key, options?.attributes)
+      record = this.#ready(payload as Payload, options?.key, options?.attributes)
       if (options?.sequence !== undefined) record.sequence = sequenceOf(options.sequence)
       return this.#watched(this.#tracing === undefined ? this.#append(record, options) : this.#traced(record, options))
     } catch (error) {
+      // An invalid record fails alone.
+      if (record !== undefined && options?.sequence !== undefined) this.#stopIfNamed(error)
       return this.#watched(Promise.reject(error))
     }
   }
@@ -137,8 +140,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     options?: CallOptions & { sequences?: ArrayLike<number | bigint> | undefined },
   ): Promise<RecordId[]> {
     const append = async () => {
-      const records = readyMany(payloads as Iterable<Payload>, keys, this.#ready)
-      if (options?.sequences !== undefined) addSequences(records, options.sequences)
+      const records = this.#readyMany(payloads as Iterable<Payload>, keys, options?.sequences)
       if (records.length === 0) return []
       const isRevocable = options?.signal !== undefined || options?.timeoutMs !== undefined
       const push = async () =>
@@ -204,6 +206,27 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     await this.close()
   }
 
+  #readyMany(
+    payloads: Iterable<Payload>,
+    keys: Parameters<typeof readyMany>[1],
+    sequences: ArrayLike<number | bigint> | undefined,
+  ): Ready[] {
+    try {
+      const records = readyMany(payloads, keys, this.#ready)
+      if (sequences !== undefined) addSequences(records, sequences)
+      return records
+    } catch (error) {
+      if (sequences !== undefined) this.#stopIfNamed(error)
+      throw error
+    }
+  }
+
+  /** Stops a named producer, because valid records were refused. The earlier records are submitted first. */
+  #stopIfNamed(error: unknown): void {
+    this.#handOver()
+    this.#native.stopIfNamed(error instanceof Error ? error.message : 'the records could not be converted')
+  }
+
   /** With an `error` listener, marks the promise as handled. */
   #watched<T>(appended: Promise<T>): Promise<T> {
     if (this.listenerCount('error') > 0) appended.catch(ignore)
@@ -246,10 +269,15 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   /** Submits the records in their own native call, so that they can be withdrawn separately. */
   #pushRevocable(records: Ready[], { signal, timeoutMs }: CallOptions): Promise<Outcome[]> {
     const what = `append to stream "${this.stream}"`
-    if (signal?.aborted) throw cancelled(`${what}: aborted before it began`, signal, false)
-    checkTimeout(timeoutMs)
-    if (timeoutMs !== undefined && !(timeoutMs >= 0))
-      throw refuse(`timeoutMs: ${timeoutMs} is not a valid number of milliseconds`)
+    try {
+      if (signal?.aborted) throw cancelled(`${what}: aborted before it began`, signal, false)
+      checkTimeout(timeoutMs)
+      if (timeoutMs !== undefined && !(timeoutMs >= 0))
+        throw refuse(`timeoutMs: ${timeoutMs} is not a valid number of milliseconds`)
+    } catch (error) {
+      this.#stopIfNamed(error)
+      throw error
+    }
     this.#handOver()
     records.forEach((record) => this.#outbox.push(record))
     const outcomes = this.#pendingAppends.many(records.length)

@@ -13,12 +13,13 @@ use crate::{
     listener::{Callback, Listener},
     receipt::{Convert, Receipt, all_ids, only_id},
     reports,
-    sequences::{Sequence, with_sequences},
+    sequences::{sequence_of, with_sequences},
     tracer::Append,
 };
 use hstreamdb::{
-    AppendOutcome, CloseReport, Completion, Posted, Producer as CoreProducer, ProducerBuilder, RecordBatch,
-    bindings::{RecordView, append_now, post_views, try_append_view},
+    AppendOutcome, CloseReport, Completion, ErrorKind, Posted, Producer as CoreProducer, ProducerBuilder,
+    RecordBatch,
+    bindings::{RecordView, append_now, post_views, stop_if_named, try_append_view},
 };
 use pyo3::{
     IntoPyObjectExt, PyTraverseError, PyVisit,
@@ -79,6 +80,30 @@ impl ProducerBase {
     pub(crate) fn core(&self, py: Python<'_>) -> PyResult<CoreProducer> {
         self.caller.check(py)?;
         self.slot.get().map_err(|error| errors::raise(py, &error))
+    }
+
+    /// Stops a named producer, because valid records were refused with `error`.
+    fn stop_if_named(&self, py: Python<'_>, error: &PyErr) {
+        if let Ok(producer) = self.core(py) {
+            stop_if_named(&producer, error);
+        }
+    }
+
+    /// Converts the sequence number of an append.
+    pub(crate) fn sequence(&self, given: Option<&Bound<'_, PyAny>>) -> PyResult<Option<u64>> {
+        let Some(given) = given else { return Ok(None) };
+        sequence_of(given).map(Some).inspect_err(|error| self.stop_if_named(given.py(), error))
+    }
+
+    /// Adds the sequence numbers to the converted records of a bulk append.
+    fn numbered(
+        &self,
+        batch: PyResult<RecordBatch>,
+        sequences: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<RecordBatch> {
+        let Some(sequences) = sequences else { return batch };
+        let numbered = batch.and_then(|batch| with_sequences(batch, sequences));
+        numbered.inspect_err(|error| self.stop_if_named(sequences.py(), error))
     }
 
     fn close_with<'py>(
@@ -318,10 +343,11 @@ impl ProducerBase {
         payload: &Bound<'py, PyAny>,
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
-        sequence: Option<Sequence>,
+        sequence: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let sequence = self.sequence(sequence)?;
         arguments::with_single(self.codec.as_ref(), payload, key, attributes, |record| {
-            self.submit(py, (record, sequence.map(u64::from)), only_id)
+            self.submit(py, (record, sequence), only_id)
         })
     }
 
@@ -335,14 +361,17 @@ impl ProducerBase {
         payload: &Bound<'py, PyAny>,
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
-        sequence: Option<Sequence>,
+        sequence: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let batch = arguments::single(self.codec.as_ref(), payload, key, attributes)?;
-        let batch = batch.with_sequences(sequence.map(u64::from));
+        let batch = batch.with_sequences(self.sequence(sequence)?);
         let producer = self.core(py)?;
         let (answer, done) = self.answer(py, only_id)?;
         let (batch, done) = self.traced(py, batch, Append::Single, done)?;
         if let Err((error, done)) = gate::detach(py, || append_now(&producer, &batch, done)) {
+            if error.kind() == ErrorKind::Overloaded {
+                stop_if_named(&producer, &error);
+            }
             if let Answer::Awaitable(awaitable) = answer {
                 // The caller never gets this future: cancelled, it takes whatever the completion reports silently.
                 awaitable.call_method0("cancel")?;
@@ -372,8 +401,8 @@ impl ProducerBase {
         attributes: Option<&Bound<'py, PyAny>>,
         sequences: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes)?;
-        self.submit(py, with_sequences(batch, sequences)?, all_ids)
+        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
+        self.submit(py, self.numbered(batch, sequences)?, all_ids)
     }
 
     /// Sends all open batches and waits until every earlier record is stored or has failed.
@@ -417,8 +446,8 @@ impl ProducerBase {
         tag: u64,
         sequences: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes)?.with_tag(tag);
-        let batch = with_sequences(batch, sequences)?;
+        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
+        let batch = self.numbered(batch, sequences)?.with_tag(tag);
         let producer = self.core(py)?;
         self.caller.check_loop(py)?;
         // Submit now, so that the order of calls counts and not the order of awaits.
@@ -478,12 +507,13 @@ impl SyncProducer {
         payload: &Bound<'py, PyAny>,
         key: Option<&Bound<'py, PyString>>,
         attributes: Option<&Bound<'py, PyAny>>,
-        sequence: Option<Sequence>,
+        sequence: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let (py, this) = (slf.py(), slf.as_super().get());
+        let sequence = this.sequence(sequence)?;
         arguments::with_single(this.codec.as_ref(), payload, key, attributes, |record| {
             if this.caller.tracer().is_some() || sequence.is_some() {
-                return this.submit_with_receipt(py, (record, sequence.map(u64::from)), only_id);
+                return this.submit_with_receipt(py, (record, sequence), only_id);
             }
             // This short call keeps the GIL. A record that must wait or is rejected takes the general path.
             match try_append_view(&this.core(py)?, &record) {
@@ -503,8 +533,8 @@ impl SyncProducer {
         sequences: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let this = slf.as_super().get();
-        let batch = arguments::batch(this.codec.as_ref(), payloads, keys, attributes)?;
-        this.submit_with_receipt(slf.py(), with_sequences(batch, sequences)?, all_ids)
+        let batch = arguments::batch(this.codec.as_ref(), payloads, keys, attributes);
+        this.submit_with_receipt(slf.py(), this.numbered(batch, sequences)?, all_ids)
     }
 }
 

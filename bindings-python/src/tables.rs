@@ -5,7 +5,6 @@ use crate::{
     producer::ProducerBase,
     reader::ReaderBase,
     rows::RowsBase,
-    sequences::Sequence,
 };
 use pyo3::{IntoPyObjectExt as _, prelude::*, types::PyCapsule};
 
@@ -100,10 +99,10 @@ impl ProducerBase {
         py: Python<'py>,
         table: &Bound<'py, PyAny>,
         key: Option<String>,
-        first_sequence: Option<Sequence>,
+        first_sequence: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check_loop(py)?;
-        let first_sequence = first_sequence.map(u64::from);
+        let first_sequence = self.sequence(first_sequence)?;
         let append = TableAppend::new(py, self.core(py)?, &self.caller, &self.stream, key, first_sequence)?;
         if self.caller.is_blocking() {
             return append.run(py, table)?.into_bound_py_any(py);

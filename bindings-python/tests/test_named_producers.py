@@ -1,7 +1,7 @@
 """Tests the ways to pass sequence numbers to a named producer."""
 
 import hstreamdb.sync
-from hstreamdb.errors import InvalidArgumentError
+from hstreamdb.errors import FailedPreconditionError, InvalidArgumentError
 from table_case import TableCase, library
 
 
@@ -37,13 +37,27 @@ class NamedProducers(TableCase):
                 self.assertEqual([id.is_duplicate for id in ids], [is_repeat] * 2)
         self.assertEqual(["traceparent" in record.attributes for record in self.records()], [True] * 2)
 
-    def test_invalid_numbers_are_refused(self):
-        with self.client.producer(self.stream, name="job") as producer:
-            for number in (-1, 2**64):
-                with self.assertRaisesRegex(ValueError, "from 0 to 2\\*\\*64 - 1"):
-                    producer.append("x", sequence=number)
-            with self.assertRaises(TypeError):
-                producer.append("x", sequence=1.0)
-            with self.assertRaisesRegex(InvalidArgumentError, "needs a sequence number"):
-                producer.submit("x").result()
+    def test_a_call_that_refuses_valid_records_stops_the_producer(self):
+        self.new_stream([{"n": 1}])
+        table = self.reader()
+        self.new_stream()
+        for error, text, call in [
+            (ValueError, "from 0 to 2", lambda producer: producer.append("x", sequence=-1)),
+            (ValueError, "from 0 to 2", lambda producer: producer.submit("x", sequence=2**64)),
+            (TypeError, "float", lambda producer: producer.append("x", sequence=1.0)),
+            (InvalidArgumentError, "needs a sequence number", lambda producer: producer.append("x")),
+            (TypeError, "object", lambda producer: producer.append_many(["x", object()], sequences=[1, 2])),
+            (InvalidArgumentError, "none", lambda producer: producer.append_table(table, key="none", first_sequence=1)),
+        ]:
+            with self.client.producer(self.stream, name="job") as producer:
+                with self.assertRaisesRegex(error, text):
+                    call(producer)
+                with self.assertRaisesRegex(FailedPreconditionError, "has stopped.*" + text):
+                    producer.append("y", sequence=9)
         self.assertEqual(self.records(), [])
+
+    def test_a_single_invalid_record_fails_alone(self):
+        with self.client.producer(self.stream, name="job") as producer:
+            with self.assertRaises(TypeError):
+                producer.append(object(), sequence=1)
+            self.assertFalse(producer.append("y", sequence=2).is_duplicate)

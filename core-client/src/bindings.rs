@@ -30,11 +30,14 @@ pub use hstreamdb_proto::parse::number::key as number_key;
 use crate::{
     client::Client,
     consumer::{Consumer, HandlerContext},
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result},
     producer::{AppendOutcome, Completion, Posted, Producer, Receipt},
     record::{RecordBatch, RecordId},
 };
-use std::task::{Poll, Waker};
+use std::{
+    fmt::Display,
+    task::{Poll, Waker},
+};
 
 /// Like [`Producer::post`], for records that borrow the application's memory, such as the buffers of another
 /// language.
@@ -43,6 +46,14 @@ use std::task::{Poll, Waker};
 /// for flow control. They have no [`tag`](RecordBatch::with_tag).
 pub fn post_views(producer: &Producer, records: &[RecordView<'_>], done: Completion) -> Posted {
     producer.post_in_place(records, done)
+}
+
+/// Stops a named producer because the binding has refused valid records. Other producers are not affected.
+///
+/// If a later record were stored, the next instance would take the refused records for duplicates.
+pub fn stop_if_named(producer: &Producer, reason: impl Display) {
+    producer
+        .stop_if_named(&Error::new(ErrorKind::InvalidArgument, "append").with_message(reason.to_string()));
 }
 
 /// Like [`Producer::try_append`], for a borrowed record. Unlike [`post_views`], it allocates nothing per record.

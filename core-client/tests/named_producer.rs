@@ -1,6 +1,7 @@
 //! Tests of named producers, which skip the records that an earlier instance has stored.
 
 use crate::node_under_test::{TestNode, soon};
+use futures::FutureExt as _;
 use hstream_testkit::{Fault, RpcProxy};
 use hstreamdb::{
     AppendOutcome, Client, DeleteStreamOptions, ErrorKind, Offset, Producer, ProducerBuilder, Record,
@@ -120,6 +121,29 @@ async fn a_cancelled_append_stops_the_producer() {
     soon(first).await.into_result().unwrap();
     assert!(append(&producer, [3]).await.unwrap_err().message().contains("cancelled"));
     assert_eq!(stored(&client).await, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_or_refused_call_stops_the_producer_and_a_large_record_does_not() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    let client = node.client().await;
+    let small = || job(&client).flow_control_records(1).build();
+    let producer = small().await.unwrap();
+    let large = producer.append_with_sequence(Record::raw(vec![0; 20 << 20]), 0).await;
+    assert_eq!(large.unwrap_err().kind(), ErrorKind::InvalidArgument);
+    append(&producer, [1]).await.unwrap();
+    assert_eq!(producer.append_many(numbered([2, 3])).await.unwrap_err().kind(), ErrorKind::InvalidArgument);
+    assert_eq!(append(&producer, [4]).await.unwrap_err().kind(), ErrorKind::FailedPrecondition);
+
+    let producer = small().await.unwrap();
+    node.stop().await;
+    let first = producer.append_many(numbered([2])).await.unwrap();
+    assert!(producer.append_with_sequence(Record::raw("3"), 3).now_or_never().is_none());
+    node.start_again().await;
+    soon(first).await.into_result().unwrap();
+    assert!(append(&producer, [4]).await.unwrap_err().message().contains("cancelled"));
+    assert_eq!(stored(&client).await, [1, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

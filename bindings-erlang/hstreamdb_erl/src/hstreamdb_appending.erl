@@ -66,13 +66,39 @@ append_many(Client, Stream, Records, Options) ->
 append_async(Producer, Records, Sequences) when is_list(Records) -> send(Producer, Records, Sequences, accepted);
 append_async(Producer, Record, Sequences) -> send(Producer, [Record], Sequences, accepted).
 
-send(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Sequences, Until) ->
+send(Producer, Records, [], Until) ->
+    prepare_and_submit(Producer, Records, [], Until);
+send(Producer, Records, Sequences, Until) ->
+    try
+        send_numbered(Producer, Records, Sequences, Until)
+    catch
+        error:Reason:Stack ->
+            stop_if_named(Producer, unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10]))),
+            erlang:raise(error, Reason, Stack)
+    end.
+
+%% A single value that the codec refuses fails alone. In a longer list, the valid values are refused with it.
+send_numbered(#{codec := Codec} = Producer, [_, _ | _] = Records, Sequences, Until) when Codec =/= undefined ->
+    case encode(Codec, Records, []) of
+        {ok, Encoded} ->
+            prepare_and_submit(Producer#{codec := undefined}, Encoded, Sequences, Until);
+        {error, #{message := Message}} = Error ->
+            stop_if_named(Producer, Message),
+            Error
+    end;
+send_numbered(Producer, Records, Sequences, Until) ->
+    prepare_and_submit(Producer, Records, Sequences, Until).
+
+stop_if_named(#{handle := Handle}, Reason) -> stop_if_named(Handle, Reason);
+stop_if_named(Handle, Reason) -> ok = hstreamdb_nif:stop_if_named(Handle, Reason).
+
+prepare_and_submit(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Sequences, Until) ->
     Stream = fun() -> hstreamdb_nif:producer_stream(Handle) end,
     prepare(Records, Codec, Tracing, Stream, fun(Prepared) -> submit_and_wait(Handle, Prepared, Sequences, Until) end);
-send(Handle, Records, Sequences, Until) ->
+prepare_and_submit(Handle, Records, Sequences, Until) ->
     case erlang:module_loaded(telemetry) of
         false -> submit_and_wait(Handle, Records, Sequences, Until);
-        true -> send(#{handle => Handle, codec => undefined, tracing => false}, Records, Sequences, Until)
+        true -> prepare_and_submit(#{handle => Handle, codec => undefined, tracing => false}, Records, Sequences, Until)
     end.
 
 %% Encodes the values, adds the trace context, and calls `Append' with the result.

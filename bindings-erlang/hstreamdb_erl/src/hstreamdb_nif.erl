@@ -24,6 +24,7 @@
     flush_key/2,
     flush_shard/2,
     producer_stream/1,
+    stop_if_named/2,
     pending/1,
     close_producer/2,
     subscribe/5,
@@ -101,6 +102,7 @@
     flush_key/2,
     flush_shard/2,
     producer_stream/1,
+    stop_if_named/2,
     pending/1,
     close_producer/2,
     subscribe/5,
@@ -234,6 +236,9 @@ flush_key(_Producer, _Key) -> erlang:nif_error(not_loaded).
 
 -spec flush_shard(reference(), non_neg_integer()) -> started().
 flush_shard(_Producer, _ShardId) -> erlang:nif_error(not_loaded).
+
+-spec stop_if_named(reference(), binary()) -> ok.
+stop_if_named(_Producer, _Reason) -> erlang:nif_error(not_loaded).
 
 -spec producer_stream(reference()) -> binary().
 producer_stream(_Producer) -> erlang:nif_error(not_loaded).

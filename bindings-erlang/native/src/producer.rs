@@ -284,6 +284,13 @@ fn flush_shard<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, shard_
     start(env, async move { producer.flush_shard(shard_id).await }, ok)
 }
 
+/// Stops a named producer, because valid records were refused.
+#[rustler::nif]
+fn stop_if_named(env: Env<'_>, producer: ResourceArc<ProducerResource>, reason: String) -> Term<'_> {
+    bindings::stop_if_named(&producer.producer, reason);
+    rustler::types::atom::ok().encode(env)
+}
+
 #[rustler::nif]
 fn producer_stream(env: Env<'_>, producer: ResourceArc<ProducerResource>) -> Term<'_> {
     producer.producer.stream().encode(env)

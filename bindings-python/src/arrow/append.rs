@@ -2,7 +2,10 @@
 
 use super::{capsule, import::ImportedStream, row_encoder::RowEncoder};
 use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock, tracer::SendSpan};
-use hstreamdb::{AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch, bindings::CancelToken};
+use hstreamdb::{
+    AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch,
+    bindings::{CancelToken, stop_if_named},
+};
 use pyo3::{ffi, prelude::*, types::PyList};
 use std::{collections::VecDeque, fmt::Display, ops::Range, sync::Mutex};
 use tokio::sync::oneshot;
@@ -208,6 +211,9 @@ impl TableAppend {
         while !window.parts.is_empty() {
             self.wait_for_oldest(py, window)?;
         }
+        if let Some(error) = &stopped {
+            stop_if_named(&self.producer, error);
+        }
         window.failures.extend(stopped.map(|error| (window.rows..UNKNOWN_END, error)));
         Ok(())
     }
@@ -221,6 +227,7 @@ impl TableAppend {
         let mut window = Window::default();
         if let Err(interrupt) = self.append(py, table, &mut window) {
             if self.producer.is_same_process() {
+                stop_if_named(&self.producer, &interrupt);
                 // The newest first, so that no later row overtakes a withdrawn one.
                 gate::detach(py, || window.parts.iter().rev().for_each(|part| part.posted.cancel()));
                 self.end_span(Some(&self.error(ErrorKind::Cancelled, &interrupt)));

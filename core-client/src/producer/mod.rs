@@ -51,6 +51,7 @@ use flow::{Permit, QueueSlot};
 use futures::poll;
 use outcome::{Call, closed};
 use parking_lot::MutexGuard;
+use sequencing::StopGuard;
 use shared::ProducerShared;
 use std::{fmt, pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
@@ -164,7 +165,11 @@ impl Producer {
     /// the previous one. `FailedPrecondition` after an earlier record has failed.
     pub async fn append_with_sequence(&self, mut record: Record, sequence: u64) -> Result<Receipt> {
         let span = self.tracing().send(self.stream(), &mut record);
-        receipt::ending(span, self.append_numbered(&record, Some(sequence)).await)
+        let guard = StopGuard::new(self.shared().instance.as_deref());
+        let receipt = self.append_numbered(&record, Some(sequence)).await;
+        // A record that is too large fails alone.
+        guard.end(receipt.as_ref().err().filter(|error| error.kind() != ErrorKind::InvalidArgument));
+        receipt::ending(span, receipt)
     }
 
     /// Queues a record if capacity is available now. Never waits.
@@ -222,7 +227,9 @@ impl Producer {
     /// Nothing is appended in these cases.
     pub async fn append_many(&self, mut batch: RecordBatch) -> Result<ManyReceipt> {
         let span = self.tracing().send_batch(self.stream(), &mut batch);
+        let guard = StopGuard::new(self.shared().instance.as_deref());
         let receipt = self.append_until(None, &batch, span.as_ref()).await;
+        guard.end(receipt.as_ref().err());
         if let (Some(span), Err(error)) = (span, &receipt) {
             span.end_batch(Some(error));
         }
@@ -268,6 +275,11 @@ impl Producer {
     /// Waits until no previously posted record is waiting for capacity.
     pub(crate) async fn wait_for_posts(&self) {
         self.shared().flow.wait_for_posts().await;
+    }
+
+    /// Stops a named producer because valid records were refused.
+    pub(crate) fn stop_if_named(&self, cause: &Error) {
+        self.shared().stop_if_named(cause);
     }
 
     /// Returns the error for a caller that timed out waiting for pending records.

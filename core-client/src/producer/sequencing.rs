@@ -52,6 +52,30 @@ impl NamedInstance {
     }
 }
 
+/// Stops a named producer if an append is dropped or fails before its records are queued.
+pub(super) struct StopGuard<'a>(Option<&'a NamedInstance>);
+
+impl<'a> StopGuard<'a> {
+    pub fn new(instance: Option<&'a NamedInstance>) -> Self {
+        StopGuard(instance)
+    }
+
+    /// Ends the append. `cause` is the error, if valid records were refused.
+    pub fn end(mut self, cause: Option<&Error>) {
+        if let (Some(instance), Some(cause)) = (self.0.take(), cause) {
+            instance.stop(cause);
+        }
+    }
+}
+
+impl Drop for StopGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(instance) = self.0 {
+            instance.stop(&cancelled());
+        }
+    }
+}
+
 /// Checks that the records of a call have sequence numbers if, and only if, the producer has a name.
 pub(super) fn check_counts(
     instance: Option<&NamedInstance>,
@@ -88,6 +112,12 @@ pub(super) fn missing() -> Error {
 /// The error for a sequence number that was given to a producer without a name.
 pub(super) fn unexpected() -> Error {
     invalid("only a producer with a name takes sequence numbers")
+}
+
+/// The error for records that were withdrawn before they were queued.
+pub(super) fn cancelled() -> Error {
+    Error::new(ErrorKind::Cancelled, "append")
+        .with_message("the append was cancelled while it waited for flow-control capacity")
 }
 
 fn invalid(message: impl Into<String>) -> Error {

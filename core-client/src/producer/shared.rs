@@ -10,7 +10,7 @@ use super::{
     lookup::ShardLookup,
     observer::{BatchPart, BatchReport},
     report::{CloseReport, Unresolved},
-    sequencing::NamedInstance,
+    sequencing::{self, NamedInstance},
     settings::ProducerSettings,
     transport::Transport,
     waiting_post::{Part, Refusal, Ticket},
@@ -171,8 +171,7 @@ impl ProducerShared {
 
     /// Cancels the parts of a call that still wait for capacity.
     pub fn take_back(self: &Arc<Self>, ticket: &Ticket) {
-        let error = Error::new(ErrorKind::Cancelled, "append")
-            .with_message("the append was cancelled while it waited for flow-control capacity");
+        let error = sequencing::cancelled();
         self.stop_if_named(&error);
         let telling = self.intake().telling();
         self.refuse_later(self.flow.take_back(ticket.numbers.clone(), &self.named(error)), telling);

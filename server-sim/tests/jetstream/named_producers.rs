@@ -1,5 +1,6 @@
 //! Tests that a named producer stores each record once while its program and the nodes are killed.
 
+use futures::TryStreamExt as _;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store};
 use hstreamdb::{Client, Offset, Producer, Record, RecordId, StreamOptions};
@@ -77,4 +78,31 @@ async fn runs_that_are_cut_off_together_with_a_node_store_each_record_once() {
     let mut all: Vec<u64> = shards.into_values().flatten().collect();
     all.sort_unstable();
     assert_eq!(all, (0..records).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_is_refused_if_its_records_vanish_while_no_node_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
+    let options =
+        ServerOptions { store: Store::At(nats.store_url("gone")), ..ServerOptions::new(dir.path()) };
+    let node = start(&options).await;
+    let client = Client::connect(&node.url()).await.unwrap();
+    client.create_stream("s", StreamOptions::new().shard_count(2)).await.unwrap();
+    run(&client.producer("s").name("job").build().await.unwrap(), 1, 0).await;
+    node.kill().unwrap();
+
+    let jetstream = async_nats::jetstream::new(async_nats::connect(nats.urls()).await.unwrap());
+    let streams: Vec<String> = jetstream.stream_names().try_collect().await.unwrap();
+    for lane in streams.iter().filter(|name| name.starts_with("gone_log_r")) {
+        jetstream.get_stream(lane).await.unwrap().purge().await.unwrap();
+    }
+
+    let node = start(&options).await;
+    let client = Client::connect(&node.url()).await.unwrap();
+    let open = async |name| client.producer("s").name(name).build().await;
+    assert!(!run(&open("repair").await.unwrap(), 1, 0).await.is_duplicate());
+    assert!(run(&open("repair").await.unwrap(), 1, 0).await.is_duplicate());
+    let refused = open("job").await.unwrap_err();
+    assert!(refused.message().contains("sequence numbers of producer \"job\" are unknown"), "{refused}");
 }

@@ -107,6 +107,10 @@ impl<L: Layer> LogStore for Layered<L> {
         self.0.call(async move { log.named_positions(shard).await }).await
     }
 
+    fn stamps_lost_ms(&self, shard: ShardId) -> Option<u64> {
+        self.0.log().stamps_lost_ms(shard)
+    }
+
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
         self.0.read(shard, from, limits).await
     }

@@ -113,6 +113,13 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
         Err(crate::StoreError::Io("this store does not support named producers".into()))
     }
 
+    /// Returns when the store last found that a shard may have lost stamps, in Unix milliseconds.
+    ///
+    /// [`LogStore::named_positions`] may omit batches from before that time. Call it first, because it detects the loss.
+    fn stamps_lost_ms(&self, _shard: ShardId) -> Option<u64> {
+        None
+    }
+
     /// Reads from LSN `from` (inclusive), never beyond the durable tail and never waiting for new data.
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk>;
 

@@ -296,17 +296,27 @@ impl ProducerTable {
                 time_ms = time_ms.wrapping_sub(varint::take(input)?);
                 window.push_front(KnownBatch { sequence, lsn, records, time_ms });
             }
-            // A release without named producers writes an entry for each of their batches. The newest one counts.
-            if table.producers.get(&id).is_none_or(|known| (known.epoch, known.next) < (epoch, next)) {
-                let producer = Producer { epoch, next, last_ms, record_sequence, window };
-                table.producers.insert(id, Arc::new(producer));
-            }
+            table.keep_newest(id, Producer { epoch, next, last_ms, record_sequence, window });
         }
         for _ in 0..varint::take(input)? {
-            let id = u128::from_le_bytes(take(input)?);
-            Arc::make_mut(&mut table.forgotten).push(id, varint::take_u32(input)?);
+            let (id, epoch) = (u128::from_le_bytes(take(input)?), varint::take_u32(input)?);
+            if named_producer::slot_of(id).is_none() {
+                Arc::make_mut(&mut table.forgotten).push(id, epoch);
+                continue;
+            }
+            // An earlier release has evicted the entry. Its id still has the number, but the instance cannot continue.
+            let ((id, record_sequence), window) = (named_producer::split(id), VecDeque::new());
+            table.keep_newest(id, Producer { epoch, next: u64::MAX, last_ms: 0, record_sequence, window });
         }
         Some(table)
+    }
+
+    /// Adds a decoded producer. A release without named producers writes an entry for each of their batches.
+    fn keep_newest(&mut self, id: u128, producer: Producer) {
+        let position = |producer: &Producer| (producer.epoch, producer.record_sequence);
+        if self.producers.get(&id).is_none_or(|known| position(known) < position(&producer)) {
+            self.producers.insert(id, Arc::new(producer));
+        }
     }
 
     /// Decodes a table in store format 1.
@@ -514,6 +524,11 @@ mod tests {
         }
         let expected = [NamedPosition { slot: 3, epoch: 5, sequence: 90, time_ms: 8 }];
         assert_eq!(reopened(&earlier).unwrap().named_positions(), expected);
+
+        let evicted = named(3, 95, 5, 2);
+        Arc::make_mut(&mut earlier.forgotten).push(evicted.id, evicted.epoch);
+        let expected = [NamedPosition { slot: 3, epoch: 5, sequence: 95, time_ms: 0 }];
+        assert_eq!(reopened(&reopened(&earlier).unwrap()).unwrap().named_positions(), expected);
     }
 
     /// A table after a restart.

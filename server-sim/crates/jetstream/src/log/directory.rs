@@ -1,6 +1,6 @@
 //! The shard directory in the metadata store. Each creation call writes one entry, so it is atomic.
 //!
-//! Further keys record the lanes whose replica count was raised, and the shards that have lost their batches.
+//! Further keys record the lanes whose replica count was raised, and the shards that have lost their batches or stamps.
 
 use super::api::JetStreamApi;
 use super::demux::Demux;
@@ -30,6 +30,8 @@ const IMPORTED_SUFFIX: &str = " with imported record ids (version 1), which need
 const REPLICAS: &str = "log/replicas/";
 /// Key prefix of the times at which shards were found lost, in Unix milliseconds. The key ends in the shard id.
 const LOST: &str = "log/lost/";
+/// Like [`LOST`], for the times at which shards were found to lack producer stamps.
+const LOST_STAMPS: &str = "log/lost-stamps/";
 /// Maximum number of attempts when concurrent writes conflict on one entry.
 const MAX_WRITE_ATTEMPTS: usize = 32;
 
@@ -152,6 +154,7 @@ pub struct ShardDirectory {
     shards: HashMap<ShardId, Arc<Shard>>,
     calls: BTreeMap<String, Vec<ShardRange>>,
     lost_ms: HashMap<ShardId, u64>,
+    stamps_lost_ms: HashMap<ShardId, u64>,
     /// A store that was restored onto fewer servers cannot keep a higher recorded count.
     max_replicas: u32,
 }
@@ -174,10 +177,11 @@ impl Mirror for ShardDirectory {
             self.apply_replicas(lane, value);
             return Ok(());
         }
-        if let Some(shard) = key.strip_prefix(LOST) {
+        for (prefix, times) in [(LOST, &mut self.lost_ms), (LOST_STAMPS, &mut self.stamps_lost_ms)] {
+            let Some(shard) = key.strip_prefix(prefix) else { continue };
             match (shard.parse(), value.and_then(number)) {
-                (Ok(shard), Some(time_ms)) => self.lost_ms.insert(shard, time_ms),
-                (Ok(shard), None) => self.lost_ms.remove(&shard),
+                (Ok(shard), Some(time_ms)) => times.insert(shard, time_ms),
+                (Ok(shard), None) => times.remove(&shard),
                 (Err(_), _) => None,
             };
             return Ok(());
@@ -230,9 +234,13 @@ impl Directory {
             shards: HashMap::new(),
             calls: BTreeMap::new(),
             lost_ms: HashMap::new(),
+            stamps_lost_ms: HashMap::new(),
             max_replicas,
         };
-        Ok(Directory { present: MetaMirror::open(meta, &[PREFIX, REPLICAS, LOST], present).await?, lanes })
+        Ok(Directory {
+            present: MetaMirror::open(meta, &[PREFIX, REPLICAS, LOST, LOST_STAMPS], present).await?,
+            lanes,
+        })
     }
 
     /// Looks up a shard in this node's mirror.
@@ -334,6 +342,19 @@ impl Directory {
         self.present.put(&format!("{LOST}{id}"), now_ms.to_string().into(), Expect::Any).await.map(|_| ())
     }
 
+    /// Returns when a shard was last found to lack stamps, in Unix milliseconds.
+    pub fn stamps_lost_ms(&self, id: ShardId) -> Option<u64> {
+        self.present.read().stamps_lost_ms.get(&id).copied()
+    }
+
+    /// Records that a shard may have lost batches whose stamps were in no snapshot.
+    pub async fn record_lost_stamps(&self, id: ShardId, now_ms: u64) -> Result<()> {
+        self.present
+            .put(&format!("{LOST_STAMPS}{id}"), now_ms.to_string().into(), Expect::Any)
+            .await
+            .map(|_| ())
+    }
+
     /// Removes the record of a shard's loss, if it has one.
     pub async fn forget_loss(&self, id: ShardId) -> Result<()> {
         if self.lost_ms(id).is_none() {
@@ -346,12 +367,16 @@ impl Directory {
 
     /// Removes the records of the losses of deleted shards.
     pub async fn forget_deleted_losses(&self) -> Result<()> {
-        let deleted: Vec<ShardId> = {
+        let mut keys = Vec::new();
+        {
             let present = self.present.read();
-            present.lost_ms.keys().copied().filter(|id| !present.shards.contains_key(id)).collect()
-        };
-        for id in deleted {
-            self.forget_loss(id).await?;
+            for (prefix, times) in [(LOST, &present.lost_ms), (LOST_STAMPS, &present.stamps_lost_ms)] {
+                let deleted = times.keys().filter(|id| !present.shards.contains_key(id));
+                keys.extend(deleted.map(|id| format!("{prefix}{id}")));
+            }
+        }
+        for key in keys {
+            self.present.delete(&key, Expect::Any).await?;
         }
         Ok(())
     }

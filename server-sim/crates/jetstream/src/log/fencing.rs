@@ -23,6 +23,8 @@ impl Engine {
                 // The table is dropped if the node misses a message.
                 let table = shard.live()?.writer().table();
                 if let Some(table) = table {
+                    // Another node may have recorded a loss of stamps.
+                    self.directory.fresh().await?;
                     return Ok(table.named_positions());
                 }
             }

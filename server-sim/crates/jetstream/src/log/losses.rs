@@ -42,9 +42,10 @@ impl Engine {
     /// Records the loss of a shard that has no message, unless expiry can explain that.
     pub async fn check_empty_shard(&self, shard: &Shard) -> Result<()> {
         if shard.retention().is_unlimited() || self.lacks_origin(&shard.lane) {
-            self.record_loss(shard).await?;
+            return self.record_loss(shard).await;
         }
-        Ok(())
+        // The last node may have stopped before it wrote a snapshot.
+        self.directory.record_lost_stamps(shard.spec.shard, (self.settings.clock)()).await
     }
 
     /// Records that all batches of a shard are lost.
@@ -57,7 +58,9 @@ impl Engine {
             stream = shard.lane.stream,
             "the NATS servers have lost all records of a shard; readers get a gap, and appends continue"
         );
-        self.directory.record_loss(id, (self.settings.clock)()).await
+        let now_ms = (self.settings.clock)();
+        self.directory.record_lost_stamps(id, now_ms).await?;
+        self.directory.record_loss(id, now_ms).await
     }
 
     /// Whether readers are told of a loss. That ends with a trim, or when the lost batches would have expired.

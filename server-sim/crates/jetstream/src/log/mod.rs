@@ -270,6 +270,10 @@ impl LogStore for JetStreamLog {
         self.engine.named_positions(&shard).await
     }
 
+    fn stamps_lost_ms(&self, shard: ShardId) -> Option<u64> {
+        self.engine.directory.stamps_lost_ms(shard)
+    }
+
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
         let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
         let chunk = self.engine.read(&shard, map.stored_from(from), limits).await?;

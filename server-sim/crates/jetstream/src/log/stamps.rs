@@ -110,11 +110,14 @@ impl Engine {
             if !whole && !std::mem::replace(&mut at_leader, true) {
                 continue;
             }
+            let now_ms = (self.settings.clock)();
             if !whole {
                 let shard = shard.spec.shard;
                 tracing::warn!(shard, "producer stamps are missing: their batches have expired or are lost");
+                self.directory.record_lost_stamps(shard, now_ms).await?;
+                // A new snapshot keeps other nodes from finding the same loss.
+                read_back += 1;
             }
-            let now_ms = (self.settings.clock)();
             table.shrink(&self.settings.producers, now_ms);
             let loaded = {
                 let mut state = shard.live()?;

@@ -141,6 +141,10 @@ impl LogStore for LinkedLog {
         self.gate.through("reading the named producers", self.log.named_positions(shard)).await
     }
 
+    fn stamps_lost_ms(&self, shard: ShardId) -> Option<u64> {
+        self.log.stamps_lost_ms(shard)
+    }
+
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
         self.gate.through("reading", self.log.read(shard, from, limits)).await
     }

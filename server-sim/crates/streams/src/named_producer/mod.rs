@@ -11,7 +11,7 @@ use hstream_store::named_producer::{NamedPosition, id_of, slot_of};
 use hstream_store::{Expect, LogStore, MetaStore, ProducerStamp, ShardId, StampError, StoreError, now_ms};
 use names::{Names, Slot};
 use parking_lot::Mutex;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use tonic::Code;
 
@@ -40,8 +40,8 @@ pub(crate) fn key(stream: u64) -> String {
 pub struct NamedProducers {
     log: Arc<dyn LogStore>,
     meta: Arc<dyn MetaStore>,
-    /// The slots that this process has fenced, by shard.
-    fenced: Mutex<HashSet<(ShardId, u16)>>,
+    /// The epochs with which this process has fenced slots, by shard.
+    fenced: Mutex<HashMap<(ShardId, u16), u32>>,
     /// Locks by stream. They only avoid conflicts within one node.
     locks: [tokio::sync::Mutex<()>; LOCK_STRIPES],
     max_names: usize,
@@ -87,6 +87,7 @@ impl NamedProducers {
                 let text = format!("a newer instance of producer {name:?} has been opened");
                 Err(ServerError::new(Class::ProducerFenced, text))
             }
+            Err(StoreError::Stamp(StampError::Expired)) => Err(lost(name)),
             Err(error) => Err(error.into()),
         }
     }
@@ -96,7 +97,7 @@ impl NamedProducers {
     /// The embedded store forgets its fences when it restarts, so the first batch of each slot restores its fence.
     ///
     /// # Errors
-    /// [`Class::ProducerExpired`] if the stream has no such producer, or any store error.
+    /// [`Class::ProducerExpired`] if the stream has no such instance, or any store error.
     pub async fn admit(
         &self,
         shard: ShardId,
@@ -104,11 +105,13 @@ impl NamedProducers {
         stream: impl FnOnce() -> Result<u64>,
     ) -> Result<()> {
         let Some(slot) = slot_of(stamp.id) else { return Ok(()) };
-        if self.fenced.lock().contains(&(shard, slot)) {
+        if self.fenced.lock().get(&(shard, slot)).is_some_and(|epoch| stamp.epoch <= *epoch) {
             return Ok(());
         }
         let (names, _) = self.load(stream()?).await?;
-        let known = names.slots.get(usize::from(slot)).ok_or(StoreError::Stamp(StampError::Expired))?;
+        // A higher epoch would fence all later instances.
+        let known = names.slots.get(usize::from(slot)).filter(|known| stamp.epoch <= known.epoch);
+        let known = known.ok_or(StoreError::Stamp(StampError::Expired))?;
         match self.log.fence(shard, id_of(slot), known.epoch).await {
             Ok(()) | Err(StoreError::Stamp(StampError::Fenced { .. })) => {}
             Err(error) => return Err(error.into()),
@@ -117,7 +120,7 @@ impl NamedProducers {
         if fenced.len() >= MAX_KNOWN_FENCES {
             fenced.clear();
         }
-        fenced.insert((shard, slot));
+        fenced.insert((shard, slot), known.epoch);
         Ok(())
     }
 
@@ -145,7 +148,8 @@ impl NamedProducers {
             {
                 return Ok((slot, known.clone()));
             }
-            let started = names.start(at, name, instance, (self.clock)());
+            let loss_ms = if names.find(name).is_none() { self.last_loss_ms(shards).await? } else { 0 };
+            let started = names.start(at, name, instance, (self.clock)(), loss_ms);
             let value = serde_json::to_vec(&names).map_err(|error| unreadable(stream, &error))?;
             match self.meta.put(&key(stream), value.into(), expect).await {
                 Ok(_) => return Ok((slot, started)),
@@ -165,6 +169,14 @@ impl NamedProducers {
         };
         let names = serde_json::from_slice(&found.value).map_err(|error| unreadable(stream, &error))?;
         Ok((names, Expect::Version(found.version)))
+    }
+
+    /// Returns the time of the last loss of stamps in any of the shards, or 0.
+    async fn last_loss_ms(&self, shards: &[ShardId]) -> Result<u64> {
+        let loaded = stream::iter(shards.iter().copied()).map(|shard| self.log.named_positions(shard));
+        let mut loaded = loaded.buffer_unordered(MAX_CONCURRENT_SHARDS);
+        while loaded.try_next().await?.is_some() {}
+        Ok(shards.iter().filter_map(|shard| self.log.stamps_lost_ms(*shard)).max().unwrap_or(0))
     }
 
     /// Returns the slot that has been unused the longest, if its retention has passed.
@@ -200,14 +212,15 @@ impl NamedProducers {
     ) -> Result<(ShardId, Option<u64>), StoreError> {
         self.log.fence(shard, id_of(slot), started.epoch).await?;
         let positions = self.log.named_positions(shard).await?;
-        match positions.into_iter().find(|position| position.slot == slot) {
-            Some(last) if last.epoch >= started.epoch => {
-                Err(StampError::Fenced { current: last.epoch, got: started.epoch }.into())
-            }
-            last => {
-                Ok((shard, last.filter(|last| last.epoch >= started.first_epoch).map(|last| last.sequence)))
-            }
+        let last = positions.into_iter().find(|last| last.slot == slot && last.epoch >= started.first_epoch);
+        if let Some(last) = last.filter(|last| last.epoch >= started.epoch) {
+            return Err(StampError::Fenced { current: last.epoch, got: started.epoch }.into());
         }
+        let known_until_ms = last.map_or(0, |last| last.time_ms).max(started.earlier_loss_ms);
+        if self.log.stamps_lost_ms(shard).is_some_and(|lost_ms| lost_ms > known_until_ms) {
+            return Err(StampError::Expired.into());
+        }
+        Ok((shard, last.map(|last| last.sequence)))
     }
 }
 
@@ -215,6 +228,14 @@ fn expired(name: &str) -> ServerError {
     let text = format!(
         "producer {name:?} was unused for more than {RETENTION_DAYS} days, and its sequence numbers were discarded; \
          check which records the stream has, and append the others under a new name"
+    );
+    ServerError::new(Class::ProducerExpired, text)
+}
+
+fn lost(name: &str) -> ServerError {
+    let text = format!(
+        "the sequence numbers of producer {name:?} are unknown, because records were lost, or expired while no node was \
+         running; check which records the stream has, and append the others under a new name"
     );
     ServerError::new(Class::ProducerExpired, text)
 }

@@ -26,6 +26,8 @@ pub(super) struct Slot {
     pub epoch: u32,
     pub instance: u64,
     pub opened_ms: u64,
+    /// The time of the stream's last loss of stamps before the name's first instance, or 0.
+    pub earlier_loss_ms: u64,
 }
 
 impl Names {
@@ -38,14 +40,17 @@ impl Names {
     }
 
     /// Starts an instance of `name` in a slot, which is either in use or the first free one. Another name in the slot
-    /// expires.
-    pub fn start(&mut self, at: usize, name: &str, instance: u64, now_ms: u64) -> Slot {
+    /// expires. A new name ignores the losses of stamps up to `loss_ms`.
+    pub fn start(&mut self, at: usize, name: &str, instance: u64, now_ms: u64, loss_ms: u64) -> Slot {
         let previous = self.slots.get(at);
         // Epochs follow the clock. They then also exceed those in a restored log that is newer than its metadata.
         let by_clock = u32::try_from((now_ms / 1000).saturating_sub(EPOCH_ORIGIN_SECS)).unwrap_or_default();
         let epoch = previous.map_or(0, |slot| slot.epoch).saturating_add(1).max(by_clock);
-        let first_epoch = previous.filter(|slot| slot.name == name).map_or(epoch, |slot| slot.first_epoch);
-        let started = Slot { name: name.to_owned(), first_epoch, epoch, instance, opened_ms: now_ms };
+        let (first_epoch, earlier_loss_ms) = previous
+            .filter(|slot| slot.name == name)
+            .map_or((epoch, loss_ms), |slot| (slot.first_epoch, slot.earlier_loss_ms));
+        let started =
+            Slot { name: name.to_owned(), first_epoch, epoch, instance, opened_ms: now_ms, earlier_loss_ms };
         match self.slots.get_mut(at) {
             Some(slot) => {
                 let previous = std::mem::replace(slot, started.clone());

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use hstream_store::disk::LocalDisk;
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_store::{NewBatch, ShardSpec};
+use std::collections::HashSet;
 use std::path::Path;
 
 const STREAM: u64 = 9;
@@ -102,7 +103,7 @@ async fn names_that_open_concurrently_on_two_nodes_get_their_own_slots() {
 }
 
 #[tokio::test]
-async fn invalid_names_and_unknown_slots_are_refused() {
+async fn invalid_names_and_unknown_instances_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (_store, producers) = start(dir.path(), now_ms).await;
     for name in ["", "a\nb", &"x".repeat(129)] {
@@ -110,4 +111,9 @@ async fn invalid_names_and_unknown_slots_are_refused() {
     }
     let unknown = Instance { id: id_of(0), epoch: 1, shards: Vec::new() };
     assert_eq!(append(&producers, &unknown, 1, 0).await.unwrap_err().class(), Some(Class::ProducerExpired));
+    let known = open(&producers, "job").await.unwrap();
+    append(&producers, &known, 1, 0).await.unwrap();
+    let invented = Instance { epoch: u32::MAX, ..known };
+    assert_eq!(append(&producers, &invented, 1, 1).await.unwrap_err().class(), Some(Class::ProducerExpired));
+    assert_eq!(open(&producers, "job").await.unwrap().shards, [(1, Some(0)), (2, None)]);
 }

@@ -53,6 +53,7 @@ async fn replacing_a_server_loses_only_the_shards_without_raised_replicas_and_re
         for shard in [1, 9] {
             assert_eq!(gaps(node, shard).await, [GapKind::DataLoss], "shard {shard}");
         }
+        assert_eq!([1, 9, 4].map(|shard| node.stamps_lost_ms(shard).is_some()), [true, true, false]);
         assert_eq!(texts(&read_all(&**node, 1).await.1), ["b", "c"]);
         assert_eq!((gaps(node, 4).await, node.replicas(4)), (vec![], Some(3)));
         assert_eq!(texts(&read_all(&**node, 4).await.1), ["a"]);
