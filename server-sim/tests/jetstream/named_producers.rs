@@ -104,5 +104,5 @@ async fn a_name_is_refused_if_its_records_vanish_while_no_node_runs() {
     assert!(!run(&open("repair").await.unwrap(), 1, 0).await.is_duplicate());
     assert!(run(&open("repair").await.unwrap(), 1, 0).await.is_duplicate());
     let refused = open("job").await.unwrap_err();
-    assert!(refused.message().contains("sequence numbers of producer \"job\" are unknown"), "{refused}");
+    assert!(refused.to_string().contains("sequence numbers of producer \"job\" are unknown"), "{refused}");
 }
