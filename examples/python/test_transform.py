@@ -6,7 +6,7 @@ import sys
 import tempfile
 import time
 import unittest
-from typing import Callable, List, Tuple
+from typing import Any, Callable, List, Tuple
 
 import hstreamdb.sync
 import hstreamdb.testing
@@ -48,7 +48,8 @@ class Transform(unittest.TestCase):
 
     def items(self) -> List[Tuple[int, str]]:
         with self.client.stream_reader(ITEMS, until="latest") as reader:
-            return sorted((item["basket"], item["item"]) for batch in reader for item in batch.values())
+            items: List[Any] = [item for batch in reader for item in batch.values()]
+        return sorted((item["basket"], item["item"]) for item in items)
 
     def wait_until(self, job: "subprocess.Popen[bytes]", condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + 60

@@ -6,6 +6,7 @@ Usage: transform.py SHARD_ID CHECKPOINT_FILE. Run one instance for each shard of
 import json
 import os
 import sys
+from typing import Any, List
 
 import hstreamdb.sync
 
@@ -35,9 +36,8 @@ def main(shard_id: int, checkpoint: str) -> None:
                     sys.exit("baskets are missing, so their items would get other sequence numbers")
                 # All earlier items are stored. A restart repeats this batch with the same numbers.
                 save(checkpoint, first, sequence)
-                items = [
-                    {"basket": basket["id"], "item": item} for basket in batch.values() for item in basket["items"]
-                ]
+                baskets: List[Any] = batch.values()
+                items = [{"basket": basket["id"], "item": item} for basket in baskets for item in basket["items"]]
                 keys = [item["item"] for item in items]
                 producer.append_many(items, keys, sequences=range(sequence, sequence + len(items)))
                 sequence += len(items)
