@@ -14,8 +14,24 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     let text = text.trim();
     // `M` is a month and `m` a minute, so convert to lower case only if the original text does not parse.
     let read = humantime::parse_duration(text)
-        .or_else(|error| humantime::parse_duration(&text.to_ascii_lowercase()).map_err(|_| error));
+        .or_else(|error| humantime::parse_duration(&lower_case(text)).map_err(|_| error));
     read.map_err(|error| format!("{} is not a time span such as 90s, 10m, 2h or 7d: {error}", quoted(text)))
+}
+
+/// Converts the units to lower case. `M` stays a month after years, and before weeks, days or hours.
+fn lower_case(text: &str) -> String {
+    let is_same_kind = |one: &u8, other: &u8| one.is_ascii_alphabetic() == other.is_ascii_alphabetic();
+    // Numbers and units alternate.
+    let parts: Vec<&[u8]> = text.as_bytes().chunk_by(is_same_kind).collect();
+    let initial = |at: usize| parts.get(at).map(|unit| unit[0].to_ascii_lowercase());
+    let mut lower = Vec::with_capacity(text.len());
+    for (at, part) in parts.iter().enumerate() {
+        let is_month = *part == b"M"
+            && (at.checked_sub(2).and_then(initial) == Some(b'y')
+                || matches!(initial(at + 2), Some(b'w' | b'd' | b'h')));
+        lower.extend(if is_month { part.to_vec() } else { part.to_ascii_lowercase() });
+    }
+    String::from_utf8_lossy(&lower).into_owned()
 }
 
 /// Parses a whole number of seconds, given as a plain number or as a duration.
@@ -59,6 +75,20 @@ mod tests {
     fn spans_are_numbers_with_units() {
         for (text, ms) in ACCEPTED {
             assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_capital_m_among_other_capitals_is_read_by_its_position() {
+        for (text, meant) in [
+            ("1Y 6M", "1y 6months"),
+            ("1 Year 6M", "1y 6months"),
+            ("6M2D", "6months 2d"),
+            ("1H 30M", "1h 30min"),
+            ("5M 30S", "5min 30s"),
+            ("1Y 6M 2D 3H 30M 5MS", "1y 6months 2d 3h 30min 5ms"),
+        ] {
+            assert_eq!(parse(text), Ok(humantime::parse_duration(meant).unwrap()), "{text:?}");
         }
     }
 
