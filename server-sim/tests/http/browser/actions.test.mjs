@@ -181,6 +181,19 @@ test('a seek says how many records return', async () => {
   await page.getByRole('figure', { name: 'Lag' }).getByText('121', { exact: true }).waitFor()
 })
 
+test('an action whose preview fails cannot be confirmed', async () => {
+  await page.goto(url('#/streams/orders'))
+  await page.route(/trim-preview/, (route) => route.fulfill({ status: 503, body: 'unavailable' }), { times: 1 })
+  await click('Trim')
+  const trim = page.getByRole('dialog').getByRole('button', { name: 'Trim', exact: true })
+  await page.getByRole('button', { name: 'Try again' }).waitFor()
+  assert.ok(await trim.isDisabled())
+  await confirm('Try again')
+  await page.getByText('Permanently deletes').waitFor()
+  assert.ok(await trim.isEnabled())
+  await confirm('Cancel')
+})
+
 test('a stream names some of its subscriptions and leads to all of them', async () => {
   for (const name of ['many', 'many-more']) await call('POST', 'streams', { stream_name: name })
   for (let number = 0; number <= 32; number += 1) {

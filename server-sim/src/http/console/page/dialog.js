@@ -82,12 +82,16 @@ export function dialog({ title, content, verb, isDestructive, preview, submit })
     confirm.disabled = true
     effect.setAttribute('aria-busy', 'true')
     timer = setTimeout(async () => {
-      const described = await preview(values, signal).catch(problem)
+      let hasFailed = false
+      const described = await preview(values, signal).catch((error) => {
+        hasFailed = true
+        return [problem(error), button('Try again', showEffect)]
+      })
       if (signal.aborted) return
       effect.replaceChildren()
       fill(effect, described)
       effect.removeAttribute('aria-busy')
-      confirm.disabled = false
+      confirm.disabled = hasFailed
     }, PREVIEW_MS)
   }
   form.addEventListener('input', ({ target }) => effect.contains(/** @type {Node} */ (target)) || showEffect())
