@@ -1,7 +1,7 @@
 """Tests the ways to pass sequence numbers to a named producer."""
 
 import hstreamdb.sync
-from hstreamdb.errors import FailedPreconditionError, InvalidArgumentError
+from hstreamdb.errors import FailedPreconditionError, InvalidArgumentError, OverloadedError
 from table_case import TableCase, library
 
 
@@ -55,6 +55,17 @@ class NamedProducers(TableCase):
                 with self.assertRaisesRegex(FailedPreconditionError, "has stopped.*" + text):
                     producer.append("y", sequence=9)
         self.assertEqual(self.records(), [])
+
+    def test_a_full_buffer_stops_the_producer_at_append_nowait(self):
+        with self.client.producer(self.stream, name="job", flow_control_records=1, batch_max_age_ms=60000) as producer:
+            producer.append_nowait("buffered", sequence=1)
+            with self.assertRaises(OverloadedError):
+                producer.append_nowait("refused", sequence=2)
+            with self.assertRaisesRegex(FailedPreconditionError, "has stopped"):
+                producer.append("later", sequence=3)
+        with self.client.producer(self.stream, name="job") as producer:
+            producer.append_many(["buffered", "refused", "later"], sequences=[1, 2, 3])
+        self.assertEqual([bytes(record.payload) for record in self.records()], [b"buffered", b"refused", b"later"])
 
     def test_a_single_invalid_record_fails_alone(self):
         with self.client.producer(self.stream, name="job") as producer:
