@@ -210,6 +210,7 @@ part_http() {
 part_kubernetes() {
     suite helm dev/helm.sh
     suite helm-api dev/helm-api.sh
+    suite alerts dev/alerts.sh
 }
 
 part_platforms() {

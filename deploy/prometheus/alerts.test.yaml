@@ -1,4 +1,4 @@
-# Tests when each alert fires and for how long. Run with `promtool test rules deploy/prometheus/alerts.test.yaml`.
+# Tests when each alert fires and for how long. Run with `dev/alerts.sh`.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
