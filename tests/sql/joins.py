@@ -88,8 +88,13 @@ class JoinRound:
                 if start == batch:
                     self._create(query)
             rows = [self._next_row() for _ in range(self.random.choice([1, 1, 2, 4, 12]))]
-            records = [{"key": self.random.choice(PARTITION_KEYS), "data": row} for row in rows]
-            self.server.request(f"/v1/streams/{self.random.choice(STREAMS)}/records", records)
+            keys, stream = [self.random.choice(PARTITION_KEYS) for _ in rows], self.random.choice(STREAMS)
+            if stream == VIEW_SOURCE:
+                # The appends of one request to several shards overlap in time, so a lookup may see them in any order.
+                keys = [keys[0]] * len(rows)
+            self.server.request(
+                f"/v1/streams/{stream}/records", [{"key": k, "data": row} for k, row in zip(keys, rows)]
+            )
             # Without pauses, a query would read many batches in one step.
             time.sleep(self.random.choice([0, 0, 0.005, 0.03]))
             if batch in kills:
