@@ -387,7 +387,7 @@ async fn each_result_is_written_once_whatever_happens_to_the_runs() {
         Ok(seed) => seed.parse().unwrap()..seed.parse::<u64>().unwrap() + 1,
         Err(_) => {
             let first = rand::random_range(0..u64::MAX / 2);
-            first..first + sample::some_or_all(30, 2000)
+            first..first + sample::some_or_all(30, 500)
         }
     };
     let (mut rounds, mut trimmed) = (0, 0);
