@@ -7,14 +7,7 @@ import { fromJson } from './errors.js'
 import type { NativeBatch } from './native.js'
 import { BatchObjects } from './objects.js'
 import { idsOf, type RecordId } from './record-id.js'
-import { BatchRecord, NO_ATTRIBUTES, withTraceContext, type Origin, type ReceivedRecord } from './record.js'
-
-/** The constructor behind `Buffer.subarray`, which is twice as fast without that method's argument checks. */
-const BufferView = Reflect.get(Buffer, Symbol.species) as new (
-  of: ArrayBufferLike,
-  start: number,
-  length: number,
-) => Buffer
+import { recordsOf, type ReceivedRecord } from './record.js'
 
 /** What the batches of one consumer or reader share. It must not reference the consumer, which it would keep attached. */
 export interface Source {
@@ -78,26 +71,10 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   }
 
   #decode(): ReceivedRecord<T>[] {
-    const { ids, content, payloads, keys, attributes, objects, deliveryCount, error } = this.#native
+    const { objects, deliveryCount, error } = this.#native
     if (error !== undefined) throw fromJson(error)
-    const lists: [string, string][][] | undefined = attributes === undefined ? undefined : JSON.parse(attributes)
     const { acker, decode } = this.#source
-    const origin: Origin = { objects: objects && new BatchObjects(objects), acker, decode, deliveryCount }
-    const { buffer, byteOffset } = content
-    const recordIds = idsOf(ids)
-    const records = new Array<ReceivedRecord<T>>(recordIds.length)
-    for (let index = 0; index < records.length; index += 1) {
-      const start = payloads[2 * index]!
-      records[index] = new BatchRecord<T>(
-        recordIds[index]!,
-        keys === undefined ? '' : content.toString('utf8', keys[2 * index], keys[2 * index + 1]),
-        new BufferView(buffer, byteOffset + start, payloads[2 * index + 1]! - start),
-        lists === undefined ? NO_ATTRIBUTES : withTraceContext(lists[index]!),
-        origin,
-        index,
-      )
-    }
-    return records
+    return recordsOf(this.#native, { objects: objects && new BatchObjects(objects), acker, decode, deliveryCount })
   }
 
   [Symbol.iterator](): Iterator<ReceivedRecord<T>> {

@@ -4,8 +4,8 @@ import { isUtf8 } from 'node:buffer'
 import { ackerOf, type Acker } from './acker.js'
 import { AsyncValue, type Decoder } from './codec.js'
 import { CodecError, native } from './errors.js'
-import { binding } from './native.js'
-import { idColumn, type RecordId } from './record-id.js'
+import { binding, type NativeBatch } from './native.js'
+import { idColumn, idsOf, type RecordId } from './record-id.js'
 import type { Row } from './resources.js'
 import { rowsOf, type RowOptions } from './row-values.js'
 
@@ -53,7 +53,14 @@ export interface ReceivedRecord<T = unknown> {
 
 type Attributes = ReadonlyArray<readonly [string, string]>
 
-export const NO_ATTRIBUTES: Attributes = Object.freeze([])
+const NO_ATTRIBUTES: Attributes = Object.freeze([])
+
+/** The constructor behind `Buffer.subarray`, which is twice as fast without that method's argument checks. */
+const BufferView = Reflect.get(Buffer, Symbol.species) as new (
+  of: ArrayBufferLike,
+  start: number,
+  length: number,
+) => Buffer
 
 /** The part of its batch that a record needs. */
 export interface Origin {
@@ -140,6 +147,30 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
   reject(reason: string): void {
     ackerOf(this.#origin).reject(idColumn([this.id]), reason)
   }
+}
+
+/**
+ * Creates the records of a batch. The loop is in this module because it is slower with an imported constructor.
+ * @internal
+ */
+export function recordsOf<T>(batch: NativeBatch, origin: Origin): ReceivedRecord<T>[] {
+  const { ids, content, payloads, keys, attributes } = batch
+  const lists: [string, string][][] | undefined = attributes === undefined ? undefined : JSON.parse(attributes)
+  const { buffer, byteOffset } = content
+  const recordIds = idsOf(ids)
+  const records = new Array<ReceivedRecord<T>>(recordIds.length)
+  for (let index = 0; index < records.length; index += 1) {
+    const start = payloads[2 * index]!
+    records[index] = new BatchRecord<T>(
+      recordIds[index]!,
+      keys === undefined ? '' : content.toString('utf8', keys[2 * index], keys[2 * index + 1]),
+      new BufferView(buffer, byteOffset + start, payloads[2 * index + 1]! - start),
+      lists === undefined ? NO_ATTRIBUTES : withTraceContext(lists[index]!),
+      origin,
+      index,
+    )
+  }
+  return records
 }
 
 /** Whether a value is a record that this package has delivered. @internal */
