@@ -4,6 +4,7 @@ mod backlog;
 #[cfg(target_os = "linux")]
 mod connectors;
 mod console;
+mod console_peers;
 mod console_tools;
 mod cross_origin;
 mod large;
