@@ -18,6 +18,7 @@
 
 mod binary;
 mod monitor;
+mod operator;
 mod options;
 mod peer;
 mod ports;
@@ -26,5 +27,6 @@ mod servers;
 mod tests;
 
 pub use binary::nats_binary;
+pub use operator::NatsAccount;
 pub use options::{NatsOptions, NatsTls};
 pub use servers::Nats;

@@ -2,54 +2,25 @@
 
 use super::{ask, limited_account, options};
 use crate::{JetStreamOptions, JetStreamStore};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hstream_store::contract::{batch, spec};
 use hstream_store::{ShardSpec, StoreError};
-use hstream_testkit::nats::{Nats, NatsOptions};
-use nkeys::KeyPair;
-use serde_json::{Value, json};
+use hstream_testkit::nats::{Nats, NatsAccount, NatsOptions};
+use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 
-fn jwt(issuer: &KeyPair, subject: &KeyPair, mut nats: Value) -> String {
-    nats["version"] = json!(2);
-    let claims = json!({ "jti": "id", "iat": 1, "iss": issuer.public_key(), "sub": subject.public_key(), "nats": nats });
-    let parts = [json!({ "typ": "JWT", "alg": "ed25519-nkey" }), claims];
-    let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(issuer.sign(signed.as_bytes()).unwrap()))
-}
-
-/// Starts servers that trust an operator, whose account has a limit per tier. Returns them and the key of the account.
-fn operator_mode(peers: usize, tier_limit: u64) -> (Nats, KeyPair) {
-    let (operator, system, account) =
-        (KeyPair::new_operator(), KeyPair::new_account(), KeyPair::new_account());
-    let mut limits = json!({ "subs": -1, "data": -1, "payload": -1, "conn": -1, "imports": -1, "exports": -1, "wildcards": true });
-    let system_jwt = jwt(&operator, &system, json!({ "type": "account", "limits": limits }));
-    let tier = json!({ "disk_storage": tier_limit, "mem_storage": -1, "streams": -1, "consumer": -1 });
-    limits["tiered_limits"] = json!({ "R1": tier, "R3": tier });
-    let further = format!(
-        "operator: {}\nsystem_account: {system}\nresolver: MEMORY\nresolver_preload {{ {system}: {system_jwt:?}, {}: {:?} }}",
-        jwt(&operator, &operator, json!({ "type": "operator" })),
-        account.public_key(),
-        jwt(&operator, &account, json!({ "type": "account", "limits": limits })),
-        system = system.public_key(),
-    );
+/// Starts servers that trust an operator, whose account has a limit per tier. Returns them and the account.
+fn operator_mode(peers: usize, tier_limit: u64) -> (Nats, NatsAccount) {
+    let account = NatsAccount::generate();
+    let further = account.server_configuration(tier_limit).unwrap();
     (Nats::start(NatsOptions { peers, further, ..NatsOptions::for_nodes() }).unwrap(), account)
 }
 
 /// Writes the credentials file of a new user of `account`.
-fn log_in(nats: &Nats, account: &KeyPair, file: &Path) -> JetStreamOptions {
-    let user = KeyPair::new_user();
-    let jwt = jwt(account, &user, json!({ "type": "user", "subs": -1, "data": -1, "payload": -1 }));
-    let text = format!(
-        "-----BEGIN NATS USER JWT-----\n{jwt}\n------END NATS USER JWT------\n\n*** IMPORTANT ***\n\n\
-         -----BEGIN USER NKEY SEED-----\n{}\n------END USER NKEY SEED------\n",
-        user.seed().unwrap()
-    );
-    std::fs::write(file, text).unwrap();
+fn log_in(nats: &Nats, account: &NatsAccount, file: &Path) -> JetStreamOptions {
+    std::fs::write(file, account.new_user().unwrap()).unwrap();
     JetStreamOptions { credentials: Some(file.to_owned()), ..options(nats, "x") }
 }
 
@@ -58,7 +29,7 @@ async fn a_node_logs_in_with_a_credentials_file() {
     let (nats, account) = operator_mode(1, 64 * MIB);
     let file = nats.folder().join("user.creds");
     let refusal = async |options| JetStreamStore::open(options).await.unwrap_err().to_string();
-    let refused = refusal(log_in(&nats, &KeyPair::new_account(), &file)).await;
+    let refused = refusal(log_in(&nats, &NatsAccount::generate(), &file)).await;
     assert!(refused.contains("--store-credentials-path: authorization violation"), "{refused}");
 
     let options = log_in(&nats, &account, &file);
