@@ -146,7 +146,8 @@ async fn serve_one(config: NodeConfig, is_supervised: bool) -> Result<(), String
     if is_supervised {
         test_server::tell_supervisor(&node.url(), node.http_url().as_deref());
     }
-    tracing::info!("{} received, stopping", signals.next().await);
+    let signal = signals.next().await;
+    tracing::info!("{signal} received, stopping");
     tokio::select! {
         () = node.shutdown(SHUTDOWN_GRACE) => {}
         again = signals.next() => return Err(format!("{again} received again, stopped at once")),
@@ -181,7 +182,8 @@ async fn serve_many(nodes: u32, config: NodeConfig, is_supervised: bool) -> Resu
     if is_supervised {
         test_server::tell_supervisor(&cluster.url(), None);
     }
-    tracing::info!("{} received, stopping one node after the other", signals.next().await);
+    let signal = signals.next().await;
+    tracing::info!("{signal} received, stopping one node after the other");
     tokio::select! {
         () = cluster.shutdown() => {}
         again = signals.next() => return Err(format!("{again} received again, stopped at once")),
