@@ -105,6 +105,16 @@ pub const TRIM_BEFORE: &str = "x-hstream-trim-before";
 /// batch.
 pub const EXACT_START: &str = "x-hstream-exact-start";
 
+/// Batch index in the start offset of a read: the client has read this batch. The server fails the read with
+/// FAILED_PRECONDITION if it could assign this batch id again.
+pub const START_WAS_READ: u32 = u32::MAX;
+
+/// Like [`START_WAS_READ`], for the batch id before that of the offset.
+pub const START_FOLLOWS_TAIL: u32 = u32::MAX - 1;
+
+/// `GetSubscription` request metadata: `1` to get the checkpoints even if the node has not served the subscription yet.
+pub const STORED_CHECKPOINTS: &str = "x-hstream-stored-checkpoints";
+
 /// `CreateStream` request metadata: `1` if the user set `replicationFactor` explicitly. Released clients send a
 /// factor of 1 by default.
 pub const REPLICATION_CHOSEN: &str = "x-hstream-replication-chosen";

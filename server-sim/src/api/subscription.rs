@@ -125,12 +125,16 @@ pub(super) async fn get(
     node: &Access,
     request: Request<GetSubscriptionRequest>,
 ) -> Result<Response<GetSubscriptionResponse>> {
+    let wants_stored = request.metadata().get(metadata::STORED_CHECKPOINTS).is_some_and(|value| value == "1");
     let id = request.into_inner().id;
     let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
     // Every node knows whether the subscription exists, so check that before its owner.
     let definition = subscriptions.get(&id)?;
     placement::here(node, Kind::Subscription, &id).await?;
-    let offsets = subscriptions.checkpoints(&id).await?;
+    let offsets = match wants_stored {
+        true => subscriptions.stored_checkpoints(&id).await?,
+        false => subscriptions.checkpoints(&id).await?,
+    };
     let offsets =
         offsets.into_iter().map(|(shard_id, batch_id)| SubscriptionOffset { shard_id, batch_id }).collect();
     let stream_name = subscriptions.stream_name_inside(&definition);

@@ -9,7 +9,7 @@ pub enum Command {
     Restore,
 }
 
-/// The flags that only `backup` takes.
+/// The flags that only `backup` or `restore` takes.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub(crate) struct BackupFlags {
     /// With `backup`: check the files of an existing backup instead of taking one; needs no store
@@ -18,11 +18,18 @@ pub(crate) struct BackupFlags {
     /// With `backup` and --store: leave out the records on NATS servers that do not answer, instead of failing
     #[arg(long, requires = "command", conflicts_with = "verify")]
     pub skip_unreachable: bool,
+    /// With `restore`: FOLDER is a data directory that was put back from a snapshot or a copy; keep its data, and make sure
+    /// that new records get new ids
+    #[arg(long, requires = "command")]
+    pub in_place: bool,
 }
 
 impl BackupFlags {
     /// Refuses the flags with another command.
     pub(super) fn check(self, command: Command) -> Result<(), String> {
+        if self.in_place && command != Command::Restore {
+            return Err("--in-place belongs to the command `restore`; no backup was taken".to_owned());
+        }
         let given = [("--verify", self.verify), ("--skip-unreachable", self.skip_unreachable)];
         match given.into_iter().find(|(_, is_given)| *is_given && command != Command::Backup) {
             Some((flag, _)) => Err(format!("{flag} belongs to the command `backup`; nothing was restored")),
@@ -55,7 +62,7 @@ pub(crate) fn with_help_of(command: Command, program: clap::Command) -> clap::Co
         Command::Restore => (
             "restore",
             "Restore a backup to a new data directory or an empty NATS store. A backup of NATS needs a NATS store.",
-            &["store_replicas"],
+            &["store_replicas", "in_place", "serve_damaged_log"],
         ),
     };
     let program = program

@@ -39,6 +39,17 @@ pub(super) fn back_up(
             "no server offers a backup (one that is starting or of an earlier release does not), and {error}"
         )
     })?;
+    let failed = |error: StoreError| format!("cannot read {shown}: {error}");
+    let store = runtime.block_on(open_stopped(disk, serve_damaged)).map_err(failed)?;
+    print_line(&format!("copying from {shown}, where no server runs, to {}", folder.display()));
+    let export = runtime.block_on(store.export()).map_err(failed);
+    let written = export.and_then(|export| write(folder, |each| export.for_each(each)));
+    runtime.block_on(store.close());
+    written
+}
+
+/// Opens the directory of a stopped server, without background maintenance.
+async fn open_stopped(disk: LocalDisk, serve_damaged: bool) -> Result<EmbeddedStore, StoreError> {
     let options = EmbeddedOptions {
         serve_damaged,
         retention_interval: RETENTION_INTERVAL,
@@ -46,13 +57,7 @@ pub(super) fn back_up(
         scrub_bytes_per_sec: 0,
         ..EmbeddedOptions::default()
     };
-    let failed = |error: StoreError| format!("cannot read {shown}: {error}");
-    let store = runtime.block_on(EmbeddedStore::open(Arc::new(disk), options)).map_err(failed)?;
-    print_line(&format!("copying from {shown}, where no server runs, to {}", folder.display()));
-    let export = runtime.block_on(store.export()).map_err(failed);
-    let written = export.and_then(|export| write(folder, |each| export.for_each(each)));
-    runtime.block_on(store.close());
-    written
+    EmbeddedStore::open(Arc::new(disk), options).await
 }
 
 /// Writes the items that `export` passes to its argument.
@@ -74,6 +79,26 @@ fn write(
     let written = exported.and_then(|()| backup.finish()).map_err(|error| unfinished(error, folder))?;
     print_losses(&[], lost_batches);
     print_written(folder, &written, began.elapsed());
+    Ok(())
+}
+
+/// Prepares a data directory that was put back from a snapshot or a copy.
+pub(super) fn restore_in_place(
+    runtime: &Runtime,
+    directory: &Path,
+    serve_damaged: bool,
+) -> Result<(), String> {
+    let shown = directory.display();
+    if !LocalDisk::exists(directory) {
+        return Err(format!(
+            "{shown} is not a data directory or cannot be read, and nothing was changed; restore a backup without --in-place"
+        ));
+    }
+    let restored = runtime.block_on(async {
+        open_stopped(LocalDisk::open(directory)?, serve_damaged).await?.restore_in_place().await
+    });
+    restored.map_err(|error| format!("cannot restore {shown} in place: {error}"))?;
+    print_line(&format!("done: new records get new ids; start the server with --data-dir {shown}"));
     Ok(())
 }
 

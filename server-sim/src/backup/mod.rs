@@ -9,6 +9,7 @@ mod output;
 pub use command::Command;
 pub(crate) use command::{BackupFlags, with_help_of};
 
+use crate::store::disk::LocalDisk;
 use crate::store::jetstream::JetStreamOptions;
 use crate::store::jetstream::backup::Restore;
 use std::path::Path;
@@ -48,6 +49,12 @@ pub(crate) fn run_on(
         (Command::Backup, Location::Directory { path, serve_damaged }) => {
             directory::back_up(&runtime, path, serve_damaged, folder)
         }
+        (Command::Restore, Location::Directory { serve_damaged, .. }) if flags.in_place => {
+            directory::restore_in_place(&runtime, folder, serve_damaged)
+        }
+        (Command::Restore, Location::Nats(_)) if flags.in_place => {
+            Err("--in-place works on a data directory, not with --store; nothing was changed".to_owned())
+        }
         (Command::Restore, Location::Directory { path, .. }) => directory::restore(&check(folder)?, path),
         (Command::Backup, Location::Nats(store)) => {
             runtime.block_on(nats::back_up(store, folder, flags.skip_unreachable))
@@ -61,6 +68,12 @@ pub(crate) fn run_on(
 }
 
 fn check(folder: &Path) -> Result<Restore, String> {
-    output::print_line(&format!("checking {}", folder.display()));
+    let shown = folder.display();
+    if LocalDisk::exists(folder) {
+        return Err(format!(
+            "{shown} is a data directory, not a backup; to serve a snapshot or a copy, run `restore --in-place` on it"
+        ));
+    }
+    output::print_line(&format!("checking {shown}"));
     Restore::check(folder).map_err(|error| error.to_string())
 }

@@ -5,6 +5,7 @@ use crate::connection::Connection;
 use crate::log::{JetStreamLog, LogSettings};
 use crate::meta::JetStreamMeta;
 use crate::{JetStreamOptions, OpenError, StoreUrl, checks, metadata_check};
+use hstream_store::id_jumps::IdJumps;
 use hstream_store::{Backoff, LogStore, MetaStore, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,8 @@ pub struct JetStreamStore {
     connection: Arc<Connection>,
     meta: Arc<JetStreamMeta>,
     log: Arc<JetStreamLog>,
+    /// The log with the LSNs that callers see.
+    public_log: Arc<dyn LogStore>,
 }
 
 impl JetStreamStore {
@@ -60,17 +63,19 @@ impl JetStreamStore {
             ..LogSettings::new(connection.name())
         };
         step.send_replace("reading the tails of the shards");
-        let log = JetStreamLog::open(connection.log(), meta.clone(), settings).await;
-        let log = log.map_err(|error| match error {
+        let failed = |error| match error {
             StoreError::Unreachable(why) => AttemptError::Again(why),
             source => AttemptError::Final(OpenError::Store { url: options.url.to_string(), source }),
-        })?;
-        Ok(JetStreamStore { connection, meta, log: Arc::new(log) })
+        };
+        let jumps = IdJumps::load(&*meta).await.map_err(failed)?;
+        let log =
+            Arc::new(JetStreamLog::open(connection.log(), meta.clone(), settings).await.map_err(failed)?);
+        Ok(JetStreamStore { connection, meta, public_log: jumps.apply(log.clone()), log })
     }
 
     /// Returns the record log.
     pub fn log(&self) -> Arc<dyn LogStore> {
-        self.log.clone()
+        self.public_log.clone()
     }
 
     /// Returns the metadata store.

@@ -70,7 +70,7 @@ pub enum StampError {
         got: u64,
     },
     /// The producer is unknown and this is not its first batch.
-    #[error("this producer is not known (any more)")]
+    #[error("this producer is unknown: it has expired, or the store was restored or replaced since it began")]
     Expired,
     /// The shard's producer table is full.
     #[error("the table of producers is full")]

@@ -1,5 +1,6 @@
 //! Decorators for a [`LogStore`].
 
+use super::lsn_map::LsnMap;
 use super::named_producer::NamedPosition;
 use super::{
     Appended, Lag, LogStats, LogStore, Lsn, MissingReplicas, NewBatch, ReadChunk, ReadLimits, Result,
@@ -22,6 +23,12 @@ pub trait Layer: Send + Sync + fmt::Debug + 'static {
         call
     }
 
+    /// Returns the conversion between the inner log's LSNs and the caller's. The other methods see the inner ones.
+    #[doc(hidden)]
+    fn lsn_map(&self, _shard: ShardId) -> LsnMap<'_> {
+        LsnMap::default()
+    }
+
     /// [`LogStore::append`].
     fn append(&self, shard: ShardId, batch: NewBatch) -> impl Future<Output = Result<Appended>> + Send {
         self.log().append(shard, batch)
@@ -41,6 +48,15 @@ pub trait Layer: Send + Sync + fmt::Debug + 'static {
 /// Adapts a [`Layer`] to [`LogStore`].
 #[derive(Debug)]
 pub struct Layered<L>(pub L);
+
+impl<L: Layer> Layered<L> {
+    /// Converts an LSN that is either that of a batch or the tail plus one.
+    fn public_position(&self, shard: ShardId, found: Lsn) -> Lsn {
+        let map = self.0.lsn_map(shard);
+        let is_end = !map.0.is_empty() && self.0.log().tail(shard).is_ok_and(|tail| tail < found);
+        if is_end { map.public_from(found) } else { map.public(found) }
+    }
+}
 
 #[async_trait]
 impl<L: Layer> LogStore for Layered<L> {
@@ -94,7 +110,8 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
-        self.0.append(shard, batch).await
+        let appended = self.0.append(shard, batch).await?;
+        Ok(Appended { lsn: self.0.lsn_map(shard).public(appended.lsn), ..appended })
     }
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
@@ -112,42 +129,51 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
-        self.0.read(shard, from, limits).await
+        let map = self.0.lsn_map(shard);
+        Ok(map.public_chunk(from, self.0.read(shard, map.stored_from(from), limits).await?))
     }
 
     fn tail(&self, shard: ShardId) -> Result<Lsn> {
-        self.0.log().tail(shard)
+        Ok(self.0.lsn_map(shard).public(self.0.log().tail(shard)?))
+    }
+
+    fn first_lsn_since_restore(&self, shard: ShardId) -> Option<Lsn> {
+        let own = self.0.lsn_map(shard).0.last().map(|jump| jump.first);
+        own.or_else(|| self.0.log().first_lsn_since_restore(shard))
     }
 
     fn watch_tail(&self, shard: ShardId) -> Result<TailWatch> {
-        self.0.log().watch_tail(shard)
+        let (watch, jumps) = (self.0.log().watch_tail(shard)?, self.0.lsn_map(shard).0.to_vec());
+        Ok(if jumps.is_empty() { watch } else { watch.translated(move |tail| LsnMap(&jumps).public(tail)) })
     }
 
     fn trim_point(&self, shard: ShardId) -> Result<Lsn> {
-        self.0.log().trim_point(shard)
+        Ok(self.0.lsn_map(shard).public_from(self.0.log().trim_point(shard)?))
     }
 
     async fn trim(&self, shard: ShardId, up_to: Lsn) -> Result<()> {
-        let log = self.0.log().clone();
+        let (log, up_to) = (self.0.log().clone(), self.0.lsn_map(shard).stored_up_to(up_to));
         self.0.call(async move { log.trim(shard, up_to).await }).await
     }
 
     async fn find_time(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
         let log = self.0.log().clone();
-        self.0.call(async move { log.find_time(shard, time_ms).await }).await
+        let found = self.0.call(async move { log.find_time(shard, time_ms).await }).await?;
+        Ok(self.public_position(shard, found))
     }
 
     async fn find_kept(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
         let log = self.0.log().clone();
-        self.0.call(async move { log.find_kept(shard, time_ms).await }).await
+        let found = self.0.call(async move { log.find_kept(shard, time_ms).await }).await?;
+        Ok(self.public_position(shard, found))
     }
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
-        self.0.log().lag(shard, after)
+        self.0.log().lag(shard, self.0.lsn_map(shard).stored_up_to(after))
     }
 
     async fn measure(&self, shard: ShardId, after: Lsn) -> Result<crate::Measured> {
-        self.0.log().measure(shard, after).await
+        self.0.log().measure(shard, self.0.lsn_map(shard).stored_up_to(after)).await
     }
 
     fn figures(&self) -> LogStats {
@@ -160,7 +186,8 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn outgrow(&self, given_out: &[(ShardId, Lsn)]) -> Result<()> {
-        let (log, given_out) = (self.0.log().clone(), given_out.to_vec());
+        let stored = |&(shard, lsn): &(ShardId, Lsn)| (shard, self.0.lsn_map(shard).stored_up_to(lsn));
+        let (log, given_out) = (self.0.log().clone(), Vec::from_iter(given_out.iter().map(stored)));
         self.0.call(async move { log.outgrow(&given_out).await }).await
     }
 }

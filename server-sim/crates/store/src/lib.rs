@@ -18,11 +18,14 @@ mod error;
 pub mod failpoints;
 mod fault_link;
 mod gate;
+#[doc(hidden)]
+pub mod id_jumps;
 mod identity;
 mod lag;
 mod layer;
 mod log_store;
 mod log_throttle;
+mod lsn_map;
 mod meta_mirror;
 mod meta_store;
 mod meta_watch;

@@ -126,6 +126,14 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns the LSN of the last durable batch, or `FIRST_LSN - 1` if nothing was ever appended.
     fn tail(&self, shard: ShardId) -> Result<Lsn>;
 
+    /// Returns the lowest LSN that the shard can have assigned since the store was last restored, if it was.
+    ///
+    /// No lower LSN is ever assigned again, even if it is above the tail.
+    #[doc(hidden)]
+    fn first_lsn_since_restore(&self, _shard: ShardId) -> Option<Lsn> {
+        None
+    }
+
     /// Watches the tail. The watch closes when the shard is deleted.
     fn watch_tail(&self, shard: ShardId) -> Result<TailWatch>;
 

@@ -41,12 +41,17 @@ impl TailWatch {
     }
 
     /// Makes the watch report `translate(tail)`, for an engine whose own LSNs differ from those of its callers.
+    /// It applies to the result of any earlier translation.
     #[must_use]
     pub fn translated(
-        self,
+        mut self,
         translate: impl Fn(Lsn) -> Lsn + Send + Sync + RefUnwindSafe + UnwindSafe + 'static,
     ) -> Self {
-        TailWatch { translation: Some(Translation(Box::new(translate))), ..self }
+        let translation = match self.translation.take() {
+            Some(earlier) => Translation(Box::new(move |tail| translate(earlier.0(tail)))),
+            None => Translation(Box::new(translate)),
+        };
+        TailWatch { translation: Some(translation), ..self }
     }
 
     /// Returns the current tail and marks it as seen.

@@ -8,7 +8,8 @@ use super::part::{Part, shard_of};
 use crate::log::directory;
 use crate::log::frame_header::{FrameHeader, HEADER};
 use crate::log::lsn;
-use hstream_store::ShardId;
+use hstream_store::id_jumps::{self, IdJumps};
+use hstream_store::{ShardId, ShardSpec, StoreError};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
@@ -16,6 +17,11 @@ use std::path::Path;
 #[derive(Debug)]
 pub(super) struct VerifiedBackup {
     pub parts: BTreeMap<Part, LiveMessages>,
+    pub shards: Vec<ShardSpec>,
+    /// The number of lanes per replica count. `None` if the log was never opened.
+    pub lanes: Option<u32>,
+    /// The jumps of earlier restores.
+    pub jumps: IdJumps,
 }
 
 /// Selects the messages of a part to restore. The file also holds messages that were removed during the backup.
@@ -48,14 +54,23 @@ impl VerifiedBackup {
         }
         let metadata = files.remove(&Part::Metadata);
         let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
-        let (mut shards, mut values) =
-            (HashSet::new(), LiveMessages { last: metadata.last, ..LiveMessages::default() });
+        let mut values = LiveMessages { last: metadata.last, ..LiveMessages::default() };
+        let (mut specs, mut lanes, mut jumps) = (Vec::new(), None, Vec::new());
+        let damaged = |error: StoreError| BackupError::damaged(&folder.join(&metadata.name), error);
         ListedFile::new(folder, metadata).verify(|message| {
             values.count(message);
-            let found = directory::shards_in(&message.subject, &message.payload);
-            shards.extend(found.map_err(|error| BackupError::damaged(&folder.join(&metadata.name), error))?);
+            let Stored { subject: key, payload: value, .. } = message;
+            specs.extend(directory::shards_in(key, value).map_err(damaged)?);
+            if key == directory::LANES {
+                lanes = Some(directory::lane_count(value).map_err(damaged)?);
+            } else if key.starts_with(id_jumps::PREFIX) {
+                jumps.push((key.clone(), value.clone()));
+            }
             Ok(())
         })?;
+        let jumps =
+            IdJumps::parse(jumps.iter().map(|(key, value)| (key.as_str(), &value[..]))).map_err(damaged)?;
+        let shards: HashSet<ShardId> = specs.iter().map(|spec| spec.shard).collect();
         let mut parts = BTreeMap::new();
         for (part, listed) in files {
             let mut counting =
@@ -70,7 +85,7 @@ impl VerifiedBackup {
             parts.insert(part, counting);
         }
         parts.insert(Part::Metadata, values);
-        Ok(VerifiedBackup { parts })
+        Ok(VerifiedBackup { parts, shards: specs, lanes, jumps })
     }
 }
 

@@ -10,7 +10,7 @@ use std::path::Path;
 
 const NAME: &str = "manifest.json";
 /// The highest version of the backup format. A release rejects backups with a higher version.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 /// The summary of a finished backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +44,9 @@ pub(super) struct Manifest {
     /// The streams whose records were unreachable and are missing in whole or in part.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_streams: Vec<String>,
+    /// Whether an embedded store had jumps of record ids. Only the version of the format records this.
+    #[serde(skip)]
+    pub has_id_jumps: bool,
     pub files: Vec<ManifestEntry>,
 }
 
@@ -81,7 +84,15 @@ impl Manifest {
     /// Returns the manifest of a complete backup of a NATS store, written by this release.
     pub fn new(taken: String, store: String, files: Vec<ManifestEntry>) -> Manifest {
         let release = env!("CARGO_PKG_VERSION").to_owned();
-        Manifest { release, taken, store, origin: Origin::Nats, incomplete_streams: Vec::new(), files }
+        Manifest {
+            release,
+            taken,
+            store,
+            origin: Origin::Nats,
+            incomplete_streams: Vec::new(),
+            has_id_jumps: false,
+            files,
+        }
     }
 
     /// Returns the total size of the files in bytes.
@@ -92,8 +103,12 @@ impl Manifest {
     /// Writes the manifest atomically and syncs it. The other files must already be synced.
     pub fn write(&self, folder: &Path) -> Result<Written, BackupError> {
         let (path, new) = (folder.join(NAME), folder.join(format!("{NAME}.new")));
-        // Earlier releases can restore the backups of a NATS store.
-        let hstream_backup = if self.origin == Origin::Nats { 1 } else { FORMAT };
+        // The lowest version that describes the backup, so that earlier releases can restore it.
+        let hstream_backup = match self.origin {
+            Origin::Nats => 1,
+            Origin::Embedded if !self.has_id_jumps => 2,
+            Origin::Embedded => FORMAT,
+        };
         let written = Envelope { hstream_backup, manifest: self };
         let write = || {
             let text = serde_json::to_vec_pretty(&written)?;

@@ -12,10 +12,13 @@ use super::placement::Placement;
 use super::replicas;
 use super::space::{Demand, PeerSpace, check_account};
 use super::target::{POLL_INTERVAL, Target};
-use super::transfer::{Content, Transfer};
+use super::transfer::{Content, Transfer, end_lsn};
 use crate::JetStreamOptions;
 use crate::account::format_bytes;
+use crate::log::{directory, lsn};
+use bytes::Bytes;
 use hstream_store::disk::LocalDisk;
+use hstream_store::{ShardSpec, now_ms};
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -172,7 +175,8 @@ impl Restore {
                 for (part, live) in &backup.parts {
                     let stream = part.stream(&target.connection, &target.jetstream, replicas);
                     let file = ListedFile::find(&self.folder, &self.manifest.files, &part.file())?;
-                    transfers.push(Transfer::of_file(*part, stream, file, live));
+                    let added = if *part == Part::Metadata { jump_entries(backup) } else { Vec::new() };
+                    transfers.push(Transfer::of_file(*part, stream, file, live, added));
                 }
                 transfers
             }
@@ -184,6 +188,18 @@ impl Restore {
         });
         Ok(transfers)
     }
+}
+
+/// Returns the metadata entries that make the record ids of a restored NATS store jump.
+fn jump_entries(backup: &VerifiedBackup) -> Vec<(String, Bytes)> {
+    let Some(lanes) = backup.lanes else { return Vec::new() };
+    let end = |spec: &ShardSpec| {
+        let lane = backup.parts.get(&Part::Lane(directory::lane(spec, lanes)));
+        (spec.shard, lane.map_or(lsn::EMPTY_TAIL, |lane| end_lsn(lane.last)))
+    };
+    let mut entries = backup.jumps.next_entries(&Vec::from_iter(backup.shards.iter().map(end)), now_ms());
+    entries.push(directory::restored_lanes_entry(lanes));
+    entries
 }
 
 /// One run of a restore.

@@ -10,14 +10,14 @@ use super::space::Demand;
 use super::stream_copy::{END_MARK, END_MARK_TTL_SECS, encode_headers};
 use super::target::Target;
 use super::upload::{CHUNK_BYTES, Upload};
+use crate::log::lsn;
 use crate::meta;
 use async_nats::HeaderMap;
+use bytes::Bytes;
+use hstream_store::Lsn;
 use serde_json::Value;
+use std::collections::HashSet;
 
-/// Number of sequences that a restored lane skips after its last message. The old cluster may have issued record ids
-/// after the backup. The gap keeps those ids from being reused, unless the lane stored more messages than this since.
-/// The servers scan the gap once, which takes a fifth of a second.
-const SEQUENCE_GAP: u64 = 1 << 22;
 /// Bytes that NATS stores with each message besides subject, headers and payload.
 const MESSAGE_OVERHEAD: u64 = 34;
 /// Upper bound of the headers that a restore adds to a value of the metadata.
@@ -46,6 +46,20 @@ pub(super) struct Extent {
     pub bytes: u64,
 }
 
+impl Extent {
+    /// Measures messages without headers.
+    fn of(messages: &[Stored]) -> Extent {
+        Extent {
+            last: messages.last().map_or(0, |last| last.seq),
+            messages: messages.len() as u64,
+            bytes: messages
+                .iter()
+                .map(|message| (message.subject.len() + message.payload.len()) as u64)
+                .sum(),
+        }
+    }
+}
+
 /// The expected content of an uploaded stream.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Content {
@@ -67,26 +81,36 @@ impl<'a> Transfer<'a> {
         Transfer { part, stream, extent, open: Box::new(move || Ok(Box::new(open()?) as Messages<'a>)) }
     }
 
-    /// Transfers the live messages of a file.
-    pub fn of_file(part: Part, stream: Stream, file: ListedFile, live: &'a LiveMessages) -> Self {
-        let extent = Extent { last: live.last, messages: live.messages, bytes: live.bytes };
+    /// Transfers the live messages of a file, followed by `added`. An added subject replaces that of the file.
+    pub fn of_file(
+        part: Part,
+        stream: Stream,
+        file: ListedFile,
+        live: &'a LiveMessages,
+        added: Vec<(String, Bytes)>,
+    ) -> Self {
+        let time_ns = now_ns();
+        let stored =
+            |(seq, (subject, payload))| Stored { seq, time_ns, subject, payload, ..Stored::default() };
+        let added: Vec<Stored> = (live.last.saturating_add(1)..).zip(added).map(stored).collect();
+        let more = Extent::of(&added);
+        let extent = Extent {
+            last: live.last.max(more.last),
+            messages: live.messages + more.messages,
+            bytes: live.bytes + more.bytes,
+        };
         Transfer::new(part, stream, extent, move || {
-            let messages = file.open()?;
-            Ok(messages
-                .filter(move |message| !message.as_ref().is_ok_and(|message| !live.has(part, message))))
+            let replaced: HashSet<String> = added.iter().map(|message| message.subject.clone()).collect();
+            let is_obsolete =
+                move |message: &Stored| !live.has(part, message) || replaced.contains(&message.subject);
+            let kept = file.open()?.filter(move |message| !message.as_ref().is_ok_and(&is_obsolete));
+            Ok(kept.chain(added.clone().into_iter().map(Ok)))
         })
     }
 
     /// Transfers messages without headers from memory.
     pub fn of_messages(part: Part, stream: Stream, messages: Vec<Stored>) -> Self {
-        let bytes =
-            messages.iter().map(|message| (message.subject.len() + message.payload.len()) as u64).sum();
-        let extent = Extent {
-            last: messages.last().map_or(0, |last| last.seq),
-            messages: messages.len() as u64,
-            bytes,
-        };
-        Transfer::new(part, stream, extent, move || Ok(messages.clone().into_iter().map(Ok)))
+        Transfer::new(part, stream, Extent::of(&messages), move || Ok(messages.clone().into_iter().map(Ok)))
     }
 
     /// The storage that the stream takes, at most.
@@ -116,7 +140,7 @@ impl<'a> Transfer<'a> {
         // Not cancellable: the server creates the stream after the last chunk, which could be after the clean-up.
         let state = upload.end().await.map_err(|reason| self.not_taken(reason))?;
         let last_seq = match self.part {
-            Part::Lane(_) => self.extent.last + SEQUENCE_GAP,
+            Part::Lane(_) => end_seq(self.extent.last),
             _ => number(&state, "last_seq"),
         };
         let content = Content { lasting, last_seq };
@@ -145,7 +169,7 @@ impl<'a> Transfer<'a> {
             }
         }
         if let Part::Lane(_) = part {
-            image.add(&end(stream, extent.last + SEQUENCE_GAP));
+            image.add(&end(stream, end_seq(extent.last)));
         }
         let mut rest = image.end();
         while !rest.is_empty() {
@@ -175,6 +199,16 @@ fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
         return Stored { subject, headers, ..message };
     }
     Stored { subject: format!("{}{subject}", stream.prefix), ..message }
+}
+
+/// Returns the sequence of the end mark in a lane whose last sequence is `last`.
+fn end_seq(last: u64) -> u64 {
+    last.saturating_add(1)
+}
+
+/// Returns an LSN between the restored batches of such a lane and its new ones.
+pub(super) fn end_lsn(last: u64) -> Lsn {
+    lsn::lsn(end_seq(last), 0)
 }
 
 /// Returns the end mark of a restored lane, which forces later messages to higher sequences.

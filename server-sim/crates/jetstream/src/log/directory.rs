@@ -24,7 +24,9 @@ use tokio_util::sync::CancellationToken;
 const PREFIX: &str = "log/shards/";
 /// Key of the number of lanes per replica count. It is written once.
 pub const LANES: &str = "log/lanes";
-/// Follows that number in a store with imported shards. Releases that would misread their LSNs refuse to start, and print it.
+/// Follows that number in a restored store. Releases that would misread its LSNs refuse to start, and print it.
+const RESTORED_SUFFIX: &str = " with restored record ids (version 2), which need a later release";
+/// The suffix in a store that has imported shards, and no jumps of record ids.
 const IMPORTED_SUFFIX: &str = " with imported record ids (version 1), which need a later release";
 /// Key prefix of the raised replica counts. The key ends in the lane's initial count and its number, such as `1-7`.
 const REPLICAS: &str = "log/replicas/";
@@ -48,18 +50,29 @@ pub fn entry(specs: &[ShardSpec]) -> Result<(String, Bytes)> {
     Ok((format!("{PREFIX}{first:020}"), encode(&runs(specs.iter().cloned()))?))
 }
 
-/// Returns the metadata entry with the number of lanes of a store that has imported shards.
-pub fn imported_lanes_entry(count: u32) -> (String, Bytes) {
-    (LANES.to_owned(), format!("{count}{IMPORTED_SUFFIX}").into())
+/// Returns the metadata entry with the number of lanes of a restored store.
+pub fn restored_lanes_entry(count: u32) -> (String, Bytes) {
+    (LANES.to_owned(), format!("{count}{RESTORED_SUFFIX}").into())
+}
+
+/// Parses the value of [`LANES`].
+///
+/// # Errors
+/// [`StoreError::Corrupt`] if it is malformed or from a later release.
+pub fn lane_count(value: &[u8]) -> Result<u32> {
+    let text = std::str::from_utf8(value).unwrap_or_default();
+    let count = text.trim_end_matches(IMPORTED_SUFFIX).trim_end_matches(RESTORED_SUFFIX).parse().ok();
+    let invalid = || StoreError::Corrupt(format!("{LANES:?} is not a valid number of lanes: {text:?}"));
+    count.filter(|count| *count > 0).ok_or_else(invalid)
 }
 
 /// Returns the shards of a metadata entry, or none if it is not a directory entry.
 ///
 /// # Errors
 /// [`StoreError::Corrupt`] if the entry cannot be decoded.
-pub fn shards_in(key: &str, value: &[u8]) -> Result<Vec<ShardId>> {
+pub fn shards_in(key: &str, value: &[u8]) -> Result<Vec<ShardSpec>> {
     let runs = if key.starts_with(PREFIX) { decode(key, value)? } else { Vec::new() };
-    Ok(runs.into_iter().flat_map(ShardRange::specs).map(|spec| spec.shard).collect())
+    Ok(runs.into_iter().flat_map(ShardRange::specs).collect())
 }
 
 /// Returns all existing shards by lane.
@@ -77,7 +90,8 @@ pub async fn lanes(meta: &dyn MetaStore) -> Result<BTreeMap<LaneId, Vec<ShardId>
     Ok(lanes)
 }
 
-fn lane(spec: &ShardSpec, count: u32) -> LaneId {
+/// Returns the lane of a shard, in a store with `count` lanes per replica count.
+pub fn lane(spec: &ShardSpec, count: u32) -> LaneId {
     let number = u32::try_from(spec.shard % u64::from(count.max(1))).unwrap_or_default();
     LaneId { replicas: spec.replicas, number }
 }
@@ -104,11 +118,7 @@ impl Lanes {
     pub async fn count(meta: &dyn MetaStore, wanted: u32) -> Result<u32> {
         loop {
             if let Some(found) = meta.get(LANES).await? {
-                let text = std::str::from_utf8(&found.value).unwrap_or_default();
-                let count = text.trim_end_matches(IMPORTED_SUFFIX).parse().ok().filter(|count| *count > 0);
-                return count.ok_or_else(|| {
-                    StoreError::Corrupt(format!("{LANES:?} is not a valid number of lanes: {text:?}"))
-                });
+                return lane_count(&found.value);
             }
             match meta.put(LANES, Bytes::from(wanted.max(1).to_string()), Expect::Absent).await {
                 Ok(_) | Err(StoreError::Conflict { .. }) => {}

@@ -16,10 +16,13 @@ use {rustix::io::ReadWriteFlags, std::io::IoSliceMut};
 ///
 /// Increase the version whenever an older release would misread the layout. Format 1 has only segments, all
 /// read at startup. Format 2 adds compacted segments, indexes, varint snapshots and multi-trim frames.
+/// Format 3 adds jumps of record ids. Only a restored directory has it.
 const FORMAT_FILE: &str = "format";
 const FORMAT_TEMPORARY: &str = "format.tmp";
 const FORMAT_PREFIX: &str = "hstream-server store format ";
 const FORMAT_NUMBER: u32 = 2;
+/// The newest readable format.
+const RESTORED_FORMAT: u32 = 3;
 /// The oldest readable format. A directory is upgraded before its first modification.
 const OLDEST_FORMAT: u32 = 1;
 const LOCK_FILE: &str = "lock";
@@ -119,7 +122,7 @@ impl LocalDisk {
         access::deny_others(&path, &disk.directory);
         match found {
             Some(number) => disk.outdated.store(number < FORMAT_NUMBER, Ordering::Relaxed),
-            None => disk.write_format().map_err(|error| refused("write to it", error))?,
+            None => disk.write_format(FORMAT_NUMBER).map_err(|error| refused("write to it", error))?,
         }
         Ok(disk)
     }
@@ -143,10 +146,10 @@ impl LocalDisk {
         options
     }
 
-    fn write_format(&self) -> io::Result<()> {
+    fn write_format(&self, number: u32) -> io::Result<()> {
         let temporary = self.path.join(FORMAT_TEMPORARY);
         let mut file = self.new_file().create(true).truncate(true).open(&temporary)?;
-        file.write_all(format!("{FORMAT_PREFIX}{FORMAT_NUMBER}\n").as_bytes())?;
+        file.write_all(format!("{FORMAT_PREFIX}{number}\n").as_bytes())?;
         if self.syncs {
             file.sync_all()?;
         }
@@ -192,9 +195,9 @@ fn check_format(text: &[u8]) -> Result<u32, String> {
     let text = String::from_utf8_lossy(text);
     let number = text.trim_end().strip_prefix(FORMAT_PREFIX).and_then(|number| number.parse::<u32>().ok());
     match number {
-        Some(number @ OLDEST_FORMAT..=FORMAT_NUMBER) => Ok(number),
-        Some(number) if number > FORMAT_NUMBER => Err(format!(
-            "was written by a newer version (format {number}, this one knows {FORMAT_NUMBER}); use that version"
+        Some(number @ OLDEST_FORMAT..=RESTORED_FORMAT) => Ok(number),
+        Some(number) if number > RESTORED_FORMAT => Err(format!(
+            "was written by a newer version (format {number}, this one knows {RESTORED_FORMAT}); use that version"
         )),
         Some(number) => Err(format!("has format {number}, this version needs {FORMAT_NUMBER}")),
         None => Err("has a format file this version does not understand".into()),
@@ -237,9 +240,15 @@ impl Disk for LocalDisk {
 
     fn settle_format(&self) -> io::Result<()> {
         if self.outdated.load(Ordering::Relaxed) {
-            self.write_format()?;
+            self.write_format(FORMAT_NUMBER)?;
             self.outdated.store(false, Ordering::Relaxed);
         }
+        Ok(())
+    }
+
+    fn mark_restored(&self) -> io::Result<()> {
+        self.write_format(RESTORED_FORMAT)?;
+        self.outdated.store(false, Ordering::Relaxed);
         Ok(())
     }
 

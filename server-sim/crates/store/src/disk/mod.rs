@@ -44,6 +44,12 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
         Ok(())
     }
 
+    /// Raises the format marker, so that versions which ignore the jumps of record ids no longer open the directory.
+    #[doc(hidden)]
+    fn mark_restored(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Releases the exclusive lock on the directory. No other call may follow.
     fn close(&self);
 }

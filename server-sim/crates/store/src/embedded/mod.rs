@@ -53,7 +53,8 @@ pub use options::{Clock, EmbeddedOptions};
 use super::disk::Disk;
 use super::stats::sync_times;
 use super::{LogStore, MetaStore, Result, StoreError};
-use crate::background;
+use crate::id_jumps::IdJumps;
+use crate::{background, now_ms};
 use log::SegmentLog;
 use meta::RedbMeta;
 use parking_lot::{Mutex, RwLock};
@@ -74,6 +75,8 @@ pub struct EmbeddedStore {
     /// Dropped first, while the directory is still locked.
     socket: Mutex<Option<ExportSocket>>,
     log: Arc<SegmentLog>,
+    /// The log with the LSNs that callers see.
+    public_log: Arc<dyn LogStore>,
     meta: Arc<RedbMeta>,
     disk: Arc<dyn Disk>,
     writer: tokio::sync::Mutex<Option<JoinHandle<()>>>,
@@ -90,13 +93,14 @@ impl EmbeddedStore {
         let (log, writer) = open_log(Arc::clone(&disk), options).await?;
         // On failure, dropping the log stops its writer.
         let meta = blocking(move || RedbMeta::open(&*on, cache)).await??;
+        let public_log = IdJumps::load(&meta).await?.apply(Arc::clone(&log) as Arc<dyn LogStore>);
         let (socket, writer) = (Mutex::new(None), tokio::sync::Mutex::new(Some(writer)));
-        Ok(EmbeddedStore { socket, log, meta: Arc::new(meta), disk, writer })
+        Ok(EmbeddedStore { socket, log, public_log, meta: Arc::new(meta), disk, writer })
     }
 
     /// Returns the record log.
     pub fn log(&self) -> Arc<dyn LogStore> {
-        Arc::clone(&self.log) as Arc<dyn LogStore>
+        Arc::clone(&self.public_log)
     }
 
     /// Returns the metadata store.
@@ -125,6 +129,26 @@ impl EmbeddedStore {
                 Some(ExportSocket::bind(directory, Arc::clone(&self.log.shared), Arc::clone(&self.meta))?);
         }
         Ok(())
+    }
+
+    /// Makes the record ids of a directory that was copied back jump, as those of a restored backup do. Closes the store.
+    ///
+    /// # Errors
+    /// Any error of the store. Some shards may then have their jump, and the call can be repeated.
+    #[doc(hidden)]
+    pub async fn restore_in_place(self) -> Result<()> {
+        let written = async {
+            let tail = |spec: &crate::ShardSpec| Ok((spec.shard, self.log.tail(spec.shard)?));
+            let tails = self.log.shards().iter().map(tail).collect::<Result<Vec<_>>>()?;
+            let entries = IdJumps::load(&*self.meta).await?.next_entries(&tails, now_ms());
+            let disk = Arc::clone(&self.disk);
+            let marked = blocking(move || disk.mark_restored()).await?;
+            marked.map_err(|error| StoreError::Io(format!("cannot write the format file: {error}")))?;
+            self.meta.put_many(entries, None).await.map(drop)
+        };
+        let written = written.await;
+        self.close().await;
+        written
     }
 
     /// Makes all accepted writes durable and unlocks the directory.

@@ -153,6 +153,10 @@ impl LogStore for LinkedLog {
         self.gate.through_now("asking for a tail", || self.log.tail(shard))
     }
 
+    fn first_lsn_since_restore(&self, shard: ShardId) -> Option<Lsn> {
+        self.log.first_lsn_since_restore(shard)
+    }
+
     fn watch_tail(&self, shard: ShardId) -> Result<TailWatch> {
         Ok(self.log.watch_tail(shard)?.behind(GateWatch::new(&self.gate)))
     }

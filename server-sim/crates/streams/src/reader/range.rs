@@ -4,6 +4,8 @@ use crate::error::{Class, Result, ServerError};
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId};
 use hstreamdb_proto::api::{RecordId, ShardOffset, SpecialOffset, StreamOffset};
 use hstreamdb_proto::api::{shard_offset, stream_offset};
+use hstreamdb_proto::metadata::{START_FOLLOWS_TAIL, START_WAS_READ};
+use tonic::Code;
 
 /// The LSN for "earliest". It is below all real LSNs, so it never lies after the end of a range.
 const OLDEST: Lsn = 1;
@@ -76,7 +78,8 @@ impl Offset {
     /// Resolves a start offset to an LSN. `None` means the earliest record.
     ///
     /// # Errors
-    /// Returns [`Class::ConflictShardReaderOffset`] for a record of another shard, or any store error.
+    /// Returns [`Class::ConflictShardReaderOffset`] for a record of another shard, FAILED_PRECONDITION for a position
+    /// that the store has lost, or any store error.
     pub async fn start(offset: Option<Self>, log: &dyn LogStore, shard: ShardId) -> Result<Lsn> {
         if offset == Some(Offset::Latest) {
             log.catch_up(&[shard]).await?;
@@ -87,10 +90,40 @@ impl Offset {
         Ok(match offset {
             Offset::Earliest => OLDEST,
             Offset::Latest => tail.saturating_add(1),
-            Offset::Record(id) => id.batch_id,
+            Offset::Record(id) => {
+                check_position(log, id).await?;
+                id.batch_id
+            }
             Offset::Time(ms) => log.find_time(shard, ms).await?,
         })
     }
+}
+
+/// Refuses to resume from a batch id that the shard could assign again, because the read would skip records.
+async fn check_position(log: &dyn LogStore, start: RecordId) -> Result<()> {
+    let (shard, assigned) = match start.batch_index {
+        START_WAS_READ => (start.shard_id, start.batch_id),
+        START_FOLLOWS_TAIL => (start.shard_id, start.batch_id.saturating_sub(1)),
+        _ => return Ok(()),
+    };
+    if assigned <= log.tail(shard)? || precedes_restore(log, shard, assigned) {
+        return Ok(());
+    }
+    log.catch_up(&[shard]).await?;
+    let tail = log.tail(shard)?;
+    if assigned <= tail {
+        return Ok(());
+    }
+    let text = format!(
+        "the store was restored or replaced: the reader has reached batch {assigned} of shard {shard}, which now ends \
+         with batch {tail}; open a new reader from a time or from the earliest record"
+    );
+    Err(ServerError::plain(Code::FailedPrecondition, text))
+}
+
+/// Whether all batches that the shard stores from now on come after `lsn`, because of a restore.
+fn precedes_restore(log: &dyn LogStore, shard: ShardId, lsn: Lsn) -> bool {
+    log.first_lsn_since_restore(shard).is_some_and(|first| lsn < first)
 }
 
 /// The LSN range that a call reads from one shard.
@@ -126,6 +159,10 @@ impl ShardRange {
         let (nominal, end) = match until {
             Offset::Earliest => (OLDEST, OLDEST),
             Offset::Latest => (tail, tail),
+            // The backup may lack the last batches of the range. They never come, so the read must not wait for them.
+            Offset::Record(id) if precedes_restore(log, shard, id.batch_id) => {
+                (id.batch_id, id.batch_id.min(tail))
+            }
             Offset::Record(id) => (id.batch_id, id.batch_id),
             Offset::Time(ms) => {
                 // The range ends just before the first batch later than `ms`. The log ignores times from a

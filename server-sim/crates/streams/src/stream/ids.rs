@@ -55,7 +55,9 @@ impl Ids {
                 Some(found) => (decode(IDS_BELOW, &found.value)?, Expect::Version(found.version)),
                 None => (0, Expect::Absent),
             };
-            let first = first.max(below);
+            // The random part keeps two restores of one backup from continuing with the same ids.
+            let first =
+                if first < below { below.saturating_add(rand::random::<u32>().into()) } else { first };
             let end = end_of(first, count)?;
             let set_aside = end.saturating_add(IDS_PER_RESERVATION);
             match self.meta.put(IDS_BELOW, encode(&set_aside)?, expect).await {

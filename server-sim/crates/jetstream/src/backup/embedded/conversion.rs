@@ -7,7 +7,7 @@ use crate::backup::archive::{Stored, now_ns};
 use crate::backup::error::BackupError;
 use crate::backup::part::Part;
 use crate::backup::target::Target;
-use crate::backup::transfer::{Extent, Transfer};
+use crate::backup::transfer::{Extent, Transfer, end_lsn};
 use crate::log::imported::{self, ImportedRange};
 use crate::log::lane::LaneId;
 use crate::log::snapshots::Snapshots;
@@ -15,7 +15,8 @@ use crate::log::{directory, lsn};
 use crate::meta;
 use crate::options::FRAME_OVERHEAD;
 use bytes::Bytes;
-use hstream_store::{ShardSpec, Versioned};
+use hstream_store::id_jumps::IdJumps;
+use hstream_store::{Lsn, ShardId, ShardSpec, Versioned, now_ms};
 
 /// Upper bound of the subject and the headers of an imported frame.
 const MAX_FRAME_HEADER_BYTES: u64 = 240;
@@ -35,7 +36,7 @@ pub(in crate::backup) fn transfers<'a>(
 ) -> Result<Vec<Transfer<'a>>, BackupError> {
     check_limits(export, target)?;
     let stream = |part: Part| part.stream(&target.connection, &target.jetstream, replicas);
-    let (mut transfers, mut all) = (Vec::new(), Vec::new());
+    let (mut transfers, mut all, mut ends) = (Vec::new(), Vec::new(), Vec::new());
     for (number, file) in (0..).zip(&export.records) {
         let shards = place(export, number);
         if shards.is_empty() {
@@ -43,6 +44,7 @@ pub(in crate::backup) fn transfers<'a>(
         }
         all.extend_from_slice(&shards);
         let (part, extent) = (Part::Lane(LaneId { replicas, number }), lane_extent(&shards));
+        ends.extend(shards.iter().map(|placed| (placed.range.shard, end_lsn(extent.last))));
         transfers.push(Transfer::new(part, stream(part), extent, move || {
             Ok(LaneMessages::new(Batches::open(file)?, shards.clone()))
         }));
@@ -53,7 +55,7 @@ pub(in crate::backup) fn transfers<'a>(
         producer_snapshots(&all, &Snapshots::new(target.connection.name(), replicas), &producers.prefix);
     transfers.push(Transfer::of_messages(Part::Producers, producers, snapshots));
     let ranges: Vec<ImportedRange> = all.iter().map(|placed| placed.range).collect();
-    let values = metadata(export, &ranges, replicas, adapt)?;
+    let values = metadata(export, &ranges, &ends, replicas, adapt)?;
     transfers.push(Transfer::of_messages(Part::Metadata, stream(Part::Metadata), values));
     Ok(transfers)
 }
@@ -119,13 +121,16 @@ fn producer_snapshots(shards: &[PlacedShard<'_>], snapshots: &Snapshots, prefix:
 fn metadata(
     export: &VerifiedExport,
     ranges: &[ImportedRange],
+    ends: &[(ShardId, Lsn)],
     replicas: u32,
     adapt: AdaptValue,
 ) -> Result<Vec<Stored>, BackupError> {
     let state = &export.state;
     let specs: Vec<ShardSpec> =
         state.shards.iter().map(|shard| ShardSpec { replicas, ..shard.spec.clone() }).collect();
-    let mut added = vec![directory::imported_lanes_entry(RECORD_FILES)];
+    let jumps = IdJumps::parse(state.values.iter().map(|(key, found)| (key.as_str(), &found.value[..])))?;
+    let mut added = jumps.next_entries(ends, now_ms());
+    added.push(directory::restored_lanes_entry(RECORD_FILES));
     for specs in specs.chunks(MAX_ENTRY_SHARDS) {
         added.push(directory::entry(specs)?);
     }

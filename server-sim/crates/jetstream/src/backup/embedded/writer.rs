@@ -7,6 +7,7 @@ use crate::backup::manifest::{Manifest, ManifestEntry, Origin, Written};
 use crate::backup::progress::Progress;
 use chrono::{DateTime, SecondsFormat};
 use hstream_store::embedded::transfer::Item;
+use hstream_store::id_jumps;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
@@ -19,6 +20,7 @@ pub struct EmbeddedBackup {
     taken_ms: u64,
     /// Untrimmed batches of all shards that have not been added.
     missing: u64,
+    has_id_jumps: bool,
 }
 
 struct ItemFile {
@@ -58,7 +60,15 @@ impl EmbeddedBackup {
         let state = ItemFile::create(folder, STATE_FILE.to_owned())?;
         let records = (0..RECORD_FILES).map(|number| ItemFile::create(folder, records_file(number)));
         let (records, progress) = (records.collect::<Result<_, _>>()?, Progress::default());
-        Ok(EmbeddedBackup { folder: folder.to_owned(), state, records, progress, taken_ms: 0, missing: 0 })
+        Ok(EmbeddedBackup {
+            folder: folder.to_owned(),
+            state,
+            records,
+            progress,
+            taken_ms: 0,
+            missing: 0,
+            has_id_jumps: false,
+        })
     }
 
     /// Returns the progress counters.
@@ -82,7 +92,7 @@ impl EmbeddedBackup {
                 self.taken_ms = *taken_ms;
                 self.progress.total.store(*batch_bytes, Ordering::Relaxed);
             }
-            Item::Value(..) => {}
+            Item::Value(key, _) => self.has_id_jumps |= key.starts_with(id_jumps::PREFIX),
             Item::Shard(shard) => self.missing += shard.tail.saturating_sub(shard.trimmed),
             Item::Batch(shard, batch) => {
                 self.missing = self.missing.saturating_sub(1);
@@ -102,7 +112,11 @@ impl EmbeddedBackup {
         let files = files.collect::<Result<_, _>>()?;
         let taken = i64::try_from(self.taken_ms).ok().and_then(DateTime::from_timestamp_millis);
         let taken = taken.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
-        Manifest { origin: Origin::Embedded, ..Manifest::new(taken, String::new(), files) }
-            .write(&self.folder)
+        Manifest {
+            origin: Origin::Embedded,
+            has_id_jumps: self.has_id_jumps,
+            ..Manifest::new(taken, String::new(), files)
+        }
+        .write(&self.folder)
     }
 }

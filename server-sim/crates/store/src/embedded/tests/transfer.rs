@@ -78,16 +78,46 @@ async fn an_export_keeps_its_content_through_trims_and_deletions_and_imports_who
         let strict = EmbeddedOptions { serve_damaged: false, verify_log, ..small_segments() };
         let copy = open_with(&target.crash(), strict).await.unwrap();
         let (log, meta) = (copy.log(), copy.meta());
-        assert_eq!(
-            (log.shards(), read_all(&log, 1).await, read_all(&log, 2).await, meta.list("").await),
-            before
-        );
+        let mut values = meta.list("").await.unwrap();
+        assert!(values.pop().unwrap().0.starts_with(crate::id_jumps::PREFIX));
+        assert_eq!((log.shards(), read_all(&log, 1).await, read_all(&log, 2).await, Ok(values)), before);
+        let first = log.first_lsn_since_restore(1).unwrap();
+        assert!(first > lsn(40));
         let repeat = log.append(1, stamped("again", 9, 39)).await.unwrap();
         assert_eq!((repeat.lsn, repeat.repeat), (lsn(39), true));
-        assert_eq!(log.append(1, stamped("next", 9, 40)).await.unwrap().lsn, lsn(40));
-        assert_eq!(log.append(3, batch("first")).await.unwrap().lsn, lsn(0));
+        assert_eq!(log.append(1, stamped("next", 9, 40)).await.unwrap().lsn, first);
+        assert_eq!(log.append(3, batch("first")).await.unwrap().lsn, first);
         assert!(meta.put("deleted", Bytes::new(), Expect::Absent).await.unwrap() > deleted);
     }
+}
+
+#[tokio::test]
+async fn positions_from_before_a_restore_select_the_batches_after_it() {
+    let disk = FaultDisk::new();
+    let store = open(&disk).await;
+    store.log().create_shards(&[spec(1)]).await.unwrap();
+    store.log().append(1, batch("old")).await.unwrap();
+    store.restore_in_place().await.unwrap();
+    let store = open(&disk.crash()).await;
+    let (log, lost) = (store.log(), lsn(20));
+    let mut watch = log.watch_tail(1).unwrap();
+    assert_eq!((log.tail(1), watch.latest()), (Ok(lsn(0)), lsn(0)));
+    assert_eq!(log.find_time(1, u64::MAX).await, Ok(lsn(1)));
+    log.outgrow(&[(1, lost)]).await.unwrap();
+
+    let new = log.append(1, batch("new")).await.unwrap().lsn;
+    assert_eq!((log.tail(1), watch.latest(), log.first_lsn_since_restore(1)), (Ok(new), new, Some(new)));
+    for from in [lsn(1), lost, new] {
+        let (gaps, batches) = crate::contract::read_from(&*log, 1, from, crate::contract::ALL).await;
+        assert_eq!((gaps, batches.len(), batches[0].lsn), (vec![], 1, new));
+        assert_eq!(log.lag(1, from - 1).unwrap().records, 1);
+    }
+    assert_eq!(log.measure(1, new).await.unwrap().lag.records, 0);
+    log.trim(1, lost).await.unwrap();
+    assert_eq!((log.trim_point(1), log.find_time(1, 0).await), (Ok(lsn(1)), Ok(new)));
+    let (gaps, batches) = read_all(&log, 1).await;
+    assert_eq!(gaps, [Gap { kind: GapKind::Trimmed, from: lsn(0), to: lsn(0) }]);
+    assert_eq!(texts(&batches), ["new"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,5 @@
-//! Writes the content of a store into an empty directory, with the same LSNs, times and versions.
+//! Writes the content of a store into an empty directory, with the same LSNs, times and versions. New batches
+//! get LSNs that the original store has not assigned.
 //!
 //! Every segment starts with the final snapshot of all shards, like a compacted one. The last segment has no batches,
 //! so the first start reads only the indexes. A marker file keeps the store from opening until all files are durable.
@@ -13,7 +14,8 @@ use super::super::snapshot::encode_snapshot;
 use super::super::writer::{segment_start, segment_start_len, segment_target_len};
 use super::item::StoreState;
 use crate::disk::Disk;
-use crate::{Result, ShardId, StoreError, StoredBatch};
+use crate::id_jumps::IdJumps;
+use crate::{Result, ShardId, StoreError, StoredBatch, Versioned, now_ms};
 use std::io;
 
 /// An import in progress. If it is dropped, the next import replaces its files. All calls block.
@@ -35,6 +37,14 @@ impl<'a> Import<'a> {
     /// # Errors
     /// [`StoreError::Io`] if the directory has data, which is left unchanged, or if it cannot be written.
     pub fn begin(disk: &'a dyn Disk, state: &StoreState, segment_bytes: u32) -> Result<Import<'a>> {
+        let mut values = state.values.clone();
+        let jumps = IdJumps::parse(values.iter().map(|(key, found)| (key.as_str(), &found.value[..])))?;
+        let tails = Vec::from_iter(state.shards.iter().map(|shard| (shard.spec.shard, shard.tail)));
+        let mut version = state.last_version;
+        for (key, value) in jumps.next_entries(&tails, now_ms()) {
+            version += 1;
+            values.push((key, Versioned { value, version }));
+        }
         let mut names = disk.list().map_err(failed)?;
         names.retain(|name| name != "lost+found");
         if names.iter().any(|name| name == RESTORE_MARKER) {
@@ -45,8 +55,8 @@ impl<'a> Import<'a> {
         } else {
             return Err(StoreError::Io("it has data, and nothing was restored; name a new directory".into()));
         }
-        disk.settle_format().map_err(failed)?;
-        RedbMeta::create(disk, state.last_version, &state.values)?;
+        disk.mark_restored().map_err(failed)?;
+        RedbMeta::create(disk, version, &values)?;
         let snapshot = encode_snapshot(state.shards.iter());
         let full = segment_target_len(segment_bytes, segment_start_len(&snapshot));
         let id = SegmentId::appended(1);

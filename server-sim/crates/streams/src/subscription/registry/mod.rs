@@ -188,10 +188,16 @@ impl Subscriptions {
     /// # Errors
     /// Returns [`Class::SubscriptionNotFound`] or any store error.
     pub async fn checkpoints(&self, id: &str) -> Result<Vec<(ShardId, Lsn)>> {
+        if self.entry(id)?.was_served() { self.stored_checkpoints(id).await } else { Ok(Vec::new()) }
+    }
+
+    /// Like [`Subscriptions::checkpoints`], but also before the first consumer.
+    ///
+    /// # Errors
+    /// Returns [`Class::SubscriptionNotFound`] or any store error.
+    #[doc(hidden)]
+    pub async fn stored_checkpoints(&self, id: &str) -> Result<Vec<(ShardId, Lsn)>> {
         let entry = self.entry(id)?;
-        if !entry.was_served() {
-            return Ok(Vec::new());
-        }
         if let Some(checkpoints) = entry.live().and_then(|live| live.checkpoints()) {
             return Ok(checkpoints);
         }
