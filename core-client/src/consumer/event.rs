@@ -48,8 +48,8 @@ pub enum ConsumerEvent {
         /// The decoding error.
         error: Error,
     },
-    /// The subscription was deleted and recreated while the consumer was disconnected. Acknowledgements for
-    /// the old subscription were dropped.
+    /// The subscription was recreated, moved by a seek, or restored to an earlier state while the consumer was
+    /// disconnected. The earlier acknowledgements were dropped.
     SubscriptionReplaced,
     /// The consumer has ended. Only listeners receive this event; a sink gets a `closed` call instead.
     Closed {

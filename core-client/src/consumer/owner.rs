@@ -8,9 +8,11 @@ use hstreamdb_proto::api::{
     EchoRequest, GetSubscriptionRequest, GetSubscriptionResponse, ListConsumersRequest,
     LookupSubscriptionRequest,
 };
+use hstreamdb_proto::metadata::STORED_CHECKPOINTS;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Response, Status};
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status};
 
 /// The response to a probe.
 pub(super) enum ProbeResponse {
@@ -44,7 +46,9 @@ impl Owner {
         let (mut client, id) = (self.node_client.client.clone(), self.subscription.clone());
         match question {
             ProbeKind::Subscription => self.within("get subscription", async move {
-                let answer = client.get_subscription(GetSubscriptionRequest { id }).await?;
+                let mut request = Request::new(GetSubscriptionRequest { id });
+                request.metadata_mut().insert(STORED_CHECKPOINTS, MetadataValue::from_static("1"));
+                let answer = client.get_subscription(request).await?;
                 Ok(ProbeResponse::Subscription(Box::new(answer)))
             }),
             ProbeKind::Attached => self.within("list consumers", async move {

@@ -213,6 +213,11 @@ impl PendingAcks {
         }
     }
 
+    /// Forgets the checkpoints of earlier sessions, and returns them by shard.
+    pub fn take_checkpoints(&mut self) -> BTreeMap<u64, u64> {
+        std::mem::take(&mut self.covered)
+    }
+
     /// Handles a delivery of records from one batch. Acknowledgements that the server missed are queued
     /// again.
     pub fn delivered(&mut self, ids: &[RecordId]) -> Delivery {

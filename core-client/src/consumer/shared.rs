@@ -256,21 +256,25 @@ impl ConsumerShared {
     /// Records the subscription identity that the server reported. If it has changed, drops the old
     /// acknowledgements so that they cannot hide new records.
     pub fn note_identity(&self, seen: Identity) {
-        let replaced = {
-            let mut ack_state = self.ack_state();
-            let replaced = ack_state.identity.note(seen);
-            if replaced {
-                ack_state.pending_acks.clear();
-                ack_state.seen.clear();
-                ack_state.replaced = true;
-                ack_state.open = None;
-                self.reports.clear();
-            }
-            replaced
-        };
-        if replaced {
-            self.event(ConsumerEvent::SubscriptionReplaced);
+        let mut ack_state = self.ack_state();
+        if ack_state.identity.note(seen) {
+            self.start_over(ack_state);
         }
+    }
+
+    /// Drops the acknowledgements, because the store has gone back to an earlier state of the subscription.
+    pub fn note_replaced(&self) {
+        self.start_over(self.ack_state());
+    }
+
+    fn start_over(&self, mut ack_state: MutexGuard<'_, AckState>) {
+        ack_state.pending_acks.clear();
+        ack_state.seen.clear();
+        ack_state.replaced = true;
+        ack_state.open = None;
+        self.reports.clear();
+        drop(ack_state);
+        self.event(ConsumerEvent::SubscriptionReplaced);
     }
 
     /// Creates an error for this subscription.

@@ -2,6 +2,7 @@
 
 use super::credit::Credit;
 use super::event::{ConsumerEvent, ConsumerState, StopReport};
+use super::identity::Identity;
 use super::idle_probe::{IdleProbe, ProbeKind};
 use super::incarnation_check::IncarnationCheck;
 use super::name;
@@ -13,6 +14,7 @@ use super::shared::{ConsumerShared, Control};
 use crate::cluster::{AdmissionKind, Cluster, NodeAddress, SessionOutageGuard, unresponsive_error};
 use crate::error::{Error, ErrorKind, Result};
 use futures::FutureExt as _;
+use hstreamdb_proto::api::{GetSubscriptionResponse, SubscriptionOffset};
 use hstreamdb_proto::{directives, metadata};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,8 +22,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Request;
 use tonic::metadata::MetadataValue;
+use tonic::{Request, Response};
 use tracing::Instrument as _;
 
 /// Capacity of the request channel. Acknowledgements wait in the pending-ack store, not here.
@@ -217,7 +219,7 @@ impl Worker {
             passes_on,
         };
         match owner.ask(ProbeKind::Subscription, shared.name()).await {
-            Ok(ProbeResponse::Subscription(answer)) => note_subscription(&shared, &answer),
+            Ok(ProbeResponse::Subscription(answer)) => note_resumed_subscription(&shared, &answer),
             // Attaching without knowing the subscription's identity could acknowledge the wrong records.
             Err(error) if error.is_transport() => return Err(error),
             // Ownership is moving. This node would forward the whole session, adding another point of
@@ -230,7 +232,8 @@ impl Worker {
                 return Err(error);
             }
             // The call may be unsupported, or the owner may have changed. The fetch reports any real problem.
-            Ok(_) | Err(_) => {}
+            // The known checkpoints would hide new records if the store has gone back.
+            Ok(_) | Err(_) => _ = shared.ack_state().pending_acks.take_checkpoints(),
         }
         self.misled = 0;
         let (requests, outgoing) = mpsc::channel(MAX_QUEUED_REQUESTS);
@@ -305,6 +308,27 @@ impl Worker {
         }
         false
     }
+}
+
+/// Applies the description that precedes a session. The checkpoints of an incarnation move back only if the store does.
+/// The acknowledgements are then dropped, because their ids may belong to other records.
+fn note_resumed_subscription(shared: &ConsumerShared, answer: &Response<GetSubscriptionResponse>) {
+    let (known, incarnation) = {
+        let mut ack_state = shared.ack_state();
+        (ack_state.pending_acks.take_checkpoints(), ack_state.identity.incarnation)
+    };
+    let is_same = incarnation.is_some() && incarnation == Identity::incarnation_in(answer.metadata());
+    let is_lower = |offset: &SubscriptionOffset| {
+        known.get(&offset.shard_id).is_some_and(|known| offset.batch_id < *known)
+    };
+    if is_same && answer.get_ref().offsets.iter().any(is_lower) {
+        tracing::warn!(
+            subscription = %shared.subscription,
+            "the store was restored or replaced; the consumer continues from the subscription's position in that store"
+        );
+        shared.note_replaced();
+    }
+    note_subscription(shared, answer);
 }
 
 /// Returns the HTTP/2 window in bytes. For a server without batch credit, a smaller window limits the number

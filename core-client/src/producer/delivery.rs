@@ -39,7 +39,8 @@ const BUSY: &str = "ResourceExhausted";
 pub(super) enum Delivered {
     /// The batch is stored.
     Stored(AppendAck),
-    /// The server has expired the producer and stored nothing. The batch can be resent under a new epoch.
+    /// The server has expired the producer or lost its earlier batches, and stored nothing. The batch can be resent
+    /// under a new epoch.
     Forgotten(Error),
     /// The shard no longer exists, as confirmed by a shard lookup.
     ShardGone(Error, Gone),
@@ -195,6 +196,10 @@ impl Delivery {
                 FailureClass::Refused | FailureClass::Lost => return Delivered::Failed(final_error(error)),
                 FailureClass::Forgotten if unclear_before => return Delivered::Failed(final_error(error)),
                 FailureClass::Forgotten => return Delivered::Forgotten(final_error(error)),
+                // The server has acknowledged the previous batch. It lacks that one now, so it cannot have this one.
+                FailureClass::Gap if is_next && self.is_safe() => {
+                    return Delivered::Forgotten(final_error(self.store_went_back(error)));
+                }
                 FailureClass::Gap => {
                     // Resend when the previous batch settles. The delay covers a server restart.
                     let delay = gap_backoff.next_delay();
@@ -246,6 +251,16 @@ impl Delivery {
                 sleep(delay.min(until_deadline)).await;
             }
         }
+    }
+
+    /// Logs that the store lacks acknowledged batches, and returns the error for a producer that cannot continue.
+    fn store_went_back(&self, gap: Error) -> Error {
+        let text =
+            "the store was restored or replaced, and lacks records that it had acknowledged to this producer";
+        tracing::warn!(stream = self.request.stream_name, shard = self.request.shard_id, "{text}");
+        Error::new(ErrorKind::FailedPrecondition, "append")
+            .with_message(format!("{text}; open the producer again, and repeat the records since the backup"))
+            .with_source(gap)
     }
 
     /// Whether the server deduplicates a retry.

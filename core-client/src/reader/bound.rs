@@ -4,6 +4,7 @@ use super::position::Start;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{Offset, RecordId};
 use hstreamdb_proto::api::{ErrorCode, ShardOffset, SpecialOffset, TimestampOffset, shard_offset};
+use hstreamdb_proto::metadata::{START_FOLLOWS_TAIL, START_WAS_READ};
 
 /// The resolved bounds of a read of one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,10 +113,11 @@ pub(super) fn start_to_wire(start: Start) -> ShardOffset {
     to_wire(match start {
         Start::Earliest => Offset::Earliest,
         Start::Time(ms) => Offset::Timestamp(ms),
+        // Servers start at the whole batch. With these indexes, ours check that the store has not gone back.
+        Start::At(id) => Offset::Record(RecordId { batch_index: 0, ..id }),
+        Start::Next(id) => Offset::Record(RecordId { batch_index: START_FOLLOWS_TAIL, ..id }),
         // Start at the last batch read, the only one known to exist. Its duplicate is dropped.
-        Start::At(id) | Start::Next(id) | Start::After(id) => {
-            Offset::Record(RecordId { batch_index: 0, ..id })
-        }
+        Start::After(id) => Offset::Record(RecordId { batch_index: START_WAS_READ, ..id }),
     })
 }
 

@@ -3,6 +3,7 @@
 use super::GapKind;
 use super::gap::{Gaps, ReadGap, between};
 use super::position::Start;
+use crate::error::{Error, ErrorKind, Result};
 use crate::record::RecordId;
 use hstreamdb_proto::api;
 
@@ -18,11 +19,13 @@ pub(super) struct Progress {
     last_reported_gap: u64,
     /// Whether the current call has not received a batch yet.
     at_head: bool,
+    /// The id of the newest batch received, and its append time as seconds and nanoseconds.
+    newest: Option<(u64, (i64, i32))>,
 }
 
 impl Progress {
     pub fn new(shard: u64, start: Start) -> Self {
-        Progress { shard, start, until: None, last_reported_gap: 0, at_head: true }
+        Progress { shard, start, until: None, last_reported_gap: 0, at_head: true, newest: None }
     }
 
     /// Sets the last record to read. Servers send its whole batch.
@@ -64,6 +67,30 @@ impl Progress {
     /// Whether a record after `id` has been read.
     pub fn is_behind(&self, id: &api::RecordId) -> bool {
         matches!(self.start, Start::After(last) if (id.batch_id, id.batch_index) < (last.batch_id, last.batch_index))
+    }
+
+    /// Checks that a batch that arrives again is the same one.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if the store has assigned its id again. Records with lower ids would be skipped.
+    pub fn check_repeat(&mut self, batch: &api::ReceivedRecord) -> Result<()> {
+        let time = batch.record.as_ref().and_then(|record| record.publish_time);
+        let (Some(id), Some(time)) = (batch.record_ids.first(), time) else { return Ok(()) };
+        let (batch_id, time) = (id.batch_id, (time.seconds, time.nanos));
+        match self.newest {
+            Some((newest, known)) if newest == batch_id && known != time => {
+                Err(Error::new(ErrorKind::FailedPrecondition, "read").with_message(format!(
+                    "the store was restored or replaced: batch {batch_id} of shard {} is not the one that the reader \
+                     has read; open a new reader from a time or from the earliest record",
+                    self.shard
+                )))
+            }
+            Some((newest, _)) if newest >= batch_id => Ok(()),
+            _ => {
+                self.newest = Some((batch_id, time));
+                Ok(())
+            }
+        }
     }
 
     /// Removes unwanted records from a batch, and returns false if none remains. Unless the server reports

@@ -121,6 +121,7 @@ impl ShardSource {
                 self.shard
             )));
         }
+        self.progress.check_repeat(&received)?;
         if !self.progress.take(&mut received, reports_gaps, gaps) {
             return Ok(false);
         }

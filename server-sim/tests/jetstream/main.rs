@@ -14,4 +14,5 @@ mod moving;
 mod named_producers;
 mod quota;
 mod replicas;
+mod restoring;
 mod takeover;

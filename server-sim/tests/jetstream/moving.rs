@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::task::spawn_blocking;
 
 /// Runs `hstream-server COMMAND FOLDER` on the store of a server. Returns its output or its error message.
-async fn run(command: &str, folder: &Path, server: &ServerOptions) -> Result<String, String> {
+pub async fn run(command: &str, folder: &Path, server: &ServerOptions) -> Result<String, String> {
     let mut program = Command::new(server_binary());
     program.arg(command).arg(folder).args(&server.flags);
     match &server.store {
@@ -23,28 +23,28 @@ async fn run(command: &str, folder: &Path, server: &ServerOptions) -> Result<Str
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-async fn start(options: &ServerOptions) -> (ServerProcess, Client) {
+pub async fn start(options: &ServerOptions) -> (ServerProcess, Client) {
     let options = options.clone();
     let server = spawn_blocking(move || ServerProcess::start(&options).unwrap()).await.unwrap();
     let client = Client::connect(&server.url()).await.unwrap();
     (server, client)
 }
 
-fn embedded(folder: &Path, name: &str) -> ServerOptions {
+pub fn embedded(folder: &Path, name: &str) -> ServerOptions {
     ServerOptions { store: Store::Embedded, ..ServerOptions::new(folder.join(name)) }
 }
 
-fn on_nats(folder: &Path, name: &str) -> ServerOptions {
+pub fn on_nats(folder: &Path, name: &str) -> ServerOptions {
     let url = Nats::shared().unwrap().store_url(&format!("{name}_{}", std::process::id()));
     ServerOptions { store: Store::At(url), ..ServerOptions::new(folder.join(name)) }
 }
 
-fn numbered(number: u64) -> Record {
+pub fn numbered(number: u64) -> Record {
     Record::raw("x").with_key(number.to_string())
 }
 
 /// Returns the numbers of the records in the stream `s`, sorted.
-async fn numbers(client: &Client) -> Vec<u64> {
+pub async fn numbers(client: &Client) -> Vec<u64> {
     let reader = client.stream_reader("s").until(Offset::Latest).open().await.unwrap();
     let mut numbers: Vec<u64> = Vec::new();
     while let Some(batch) = reader.next_batch().await.unwrap() {

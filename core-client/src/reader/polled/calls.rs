@@ -6,11 +6,12 @@ use crate::lock::Mutex;
 use crate::retry::Operation;
 use crate::runtime::SideEffects;
 use futures::future::join_all;
+use hstreamdb_proto::api::shard_offset::Offset;
 use hstreamdb_proto::api::{
     CreateShardReaderRequest, DeleteShardReaderRequest, ListShardReadersRequest, LookupShardReaderRequest,
     ReadShardRequest, ReceivedRecord,
 };
-use hstreamdb_proto::metadata::EXACT_START;
+use hstreamdb_proto::metadata::{EXACT_START, START_FOLLOWS_TAIL};
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 
@@ -36,9 +37,14 @@ pub(super) async fn create(
 ) -> Result<()> {
     let name = "create shard reader";
     let operation = if repeatable { Operation::repeatable(name) } else { Operation::once(name) };
+    // The highest indexes name no record: they ask the server to check the position.
+    let start = request.shard_offset.and_then(|start| start.offset);
+    let is_exact = !matches!(start, Some(Offset::RecordOffset(id)) if id.batch_index >= START_FOLLOWS_TAIL);
     let created = cluster.call(operation, Some(&request.reader_id), Target::Any, |mut client| {
         let mut request = tonic::Request::new(request.clone());
-        request.metadata_mut().insert(EXACT_START, MetadataValue::from_static("1"));
+        if is_exact {
+            request.metadata_mut().insert(EXACT_START, MetadataValue::from_static("1"));
+        }
         async move { client.create_shard_reader(request).await }
     });
     match created.await {

@@ -350,6 +350,7 @@ impl Session {
         let mut batches = Vec::with_capacity(received.len());
         let mut is_whole = true;
         for mut received in received {
+            self.progress.check_repeat(&received).map_err(|error| error.with_resource(self.resource()))?;
             if !self.progress.take(&mut received, false, &self.gaps) {
                 continue;
             }
