@@ -107,10 +107,12 @@ pub const EXACT_START: &str = "x-hstream-exact-start";
 
 /// Batch index in the start offset of a read: the client has read this batch. The server fails the read with
 /// FAILED_PRECONDITION if it could assign this batch id again.
-pub const START_WAS_READ: u32 = u32::MAX;
+///
+/// No batch has that many records. The value is not `u32::MAX`, which programs use for the end of a batch.
+pub const START_WAS_READ: u32 = 0xF000_0001;
 
 /// Like [`START_WAS_READ`], for the batch id before that of the offset.
-pub const START_FOLLOWS_TAIL: u32 = u32::MAX - 1;
+pub const START_FOLLOWS_TAIL: u32 = 0xF000_0002;
 
 /// `GetSubscription` request metadata: `1` to get the checkpoints even if the node has not served the subscription yet.
 pub const STORED_CHECKPOINTS: &str = "x-hstream-stored-checkpoints";

@@ -11,7 +11,7 @@ use hstreamdb_proto::api::{
     CreateShardReaderRequest, DeleteShardReaderRequest, ListShardReadersRequest, LookupShardReaderRequest,
     ReadShardRequest, ReceivedRecord,
 };
-use hstreamdb_proto::metadata::{EXACT_START, START_FOLLOWS_TAIL};
+use hstreamdb_proto::metadata::{EXACT_START, START_FOLLOWS_TAIL, START_WAS_READ};
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 
@@ -37,9 +37,9 @@ pub(super) async fn create(
 ) -> Result<()> {
     let name = "create shard reader";
     let operation = if repeatable { Operation::repeatable(name) } else { Operation::once(name) };
-    // The highest indexes name no record: they ask the server to check the position.
+    // These indexes name no record: they ask the server to check the position.
     let start = request.shard_offset.and_then(|start| start.offset);
-    let is_exact = !matches!(start, Some(Offset::RecordOffset(id)) if id.batch_index >= START_FOLLOWS_TAIL);
+    let is_exact = !matches!(start, Some(Offset::RecordOffset(id)) if [START_WAS_READ, START_FOLLOWS_TAIL].contains(&id.batch_index));
     let created = cluster.call(operation, Some(&request.reader_id), Target::Any, |mut client| {
         let mut request = tonic::Request::new(request.clone());
         if is_exact {

@@ -186,7 +186,7 @@ fn a_backup_that_is_cut_damaged_or_foreign_is_refused_with_the_reason() {
         (Box::new(change("log-r1-0.zst", |bytes| bytes.truncate(9))), "is damaged"),
         (Box::new(change("log-r1-0.zst", |bytes| *bytes.last_mut().unwrap() ^= 1)), "is damaged"),
         (
-            Box::new(text(r#""hstream_backup": 1"#, r#""hstream_backup": 3"#)),
+            Box::new(text(r#""hstream_backup": 1"#, r#""hstream_backup": 4"#)),
             "a later release has written it",
         ),
         (Box::new(text("hstream_backup", "other")), "does not describe an HStreamDB backup"),
