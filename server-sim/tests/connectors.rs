@@ -21,6 +21,7 @@ mod connectors {
     mod notes;
     mod published;
     mod reruns;
+    mod restoring;
     mod secrets;
     mod sources;
     mod view_sinks;

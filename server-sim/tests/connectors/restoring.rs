@@ -1,0 +1,55 @@
+//! Tests that sinks which deduplicate by record id keep all records after a restore.
+
+use super::io_node::{IoNode, TIMEOUT, append_items, id_of, python, up_to};
+use hstream_testkit::{Store, eventually};
+use serde_json::json;
+use std::path::Path;
+use std::process::Command;
+
+fn run(command: &str, backup: &Path, data: &Path) {
+    let mut server = Command::new(env!("CARGO_BIN_EXE_hstream-server"));
+    let output = server.arg(command).arg(backup).arg("--data-dir").arg(data).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Returns the ids in the JSON Lines file and those in the SQLite table.
+fn exported(files: &Path) -> [Vec<u64>; 2] {
+    let text = std::fs::read_to_string(files.join("lines/items.jsonl")).unwrap_or_default();
+    let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    let select = "import sqlite3, sys
+for id, in sqlite3.connect(f'file:{sys.argv[1]}?mode=ro', uri=True).execute('SELECT id FROM items ORDER BY id'): print(id)";
+    let table = Command::new(python()).args(["-c", select]).arg(files.join("table.db")).output().unwrap();
+    let table = String::from_utf8(table.stdout).unwrap();
+    [lines.map(id_of).collect(), table.lines().map(|id| id.parse().unwrap()).collect()]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
+async fn sinks_export_the_records_that_follow_each_restore_of_one_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let (files, backup) = (folder.path(), folder.path().join("backup"));
+    let program = format!("sink files hstream-destination --files {}", files.display());
+    let mut node = IoNode::start_with(Store::Embedded, &["--io-connector".to_owned(), program]).await;
+    let data = node.folder().join("data");
+    node.sql("CREATE STREAM items;").await;
+    for (name, kind, path) in [("lines", "jsonl", "lines"), ("table", "sqlite", "table.db")] {
+        let config =
+            json!({"config": {"type": kind, "path": path}, "stream": "items", "state_every": "100ms"});
+        node.create(name, "SINK", "files", &config).await.expect("it is created");
+    }
+    let export = async |node: &IoNode, last: u64| {
+        append_items(node, "items", last - 14..=last).await;
+        let is_complete = async || (exported(files) == [up_to(last), up_to(last)]).then_some(());
+        eventually(&format!("both sinks have {last} records"), TIMEOUT, is_complete).await;
+    };
+    export(&node, 15).await;
+    run("backup", &backup, &data);
+    export(&node, 30).await;
+    for last in [45, 60] {
+        node.kill();
+        std::fs::remove_dir_all(&data).unwrap();
+        run("restore", &backup, &data);
+        node.start_again().await;
+        export(&node, last).await;
+    }
+}
