@@ -11,6 +11,8 @@ import { runScript, startScript } from './script.mjs'
 import { startServer } from './server.mjs'
 
 const LONG = 20_000
+// Node's default accept queue holds 511 connections. The kernel can reset those that overflow it.
+const LISTENER = { host: '127.0.0.1', port: 0, backlog: 2_000 }
 const { HSTREAM_TEST_ALL, HSTREAM_TEST_FULL } = process.env
 const CYCLES = HSTREAM_TEST_FULL ? 100_000 : HSTREAM_TEST_ALL ? 5_000 : 200
 let server
@@ -58,7 +60,7 @@ test('handlers of Express await appends in a thousand parallel requests', async 
   app.post('/', express.text(), async (request, response) => {
     response.status(201).send(String(await producer.append(request.body)))
   })
-  const listener = app.listen(0, '127.0.0.1')
+  const listener = app.listen(LISTENER)
   await once(listener, 'listening')
   try {
     await storm(`http://127.0.0.1:${listener.address().port}`, 'express')
@@ -75,7 +77,7 @@ test('handlers of Fastify await appends in a thousand parallel requests', async 
   const app = fastify({ forceCloseConnections: true })
   app.post('/', async (request, reply) => reply.code(201).send(String(await producer.append(request.body))))
   try {
-    await storm(await app.listen({ host: '127.0.0.1', port: 0 }), 'fastify')
+    await storm(await app.listen({ ...LISTENER }), 'fastify')
   } finally {
     await app.close()
     await producer.close()

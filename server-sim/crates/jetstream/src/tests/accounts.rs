@@ -4,6 +4,7 @@ use super::{ask, limited_account, options};
 use crate::{JetStreamOptions, JetStreamStore};
 use hstream_store::contract::{batch, spec};
 use hstream_store::{ShardSpec, StoreError};
+use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsAccount, NatsOptions};
 use serde_json::json;
 use std::path::Path;
@@ -64,8 +65,12 @@ async fn appends_may_fill_a_tier_whose_limit_is_for_one_replica() {
     );
     // Seven eighths of the limit, less what the servers may have counted twice.
     assert!(stored > 6 * MIB, "{stored}");
-    let tier = &ask(&options, "INFO", json!({})).await["tiers"]["R3"];
-    assert!(tier["storage"].as_u64() > tier["limits"]["max_storage"].as_u64(), "{tier}");
+    // Each peer reports its part of the usage with a delay.
+    eventually("the tier's usage exceeds the limit for one replica", Duration::from_secs(30), async || {
+        let tier = &ask(&options, "INFO", json!({})).await["tiers"]["R3"];
+        (tier["storage"].as_u64().unwrap() > tier["limits"]["max_storage"].as_u64().unwrap()).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
