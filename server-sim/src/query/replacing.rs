@@ -130,30 +130,28 @@ impl Queries {
         let engine = &**self.context.engine()?;
         let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
         let has_same_views = have_same_views(engine, &old_inputs, &new_inputs);
-        let old = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
-        let Some(((old, old_options), old_context)) =
-            old.filter(|_| !(has_same_views && new.repeats(engine, before)))
-        else {
-            return Ok(match has_same_views {
-                true => Continuation::Resume { notice: None },
-                false => Continuation::Reset { notice: Some(STATE_DISCARDED) },
-            });
-        };
+        if has_same_views && new.repeats(engine, before) {
+            return Ok(Continuation::Resume { notice: None });
+        }
         let (select, context) = self.stored(after)?;
-        let was_pipeline = engine.is_pipeline(&old, &old_context);
+        let stored = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
+        let old = stored.as_ref().map(|((query, _), context)| (query, context));
+        // A statement that an earlier release accepted by mistake no longer parses, and its state is wrong.
+        let was_pipeline = old.is_none_or(|(query, context)| engine.is_pipeline(query, context));
+        let was_grouped = old.is_some_and(|(query, _)| query.is_grouped);
         let has_pipeline = was_pipeline || engine.is_pipeline(&select, &context);
         let keeps_groups = has_same_views
-            && (!(old.is_grouped || has_pipeline)
-                || engine.keeps_groups((&old, &old_context), (&select, &context)));
+            && (!(was_grouped || has_pipeline)
+                || old.is_some_and(|old| engine.keeps_groups(old, (&select, &context))));
         let is_named = |old: &&Input| new_inputs.iter().any(|new| new.is_same_stream(old));
         let known: Vec<&StreamInput> =
             old_inputs.iter().filter(is_named).filter_map(Input::as_stream).collect();
         if !new.options.from_earliest || known.is_empty() {
             return Ok(match keeps_groups {
                 true => Continuation::Resume { notice: None },
-                false if has_pipeline || !has_same_views => Continuation::Reset {
-                    notice: (was_pipeline || old.is_grouped).then_some(STATE_DISCARDED),
-                },
+                false if has_pipeline || !has_same_views => {
+                    Continuation::Reset { notice: (was_pipeline || was_grouped).then_some(STATE_DISCARDED) }
+                }
                 false => Continuation::Resume { notice: Some(GROUPS_DISCARDED) },
             });
         }
@@ -161,7 +159,8 @@ impl Queries {
             return Ok(Continuation::Rebuild);
         }
         let streams = new_inputs.iter().filter_map(Input::as_stream).count();
-        if keeps_groups && (old_options.from_earliest || known.len() < streams) {
+        let was_from_earliest = stored.as_ref().is_some_and(|((_, options), _)| options.from_earliest);
+        if keeps_groups && (was_from_earliest || known.len() < streams) {
             return Ok(Continuation::Resume { notice: before.is_view.then_some(GROUPS_KEPT) });
         }
         let (id, name) = (&before.id, &before.result.name);

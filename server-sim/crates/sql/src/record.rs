@@ -13,6 +13,8 @@ pub(crate) enum Column {
     Member(String),
     /// A field that one operator of a query adds for the next, and that `*` leaves out. See [`hidden_field`].
     Hidden(String),
+    /// Whether the row has this field, even as NULL.
+    Presence(String),
     /// `@key`: the partition key, as a string.
     Key,
     /// `@id`: the record id, as a string.
@@ -26,7 +28,7 @@ pub(crate) enum Column {
 impl Column {
     pub(crate) fn name(&self) -> &str {
         match self {
-            Column::Member(name) | Column::Hidden(name) => name,
+            Column::Member(name) | Column::Hidden(name) | Column::Presence(name) => name,
             Column::Key => "@key",
             Column::Id => "@id",
             Column::Time => "@time",
@@ -39,7 +41,7 @@ impl Column {
         match self {
             Column::Member(name) => Some(name.clone()),
             Column::Hidden(name) => Some(hidden_field(name)),
-            Column::Key | Column::Id | Column::Time | Column::Attributes => None,
+            Column::Presence(_) | Column::Key | Column::Id | Column::Time | Column::Attributes => None,
         }
     }
 }
@@ -217,6 +219,10 @@ impl<'a> Records<'a> {
     fn other(&self, row: usize, column: &Column) -> Value<'_> {
         let Row { batch, index, header, .. } = &self.rows[row];
         match column {
+            Column::Presence(field) => {
+                let mut fields = struct_codec::entries(self.fields(row)).map_while(|entry| entry);
+                Value::Boolean(fields.any(|(name, _)| name == field.as_bytes()))
+            }
             Column::Key => Value::text(self.key(row)),
             Column::Id => {
                 let id = RecordId { shard_id: batch.shard, batch_id: batch.lsn, batch_index: *index };

@@ -65,8 +65,12 @@ impl Binder<'_> {
         let test_at = |at: usize| tests.iter().find(|test| test.at == at);
 
         // Each subquery has a scope of its own, so all of them are bound first.
-        let tables =
-            written.iter().map(|table| self.resolve(table, purpose)).collect::<Result<Vec<_>, _>>()?;
+        let (mut tables, preceding) = (Vec::new(), self.preceding_qualifiers.len());
+        for table in written {
+            tables.push(self.resolve(table, purpose)?);
+            self.preceding_qualifiers.extend(qualifiers_of(table).cloned());
+        }
+        self.preceding_qualifiers.truncate(preceding);
         let outer = self.outer_qualifiers.len();
         self.outer_qualifiers.extend(written.iter().flat_map(qualifiers_of).cloned());
         let subqueries = select.subqueries.iter().map(|(at, inner)| {
@@ -138,14 +142,15 @@ impl Binder<'_> {
                 self.bind_error(table.at, &format!("FROM names {name} twice: give one of them an alias"))
             );
         }
+        let mut qualifiers: Vec<String> = qualifiers_of(table).take(1).cloned().collect();
         // The name of a stream with an alias still qualifies its columns, unless another table has that name.
-        let is_unique =
-            |name: &&String| all.iter().flat_map(qualifiers_of).filter(|other| other == name).count() == 1;
-        let mut qualifiers: Vec<String> = qualifiers_of(table)
-            .take(1)
-            .chain(qualifiers_of(table).skip(1).filter(is_unique))
-            .cloned()
-            .collect();
+        if let Some(own) = qualifiers_of(table).nth(1).filter(|own| *own != name) {
+            if self.outer_qualifiers.contains(own) || self.preceding_qualifiers.contains(own) {
+                self.scope.hidden_names.insert(own.clone(), name.to_owned());
+            } else if all.iter().flat_map(qualifiers_of).filter(|other| *other == own).count() == 1 {
+                qualifiers.push(own.clone());
+            }
+        }
         let mut is_listed = true;
         if let ast::Rows::Unnest { array, is_item, .. } = &table.rows {
             let is_allowed = |join: &ast::Join| {

@@ -39,7 +39,7 @@ const LABELS: [&str; 8] =
 pub(super) enum Aliases {
     #[default]
     Hidden,
-    /// The name is a field of the record. Where that is NULL, it is the result column.
+    /// The name is a field of the record. Where the record has no such field, it is the result column.
     Fallback(HashMap<String, Bound>),
     /// The name is the result column, except in the argument of an aggregate.
     Visible(HashMap<String, Bound>),
@@ -59,6 +59,8 @@ pub(super) struct Binder<'a> {
     pub(super) qualifiers: Option<Vec<String>>,
     /// The qualifiers of the queries around a subquery in an expression.
     pub(super) outer_qualifiers: Vec<String>,
+    /// The qualifiers of the tables that precede the enclosing subqueries in `FROM`.
+    pub(super) preceding_qualifiers: Vec<String>,
     pub(super) scope: Scope,
     /// The streams and views that the statement names.
     pub(super) sources: Vec<String>,
@@ -98,6 +100,7 @@ impl<'a> Binder<'a> {
             levels: 0,
             qualifiers: None,
             outer_qualifiers: Vec::new(),
+            preceding_qualifiers: Vec::new(),
             scope: Scope::default(),
             sources: Vec::new(),
             source_columns: Vec::new(),
@@ -221,7 +224,7 @@ impl<'a> Binder<'a> {
             Some((alias, true)) => {
                 let (field, alias) = (self.column(name)?, self.copy(at, &alias)?);
                 match self.check_known(&field.expression) {
-                    Ok(()) => self.either(at, field, alias),
+                    Ok(()) => self.field_or_alias(name, field, alias),
                     Err(_) => Ok(alias),
                 }
             }
@@ -259,6 +262,7 @@ impl<'a> Binder<'a> {
         match column {
             Column::Member(_) | Column::Hidden(_) => Types::ANY,
             Column::Key | Column::Id => Types::of(Type::Text),
+            Column::Presence(_) => Types::of(Type::Boolean),
             Column::Time => Types::of(Type::Timestamp),
             Column::Attributes => Types::of(Type::Json),
         }
@@ -285,9 +289,13 @@ impl<'a> Binder<'a> {
         else {
             return Ok(true);
         };
-        if self.outer_qualifiers.iter().any(|outer| outer == name) {
+        let alias = self.scope.hidden_names.get(name);
+        if alias.is_some() || self.outer_qualifiers.iter().any(|outer| outer == name) {
+            let own = alias.map(|alias| format!(", or write {alias} for the table of this subquery"));
             let message = format!(
-                "only a subquery of the form EXISTS (SELECT 1 FROM … WHERE …) can refer to {name}: use a join"
+                "only a subquery of the form EXISTS (SELECT 1 FROM … WHERE …), directly in the outer WHERE, \
+                 can refer to {name}: use a join{}",
+                own.unwrap_or_default()
             );
             return Err(self.bind_error(at, &message));
         }

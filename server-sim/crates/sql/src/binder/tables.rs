@@ -7,7 +7,9 @@ use crate::blocks::{Rows, Table};
 use crate::expression::{Expression, Operation};
 use crate::record::Column;
 use crate::suggest::nearest;
+use crate::value::Value;
 use hstream_query::engine::SqlError;
+use sqlparser::ast::Ident;
 
 impl Binder<'_> {
     /// Returns the table that a qualifier names. The latest wins, so a table in `EXISTS` hides an outer one.
@@ -71,6 +73,40 @@ impl Binder<'_> {
             ([], []) => Ok(self.unknown(at, column)),
             ([], _) => Ok(self.numbered(column)),
         }
+    }
+
+    /// Chooses between a field and the result column of the same name. The field wins if the row has it, even as NULL.
+    ///
+    /// The expression reads both even if the choice is constant. A join then keeps the keys of its stored rows.
+    pub(super) fn field_or_alias(
+        &mut self,
+        name: &Ident,
+        field: Bound,
+        alias: Bound,
+    ) -> Result<Bound, SqlError> {
+        let (at, Scope { tables, merged, is_joined, .. }) = (self.position_of(name), &self.scope);
+        let is_visible = |table: &&Visible| table.is_listed || matches!(table.table.rows, Rows::Unnest(..));
+        let is_column = !matches!(self.column_named(name)?, Column::Member(_))
+            || merged.contains_key(&name.value)
+            || tables.iter().filter(is_visible).any(|table| table.has(&name.value));
+        let presence = Column::Presence(name.value.clone());
+        let has_field = match (is_column, *is_joined) {
+            (true, _) => Bound::constant(Value::Boolean(true)),
+            (false, false) => self.numbered(presence),
+            (false, true) => {
+                let streams: Vec<usize> = (0..tables.len())
+                    .filter(|table| tables[*table].is_listed && tables[*table].table.columns.is_none())
+                    .collect();
+                // Rows that an earlier release has stored in a join do not say which fields they have.
+                let is_null = self.call(at, Operation::IsNull, vec![field.clone()])?;
+                let mut tests = vec![self.call(at, Operation::Not, vec![is_null])?];
+                for table in streams {
+                    tests.push(self.column_of(at, table, presence.clone())?);
+                }
+                self.call(at, Operation::Or, tests)?
+            }
+        };
+        self.call(at, Operation::Case, vec![has_field, field, alias])
     }
 
     fn unknown(&mut self, at: usize, column: Column) -> Bound {

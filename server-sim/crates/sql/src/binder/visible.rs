@@ -35,6 +35,8 @@ impl Visible {
 #[derive(Debug, Default)]
 pub(super) struct Scope {
     pub(super) tables: Vec<Visible>,
+    /// The alias of each table whose own name also belongs to a table outside this `SELECT`, by that name.
+    pub(super) hidden_names: HashMap<String, String>,
     /// Whether there are several tables, once all are added.
     pub(super) is_joined: bool,
     /// The table that unqualified names refer to first: the one in a window function or in `EXISTS`.

@@ -20,7 +20,7 @@ use failures::WHERE_FAILED;
 use groups::Groups;
 use hstream_query::engine::{RowSet, SqlError};
 use output::Output;
-use request::Request;
+use request::{Request, resolve_aliases};
 use std::ops::ControlFlow;
 
 /// Receives a row, and decides whether the scan continues.
@@ -73,13 +73,16 @@ impl Source for OneRow {
 /// # Errors
 /// A column is unknown, or the result needs more than `max_bytes` of memory. Without a source, also if an expression fails.
 pub(crate) fn run(
-    select: Select,
+    mut select: Select,
     source: Option<&dyn Source>,
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
     let rows = source.unwrap_or(&OneRow);
     let named = if rows.has_any_column() { select.columns.clone() } else { Vec::new() };
     let mut columns = rows.columns();
+    if let Some((condition, _)) = &mut select.filter {
+        resolve_aliases(condition, &select.columns, &columns);
+    }
     for column in &named {
         if matches!(column, Column::Member(name) if !columns.contains(&name.as_str())) {
             columns.push(column.name());

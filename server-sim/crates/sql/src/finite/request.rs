@@ -45,8 +45,25 @@ impl Request {
             ..
         } = select;
         let view = query.sources.first().map(String::as_str);
-        let indexes =
-            columns.iter().map(|column| index_of(column, source, view)).collect::<Result<Vec<_>, _>>()?;
+        let mut is_read = vec![false; columns.len()];
+        let over_rows: Vec<&Expression> = match &grouping {
+            Some(Grouping { by, aggregates, .. }) => {
+                let inputs = aggregates.iter().flat_map(|aggregate| &aggregate.inputs);
+                by.iter().map(|key| &key.expression).chain(inputs).collect()
+            }
+            None => {
+                let values = items.iter().filter_map(|item| match item {
+                    Item::All => None,
+                    Item::Key(value) | Item::Member(_, value) => Some(value),
+                });
+                values.chain(order.iter().map(|key| &key.expression)).collect()
+            }
+        };
+        let condition = filter.iter().map(|(condition, _)| condition);
+        condition.chain(over_rows).for_each(|expression| expression.mark(&mut is_read));
+        // A name that has turned out to be an alias needs no column.
+        let index = |(column, is_read)| if is_read { index_of(column, source, view) } else { Ok(0) };
+        let indexes = columns.iter().zip(is_read).map(index).collect::<Result<Vec<_>, _>>()?;
         let now = DateTime::<Utc>::from(SystemTime::now());
         let prepare = |expression: &mut Expression, indexes: Option<&[usize]>| {
             indexes.into_iter().for_each(|indexes| renumber(expression, indexes));
@@ -126,6 +143,18 @@ impl Request {
         let mut equal = vec![None; self.needed.len()];
         self.filter.iter().for_each(|filter| find_equalities(filter, &mut equal));
         equal
+    }
+}
+
+/// Decides each choice between a field and a result column of the same name, now that the source's columns are known.
+pub(super) fn resolve_aliases(condition: &mut Expression, columns: &[Column], source: &[&str]) {
+    let Expression::Call { operation, arguments, .. } = condition else { return };
+    if let (Operation::Case, [Expression::Column(test), field, alias]) = (&*operation, &arguments[..])
+        && let Some(Column::Presence(name)) = columns.get(*test)
+    {
+        *condition = if source.contains(&name.as_str()) { field.clone() } else { alias.clone() };
+    } else {
+        arguments.iter_mut().for_each(|argument| resolve_aliases(argument, columns, source));
     }
 }
 

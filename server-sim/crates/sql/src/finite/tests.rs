@@ -71,6 +71,9 @@ fn answer(text: &str, source: &dyn Source) -> String {
 fn clauses_work_as_in_standard_sql() {
     for (text, expected) in [
         ("SELECT b, k FROM v WHERE a > 1", "b=0.5 k=p; b=3.5 k=r"),
+        ("SELECT b AS a FROM v WHERE a IS NULL", "a=1.5"),
+        ("SELECT b AS a FROM v WHERE a = 1.5", ""),
+        ("SELECT b * 2 AS d FROM v WHERE d > 7", "d=9"),
         ("SELECT a + 1 AS a, * FROM v WHERE k = 'r'", "a=4 k=r b=3.5"),
         ("SELECT a FROM v ORDER BY a", "a=0; a=1; a=3; a=3; a=NULL"),
         ("SELECT k FROM v ORDER BY a DESC, b DESC LIMIT 3", "k=q; k=r; k=p"),

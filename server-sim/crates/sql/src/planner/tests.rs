@@ -227,6 +227,17 @@ fn tests_with_subqueries_are_joins() {
 }
 
 #[test]
+fn a_join_stores_whether_a_record_has_the_field_that_an_alias_names() {
+    let appends: [Append<'_>; 2] = [
+        ("users", 1000, &[r#"{"id": 1, "name": null}"#, r#"{"id": 2}"#]),
+        ("orders", 2000, &[r#"{"id": 10, "user": 1}"#, r#"{"id": 11, "user": 2}"#]),
+    ];
+    let join = "SELECT o.id AS name FROM orders o JOIN users u ON u.id = o.user WITHIN (INTERVAL 5 SECONDS)";
+    assert_eq!(results(&format!("{join} WHERE name IS NULL"), &appends), ["name=10"]);
+    assert_eq!(results(&format!("{join} WHERE name > 0"), &appends), ["name=11"]);
+}
+
+#[test]
 fn windowed_results_join_and_group_on_their_window() {
     let bids: [Append<'_>; 2] =
         [("bids", 1000, &[r#"{"a": 1}"#, r#"{"a": 1}"#, r#"{"a": 2}"#]), ("bids", 11_000, &[r#"{"a": 2}"#])];

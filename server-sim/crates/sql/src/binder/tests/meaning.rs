@@ -205,6 +205,15 @@ fn standard_syntax_works_and_needs_the_standard_dialect() {
 fn a_field_wins_over_an_alias_in_where() {
     assert_eq!(standard("SELECT n * 100 AS m FROM s WHERE m > 2"), "m=100");
     assert_eq!(standard("SELECT m * 2 AS d FROM s WHERE s.d > 4"), "");
+    let rows = [r#"{"id": 1, "login": "a"}"#, r#"{"id": 2, "country": null, "login": "b"}"#, r#"{"id": 3}"#];
+    for (condition, expected) in [
+        ("country IS NULL", "id=2 country=b; id=3 country=NULL"),
+        ("country IN ('a', 'b')", "id=1 country=a"),
+        ("s.country IS NULL AND id = 1", "id=1 country=a"),
+    ] {
+        let text = format!("SELECT id, login AS country FROM s WHERE {condition}");
+        assert_eq!(run(&text, &Context::new(Dialect::STANDARD), &rows).unwrap(), expected, "{text}");
+    }
 }
 
 #[test]

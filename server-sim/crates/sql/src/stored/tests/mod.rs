@@ -1,6 +1,7 @@
 //! Tests of finite queries, through SQL text.
 
 mod clauses;
+mod names;
 mod operators;
 mod ranges;
 
