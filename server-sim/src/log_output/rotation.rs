@@ -3,6 +3,7 @@
 use crate::config::LogFile;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 #[derive(Debug)]
@@ -21,6 +22,16 @@ impl RotatingFile {
         let file = OpenOptions::new().create(true).append(true).open(&settings.path)?;
         let bytes = file.metadata()?.len();
         Ok(RotatingFile { settings: settings.clone(), file, bytes })
+    }
+
+    /// Opens the path again if another program, such as logrotate, has moved, deleted or truncated the file.
+    fn follow_path(&mut self) -> io::Result<()> {
+        let open = self.file.metadata()?;
+        match fs::metadata(&self.settings.path) {
+            Ok(found) if (found.dev(), found.ino()) == (open.dev(), open.ino()) => self.bytes = found.len(),
+            _ => *self = RotatingFile::open(&self.settings)?,
+        }
+        Ok(())
     }
 
     fn numbered(&self, number: u32) -> PathBuf {
@@ -48,6 +59,8 @@ impl RotatingFile {
 /// Each write is one line and lands in one file.
 impl Write for RotatingFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        // If the path cannot be opened, the open file is the only place for the line.
+        let _ = self.follow_path();
         if self.bytes > 0 && self.bytes.saturating_add(line.len() as u64) > self.settings.max_bytes {
             // If rotation fails, keep appending rather than lose lines.
             let _ = self.rotate();
@@ -90,6 +103,20 @@ mod tests {
         let mut log = RotatingFile::open(&settings).unwrap();
         log.write_all(b"7\n").unwrap();
         assert_eq!(content(&settings, "").as_deref(), Some("six\n7\n"), "a restart goes on with the newest");
+    }
+
+    #[test]
+    fn a_file_that_another_program_archives_begins_anew() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = settings(&dir, 2);
+        let mut log = RotatingFile::open(&settings).unwrap();
+        log.write_all(b"1\n").unwrap();
+        fs::remove_file(&settings.path).unwrap();
+        log.write_all(b"234567\n").unwrap();
+        assert_eq!(content(&settings, "").as_deref(), Some("234567\n"));
+        fs::write(&settings.path, "").unwrap();
+        log.write_all(b"890123\n").unwrap();
+        assert_eq!((content(&settings, "").as_deref(), content(&settings, ".1")), (Some("890123\n"), None));
     }
 
     #[test]

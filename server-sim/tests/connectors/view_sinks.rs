@@ -1,6 +1,6 @@
 //! Tests of sinks that export a view.
 
-use super::io_node::{IoNode, TARGET, TIMEOUT};
+use super::io_node::{IoNode, TARGET, TIMEOUT, counted};
 use hstream_testkit::{Postgres, Store, eventually};
 use hstreamdb::{Client, ConnectorKind, ErrorKind};
 use serde_json::{Value, json};
@@ -88,6 +88,27 @@ async fn a_sink_reports_that_it_no_longer_follows_its_view() {
     // Without its query, the stream may belong to a user.
     node.delete("lake").await;
     assert!(client.stream_exists("lake_changes").await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sink_reports_keys_that_differ_only_in_type() {
+    const WARNING: &str =
+        r#"key column "line" of view worst has had both numbers and strings that spell numbers"#;
+    let mut node = IoNode::start().await;
+    for sql in ["CREATE STREAM rides;", VIEW, "INSERT INTO rides (line, delay) VALUES (7, 1), ('U2', 1);"] {
+        node.sql(sql).await;
+    }
+    node.sql("SELECT * FROM worst;").await;
+    sink(&node, "lake", json!({"view": "worst"})).await.unwrap();
+    sink(&node, "history", json!({"view": "worst", "primary_key": []})).await.unwrap();
+    node.until("lake", "confirmed", |now| counted(now) == 2).await;
+    assert!(!node.get("lake").await.docker_status.contains("key column"));
+    node.kill_and_start().await;
+    node.sql("INSERT INTO rides (line, delay) VALUES ('7', 2);").await;
+    node.until("lake", "warned", |now| now.docker_status.contains(WARNING)).await;
+    assert!(node.library().await.test_connector("lake").await.unwrap().warnings.concat().contains(WARNING));
+    node.until_delivered("history", 3).await;
+    assert!(!node.get("history").await.docker_status.contains("key column"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,6 +3,7 @@
 use super::connector::refused;
 use super::context::ConnectorContext;
 use super::definition::Definition;
+use super::sink::key_warning;
 use super::view_feed::{ViewFeeds, feed_name};
 use hstream_cluster::ownership::Claim;
 use hstream_streams::auth::Principal;
@@ -68,10 +69,12 @@ impl ConnectorContext {
         })
     }
 
-    /// Explains why the feed of a sink does not follow its view.
+    /// Explains why the table of a sink does not follow its view.
     pub async fn feed_warning(&self, definition: &Definition) -> Option<String> {
         let view = definition.view()?;
-        self.feeds().ok()?.warning(&feed_name(&definition.name), view).await
+        let of_feed = self.feeds().ok()?.warning(&feed_name(&definition.name), view).await;
+        let of_keys = key_warning(&*self.meta, &definition.saved(), view).await;
+        of_feed.into_iter().chain(of_keys).reduce(|first, second| format!("{first}; {second}"))
     }
 
     /// Removes the feed of a sink, if it has a view.

@@ -7,10 +7,14 @@
 //! If the confirmation of a commit is lost, the runtime resends its records. Records from HStream
 //! are deduplicated, because their ids increase within a shard and the state file has the last id
 //! of each shard. Other records may then be duplicated.
+//!
+//! Another program may archive a file at any time. Each write and each commit therefore checks that
+//! the path still leads to the open file, and starts a new file otherwise.
 
 use crate::{
     catalog::{Catalog, EarlierRecords, Mode, RECORD_ID},
     failure::{Failure, Result},
+    file_id::FileId,
     json,
     name::{fit_to_limit, with_checksum},
     write::Store,
@@ -59,10 +63,13 @@ struct Lines {
     replacement: Option<PathBuf>,
     state: State,
     waiting: Vec<u8>,
+    /// Bytes that were written to `file` since the last commit.
+    uncommitted: u64,
     /// Whether there is something to commit.
     changed: bool,
     /// The lock file, held until this value is dropped.
-    _lock: File,
+    lock: File,
+    lock_path: PathBuf,
 }
 
 impl JsonLines {
@@ -130,7 +137,8 @@ impl Lines {
         let path = folder.join(format!("{name}.jsonl"));
         let beside = |end: &str| folder.join(format!(".{name}.jsonl.{end}"));
         let (state_path, new_path) = (beside("state"), beside("new"));
-        let lock = lock(&beside("lock"))?;
+        let lock_path = beside("lock");
+        let lock = lock(&lock_path)?;
         let fail = |error: io::Error| Failure::file(&format!("open {}", path.display()), &error);
 
         let mut state = read_state(&state_path)?;
@@ -139,19 +147,16 @@ impl Lines {
             // The commit succeeded, but the process died before the rename.
             fs::rename(&new_path, &path).map_err(fail)?;
         }
-        let mut file = File::options().read(true).append(true).create(true).open(&path).map_err(fail)?;
+        let mut file = open_for_appending(&path).map_err(fail)?;
         let data = file.metadata().map_err(fail)?;
         if state.file == data.ino() && data.len() >= state.length {
             file.set_len(state.length).map_err(fail)?;
         } else {
             // The file is foreign or was truncated. Keep its contents, and assume nothing about its
             // records.
-            state = State { file: data.ino(), length: data.len(), ..State::default() };
-            if ends_within_a_line(&mut file).map_err(fail)? {
-                file.write_all(b"\n").map_err(fail)?;
-                state.length += 1;
-            }
+            state = State { file: data.ino(), ..State::default() };
         }
+        state.length = end_last_line(&mut file).map_err(fail)?;
         let replace = match older {
             EarlierRecords::Stay => false,
             EarlierRecords::Go => state.length > 0,
@@ -171,15 +176,17 @@ impl Lines {
             replacement: None,
             state,
             waiting: Vec::new(),
+            uncommitted: 0,
             changed: false,
-            _lock: lock,
+            lock,
+            lock_path,
         };
         // Save before the first record. Otherwise, after a crash, uncommitted records would look
         // committed.
-        lines.save()?;
+        lines.save(&lines.state)?;
         if replace {
             let fail = |error: io::Error| Failure::file(&format!("create {}", new_path.display()), &error);
-            lines.file = File::options().append(true).create(true).open(&new_path).map_err(fail)?;
+            lines.file = open_for_appending(&new_path).map_err(fail)?;
             lines.file.set_len(0).map_err(fail)?;
             lines.replacement = Some(new_path);
             let generation =
@@ -208,9 +215,59 @@ impl Lines {
     }
 
     fn flush(&mut self) -> Result<()> {
+        self.follow_path()?;
         self.file.write_all(&self.waiting).map_err(|error| self.fail(&error))?;
+        self.uncommitted += self.waiting.len() as u64;
         self.waiting.clear();
         Ok(())
+    }
+
+    /// Returns whether the output file is still at its path, with everything that was written to it.
+    fn is_in_place(&self) -> Result<bool> {
+        let length = self.file.metadata().and_then(|file| FileId::of(&file).length_at(&self.path));
+        let length = length.map_err(|error| self.fail(&error))?;
+        // The rename of a replacement takes over the path in any case.
+        Ok(self.replacement.is_some()
+            || length.is_some_and(|length| length >= self.state.length + self.uncommitted))
+    }
+
+    /// Continues in the file that is at the path now, if the open one was moved, deleted or truncated.
+    /// Uncommitted records move to that file.
+    fn follow_path(&mut self) -> Result<()> {
+        if self.is_in_place()? {
+            return Ok(());
+        }
+        self.path.parent().map_or(Ok(()), make_folder)?;
+        let fail = |error: io::Error| Failure::file(&format!("open {} again", self.path.display()), &error);
+        let held = FileId::of(&self.lock.metadata().map_err(fail)?);
+        if held.length_at(&self.lock_path).map_err(fail)?.is_none() {
+            self.lock = lock(&self.lock_path)?;
+        }
+        let committed = self.state.length;
+        let is_whole = self.file.metadata().map_err(fail)?.len() >= committed + self.uncommitted;
+        let mut new = open_for_appending(&self.path).map_err(fail)?;
+        self.state.length = end_last_line(&mut new).map_err(fail)?;
+        self.state.file = new.metadata().map_err(fail)?.ino();
+        new.sync_all().map_err(fail)?;
+        // `last` includes uncommitted records, which must not count as stored after a crash.
+        self.save(&State { last: BTreeMap::new(), ..self.state })?;
+        let mut old = std::mem::replace(&mut self.file, new);
+        match (self.uncommitted, is_whole) {
+            (0, _) => Ok(()),
+            (_, true) => {
+                old.seek(SeekFrom::Start(committed)).map_err(fail)?;
+                self.uncommitted = io::copy(&mut old, &mut self.file).map_err(fail)?;
+                old.set_len(committed).map_err(fail)
+            }
+            (_, false) => Err(self.changed_meanwhile()),
+        }
+    }
+
+    fn changed_meanwhile(&self) -> Failure {
+        Failure::transient(format!(
+            "another program truncated or moved {} during a write; the next attempt resumes from the last commit",
+            self.path.display()
+        ))
     }
 
     fn commit(&mut self) -> Result<()> {
@@ -219,9 +276,17 @@ impl Lines {
         }
         self.flush()?;
         self.file.sync_data().map_err(|error| self.fail(&error))?;
+        // A sync can take long enough for an archiver to read and delete the file.
+        if !self.is_in_place()? {
+            self.follow_path()?;
+            self.file.sync_data().map_err(|error| self.fail(&error))?;
+            if !self.is_in_place()? {
+                return Err(self.changed_meanwhile());
+            }
+        }
         let data = self.file.metadata().map_err(|error| self.fail(&error))?;
-        (self.state.file, self.state.length) = (data.ino(), data.len());
-        self.save()?;
+        (self.state.file, self.state.length, self.uncommitted) = (data.ino(), data.len(), 0);
+        self.save(&self.state)?;
         if let Some(new) = self.replacement.take() {
             fs::rename(&new, &self.path).map_err(|error| self.fail(&error))?;
             sync_folder(&self.path).map_err(|error| self.fail(&error))?;
@@ -231,11 +296,11 @@ impl Lines {
     }
 
     /// Writes the state file atomically.
-    fn save(&self) -> Result<()> {
+    fn save(&self, state: &State) -> Result<()> {
         let new = self.state_path.with_extension("state-new");
         let save = || {
             let mut file = File::create(&new)?;
-            serde_json::to_writer(&mut file, &self.state)?;
+            serde_json::to_writer(&mut file, state)?;
             file.sync_all()?;
             fs::rename(&new, &self.state_path)?;
             sync_folder(&self.state_path)
@@ -286,14 +351,21 @@ fn read_state(path: &Path) -> Result<State> {
     }
 }
 
-fn ends_within_a_line(file: &mut File) -> io::Result<bool> {
-    if file.metadata()?.len() == 0 {
-        return Ok(false);
+fn open_for_appending(path: &Path) -> io::Result<File> {
+    File::options().read(true).append(true).create(true).open(path)
+}
+
+/// Terminates an incomplete last line, and returns the length of the file.
+fn end_last_line(file: &mut File) -> io::Result<u64> {
+    if file.metadata()?.len() > 0 {
+        file.seek(SeekFrom::End(-1))?;
+        let mut last = [0];
+        file.read_exact(&mut last)?;
+        if last != *b"\n" {
+            file.write_all(b"\n")?;
+        }
     }
-    file.seek(SeekFrom::End(-1))?;
-    let mut last = [0];
-    file.read_exact(&mut last)?;
-    Ok(last != *b"\n")
+    Ok(file.metadata()?.len())
 }
 
 /// Returns the shard, batch and index of a record from HStream.

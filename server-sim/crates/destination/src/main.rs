@@ -10,6 +10,7 @@ mod catalog;
 mod columns;
 mod config;
 mod failure;
+mod file_id;
 mod json;
 mod json_lines;
 mod key_value;
@@ -116,7 +117,7 @@ fn write(config: &Path, catalog: &Path, permissions: &Permissions) -> Result<()>
         Target::Postgres(server) => run(&mut postgres::Database::open(&server, table.as_deref(), &catalog)?),
         Target::Sqlite(path) => {
             let connection = sqlite::connect(&path)?;
-            run(&mut sqlite::Database::open(&connection, table.as_deref(), &catalog)?)
+            run(&mut sqlite::Database::open(&connection, &path, table.as_deref(), &catalog)?)
         }
         Target::JsonLines(folder) => run(&mut JsonLines::open(&folder, table.as_deref(), &catalog)?),
     }

@@ -1,5 +1,6 @@
 //! Integration tests that run the program as a process, over pipes, with real databases.
 
+mod archiving;
 mod errors;
 mod files;
 mod kills;
@@ -8,3 +9,4 @@ mod rejected;
 mod sql_types;
 mod support;
 mod tables;
+mod widening;

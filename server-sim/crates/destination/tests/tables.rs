@@ -117,12 +117,6 @@ fn tables_grow(postgres: &Postgres) {
     let again = record(r#"{"_hstream_record_id":"1-1-0","a":1,"later":true}"#);
     let third = record(r#"{"_hstream_record_id":"1-2-0","a":"three","later":false}"#);
     let lines = [again, second, third, state(2)];
-    // The program does not make this type change itself. The message gives the statement for it.
-    let outcome = setup.write(&after, &lines);
-    let (failure, _) = outcome.failure();
-    let statement = &failure[failure.find("ALTER TABLE").unwrap()..];
-    assert_eq!(statement, r#"ALTER TABLE "public"."growing" ALTER COLUMN "a" TYPE text"#);
-    postgres.query(statement);
     setup.write_all(&after, &lines);
     assert_eq!(
         types(postgres, "growing"),

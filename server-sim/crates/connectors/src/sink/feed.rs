@@ -1,6 +1,7 @@
 //! Writes a destination's input: records, periodic states and a final stream status.
 
 use super::batch_cursor::BatchCursor;
+use super::key_types::KeyTypes;
 use super::limits::Limits;
 use super::lines::Lines;
 use super::pending_states::{Amount, Offsets, ShardOffset, ShardProgress, StreamProgress, add};
@@ -134,8 +135,14 @@ impl<'a> Feed<'a> {
     }
 
     async fn records(&mut self, input: &mut Input) -> Result<FeedEnd, Failure> {
+        let run = &self.stream_context.run;
+        if run.settings.view.is_some() {
+            self.lines.key_types = KeyTypes::load(&run.saved, self.schema.primary_key()).await?;
+        }
         loop {
-            let filled = self.fill().await?;
+            let filled = self.fill().await;
+            self.lines.key_types.save(&run.saved).await?;
+            let filled = filled?;
             if self.state_due().is_some_and(|due| due <= Instant::now()) {
                 self.state();
             }

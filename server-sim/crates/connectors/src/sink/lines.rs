@@ -2,6 +2,7 @@
 //!
 //! No other message is sent, because some destinations fail on them.
 
+use super::key_types::KeyTypes;
 use super::pending_states::{Offsets, StateId};
 use super::schema::{DATA, DELETED_AT, ENCODING, Form, ORDER, PAYLOAD, RECORD_ID, Schema, Undeclared};
 use crate::airbyte::write::{self, Json, put_line};
@@ -34,6 +35,8 @@ pub(super) struct Lines {
     scratch: Vec<u8>,
     /// The current record without its type labels.
     plain: String,
+    /// The types in the keys of the appended records.
+    pub key_types: KeyTypes,
 }
 
 impl Lines {
@@ -48,6 +51,7 @@ impl Lines {
             time_ms: 0,
             scratch: Vec::new(),
             plain: String::new(),
+            key_types: KeyTypes::default(),
         }
     }
 
@@ -80,8 +84,12 @@ impl Lines {
         schema: &Schema,
         out: &mut Vec<u8>,
     ) -> Result<(), Undeclared> {
-        let Lines { ordered, head, data, id, order, time_ms, scratch, plain, .. } = self;
-        let form = schema.without_labels(schema.form(Content::read(record, scratch))?, plain);
+        let Lines { ordered, head, data, id, order, time_ms, scratch, plain, key_types, .. } = self;
+        let form = schema.form(Content::read(record, scratch))?;
+        if let Form::Object(text, _) = form {
+            key_types.observe(text);
+        }
+        let form = schema.without_labels(form, plain);
         let deleted_ms = schema.is_deletion(&form).then_some(*time_ms);
         let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
         if let Form::Object(text, Some(position)) = form {

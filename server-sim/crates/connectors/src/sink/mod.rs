@@ -18,6 +18,7 @@
 //! | `batch_cursor` | iterates over the records of a batch |
 //! | `lines` | encodes the input messages |
 //! | `schema`, `columns`, `json_fields` | the declared schema; type inference; JSON iteration |
+//! | `key_types` | detects keys of a view that a table cannot tell apart |
 //! | `limits`, `schema_throttle` | schedule states, restarts and schema changes |
 //! | `stall_timer` | detects a stalled destination |
 //! | `waits` | describes why a sink is idle |
@@ -28,6 +29,7 @@ mod delivered;
 mod delivery;
 mod feed;
 mod json_fields;
+mod key_types;
 mod lag;
 mod limits;
 mod lines;
@@ -46,6 +48,7 @@ mod tests;
 mod waits;
 
 pub use delivered::delivered;
+pub(crate) use key_types::key_warning;
 pub use lag::SinkLag;
 pub(crate) use lag::lags;
 pub use offsets::begin;

@@ -36,7 +36,16 @@ pub(super) struct Files {
 #[derive(Debug)]
 struct Newest {
     file: File,
+    path: PathBuf,
     bytes: u64,
+}
+
+impl Newest {
+    /// Whether another program has moved, deleted or truncated the file.
+    fn is_displaced(&self) -> bool {
+        fs::metadata(&self.path)
+            .map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |found| found.len() < self.bytes)
+    }
 }
 
 impl Files {
@@ -51,7 +60,7 @@ impl Files {
             let file = OpenOptions::new().append(true).open(path(&files.folder, first))?;
             file.set_len(bytes)?;
             files.next = first + content.iter().filter(|byte| **byte == b'\n').count() as u64;
-            files.newest = Some(Newest { file, bytes });
+            files.newest = Some(Newest { file, path: path(&files.folder, first), bytes });
         }
         Ok(files)
     }
@@ -93,18 +102,19 @@ impl Files {
 
     /// Appends lines to the newest file, and rotates it once it is full.
     fn try_put(&mut self, block: &Block) -> io::Result<()> {
+        self.newest.take_if(|newest| newest.is_displaced());
         let newest = match &mut self.newest {
             Some(newest) => newest,
             None => {
                 let path = path(&self.folder, self.next);
-                let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
+                let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&path)?;
                 // Discard the remains of a failed write.
                 file.set_len(0)?;
                 let files = first_lines(&self.folder)?;
                 for first in files.iter().take(files.len().saturating_sub(MAX_FILES)) {
                     fs::remove_file(self::path(&self.folder, *first))?;
                 }
-                self.newest.insert(Newest { file, bytes: 0 })
+                self.newest.insert(Newest { file, path, bytes: 0 })
             }
         };
         if let Err(error) = newest.file.write_all(block.text.as_bytes()) {

@@ -20,6 +20,17 @@ fn texts(page: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
+async fn lines_after_a_deleted_file_go_to_a_new_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = TaskLog::open(dir.path()).await.unwrap();
+    log.line(Level::INFO, "before");
+    assert_eq!(texts(&log.read(1, 10).await.unwrap()), ["INFO before"]);
+    fs::remove_file(dir.path().join("log/1.log")).unwrap();
+    log.line(Level::INFO, "after");
+    assert_eq!(texts(&log.read(2, 10).await.unwrap()), ["INFO after"]);
+}
+
+#[tokio::test]
 async fn lines_have_time_and_level_and_no_secrets() {
     let dir = tempfile::tempdir().unwrap();
     let log = TaskLog::open(dir.path()).await.unwrap();

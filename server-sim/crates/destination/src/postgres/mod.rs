@@ -2,19 +2,23 @@
 //!
 //! | module | job |
 //! | --- | --- |
+//! | `column` | decides which columns may be widened |
 //! | `connection` | opens a session |
 //! | `encryption` | verifies certificates |
 //! | `error` | converts errors to failures |
 //! | `table` | creates, extends and merges into a stream's table |
+//! | `route` | builds the statements that load rows |
 //! | `rows` | encodes values for COPY |
 //!
 //! Rows are copied into a temporary table with COPY, and merged into the stream's table with one
 //! statement. This took three quarters of the time of INSERT with arrays, and its errors name the
 //! row and column.
 
+mod column;
 mod connection;
 mod encryption;
 mod error;
+mod route;
 mod rows;
 mod table;
 

@@ -8,7 +8,7 @@ use std::{borrow::Cow, io::Write as _};
 pub enum ColumnType {
     /// `json` and `jsonb` take JSON text unchanged, so a string keeps its quotes.
     Json,
-    /// `bigint`, which is widened to `numeric` for a larger or fractional number.
+    /// `bigint`, which needs `numeric` for a larger or fractional number.
     Bigint,
     /// Smaller integers. They are never widened, because this destination did not create them.
     Integer,

@@ -1,13 +1,16 @@
 //! The PostgreSQL table of one stream: adds columns for new fields, and upserts rows.
 
 use super::{
+    column::Column,
     error::{ErrorContext as _, of_call},
+    route::{Identity, Layout, Route},
     rows::{ColumnType, ConversionError},
 };
 use crate::{
-    catalog::{CHANGE, DELETE, Mode, RECORD_ID, Stream},
+    catalog::{Mode, RECORD_ID, Stream},
     columns::Columns,
     failure::{Failure, Result},
+    message,
     name::{fit_to_limit, quoted, with_checksum},
     rejected::{Refused, RejectionPolicy},
     schema::ColumnKind,
@@ -24,25 +27,17 @@ pub const MAX_NAME: usize = 63;
 /// Columns that every table has.
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
-/// The key by which a row replaces another.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Identity {
-    None,
-    /// The column of [`RECORD_ID`]. A row without an id is always inserted.
-    Record(usize),
-    Key {
-        columns: Vec<usize>,
-        cursor: Option<usize>,
-    },
+/// An error of PostgreSQL for a batch of rows.
+struct SendError {
+    refused: Refused,
+    /// The column that a value does not fit, if the error names it.
+    column: Option<usize>,
 }
 
-/// The statements that load rows. They are prepared again when the columns change.
-struct Route {
-    copy: Statement,
-    /// Merges the temporary table into the real one. `None` if COPY writes to the real table.
-    merge: Option<Statement>,
-    /// Removes the merged rows that are deletions. `None` if the records cannot have any.
-    delete: Option<Statement>,
+impl From<Failure> for SendError {
+    fn from(failure: Failure) -> Self {
+        SendError { refused: failure.into(), column: None }
+    }
 }
 
 pub struct Table {
@@ -57,8 +52,10 @@ pub struct Table {
     identity: Identity,
     columns: Columns,
     types: Vec<(String, ColumnType)>,
-    /// All columns of the table with their types, including those that no field maps to.
-    existing: HashMap<String, String>,
+    /// The declared kind of each column's field.
+    kinds: Vec<ColumnKind>,
+    /// All columns of the table, including those that no field maps to.
+    existing: HashMap<String, Column>,
     route: Option<Route>,
     /// Rows for the next COPY.
     rows: Vec<u8>,
@@ -88,15 +85,7 @@ impl Table {
                 .batch_execute(&format!("CREATE TABLE IF NOT EXISTS {sql} ()"))
                 .reason(&format!("create the table {sql}"))?;
         }
-        let rows = client.query(
-            "SELECT attname::text, format_type(atttypid, atttypmod) FROM pg_attribute
-             WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped",
-            &[&sql],
-        );
-        let mut existing = HashMap::new();
-        for row in rows.reason(&doing)? {
-            existing.insert(row.try_get(0).reason(&doing)?, row.try_get(1).reason(&doing)?);
-        }
+        let existing = Column::all_of(client, &sql)?;
         let (columns, mut fields) = Columns::new(stream, existing.keys().map(String::as_str));
         let mut table = Table {
             sql,
@@ -107,6 +96,7 @@ impl Table {
             identity: Identity::None,
             columns,
             types: Vec::new(),
+            kinds: Vec::new(),
             existing,
             route: None,
             rows: Vec::new(),
@@ -151,7 +141,7 @@ impl Table {
 
     /// Maps fields to columns, and adds the missing ones.
     fn grow(&mut self, client: &mut Client, fields: &[(String, ColumnKind)]) -> Result<()> {
-        let mut added = Vec::new();
+        let (mut added, mut comments) = (Vec::new(), String::new());
         for (field, kind) in fields {
             if self.columns.of_field(field).is_some() {
                 continue;
@@ -160,19 +150,23 @@ impl Table {
             if SYSTEM_COLUMNS.contains(&&*name) || self.columns.names().contains(&name) {
                 name = with_checksum(field, MAX_NAME);
             }
-            let sql = self.existing.entry(name.clone()).or_insert_with(|| {
+            let Column { sql_type, .. } = self.existing.entry(name.clone()).or_insert_with(|| {
                 // Bytewise comparison of ids is several times faster than a locale's collation.
                 let collation = if field == RECORD_ID { " COLLATE \"C\"" } else { "" };
-                let sql = if field == RECORD_ID { "text" } else { sql_type(*kind) };
-                added.push(format!("ADD COLUMN IF NOT EXISTS {} {sql}{collation}", quoted(&name)));
-                sql.to_owned()
+                let new = Column::new(if field == RECORD_ID { ColumnKind::Text } else { *kind });
+                added.push(format!("ADD COLUMN IF NOT EXISTS {} {}{collation}", quoted(&name), new.sql_type));
+                comments += &new.comment(&self.sql, &name);
+                new
             });
-            self.types.push((sql.clone(), ColumnType::of(sql, *kind)));
+            self.types.push((sql_type.clone(), ColumnType::of(sql_type, *kind)));
+            self.kinds.push(*kind);
             self.columns.add(field, name);
         }
         if !added.is_empty() {
             let doing = format!("add columns to the table {}", self.sql);
-            client.batch_execute(&format!("ALTER TABLE {} {}", self.sql, added.join(", "))).reason(&doing)?;
+            client
+                .batch_execute(&format!("ALTER TABLE {} {}; {comments}", self.sql, added.join(", ")))
+                .reason(&doing)?;
         }
         let identity = match &self.mode {
             Mode::Latest { key, cursor } => Identity::Key {
@@ -189,18 +183,8 @@ impl Table {
         Ok(())
     }
 
-    /// Returns the columns of the unique key.
-    fn unique(&self) -> Vec<&str> {
-        let columns = match &self.identity {
-            Identity::None => &[][..],
-            Identity::Record(column) => std::slice::from_ref(column),
-            Identity::Key { columns, .. } => columns,
-        };
-        columns.iter().map(|column| &*self.columns.names()[*column]).collect()
-    }
-
     fn make_unique(&self, client: &mut Client) -> Result<()> {
-        let columns = self.unique();
+        let columns = self.identity.unique(&self.columns);
         if columns.is_empty() {
             return Ok(());
         }
@@ -262,13 +246,21 @@ impl Table {
             let start = self.rows.len();
             let Err((column, misfit)) = self.push(record) else { return Ok(self.rows.len() - start) };
             self.rows.truncate(start);
-            match misfit {
-                ConversionError::TooLarge => self.widen(client, column)?,
-                ConversionError::Type => {
-                    let id = self.columns.id(record);
-                    return self.rejection_policy.reject(id, self.conversion_error(column, id)).map(|()| 0);
+            let (wider, may_widen) = match misfit {
+                ConversionError::TooLarge => {
+                    ("numeric", self.stored(column).is_some_and(Column::may_become_numeric))
                 }
+                ConversionError::Type => ("text", self.may_become_text(column)),
+            };
+            if !may_widen {
+                let id = self.columns.id(record);
+                return self
+                    .rejection_policy
+                    .reject(id, self.conversion_error(column, id, wider))
+                    .map(|()| 0);
             }
+            self.flush(client)?;
+            self.widen(client, column, wider)?;
         }
     }
 
@@ -291,28 +283,50 @@ impl Table {
         Ok(())
     }
 
-    /// Widens a column from `bigint` to `numeric`, which holds any number and supports the same
-    /// operations.
-    fn widen(&mut self, client: &mut Client, column: usize) -> Result<()> {
-        self.flush(client)?;
+    fn stored(&self, column: usize) -> Option<&Column> {
+        self.existing.get(self.columns.names().get(column)?)
+    }
+
+    /// Returns whether a value that does not fit makes its column `text`. The catalog must declare the field as
+    /// text, and a user who has an error stream gets the record there instead.
+    fn may_become_text(&self, column: usize) -> bool {
+        let (is_key, is_cursor) = match &self.identity {
+            Identity::Key { columns, cursor } => (columns.contains(&column), *cursor == Some(column)),
+            _ => (false, false),
+        };
+        // Text has another order, so a cursor keeps its type.
+        !is_cursor
+            && self.rejection_policy == RejectionPolicy::EndsTheRun
+            && self.kinds.get(column) == Some(&ColumnKind::Text)
+            && self.stored(column).is_some_and(|stored| stored.may_become_text(is_key))
+    }
+
+    /// Changes the type of a column. Rows that were encoded for the previous type still fit.
+    fn widen(&mut self, client: &mut Client, column: usize, to: &str) -> Result<()> {
         let name = &self.columns.names()[column];
-        let doing =
-            format!("make the column {name:?} of the table {} numeric, which a number needs", self.sql);
-        let sql = format!("ALTER TABLE {} ALTER COLUMN {} TYPE numeric", self.sql, quoted(name));
-        client.batch_execute(&sql).reason(&doing)?;
-        self.existing.insert(name.clone(), "numeric".to_owned());
-        self.types[column] = ("numeric".to_owned(), ColumnType::Numeric);
+        if let Some(stored) = self.existing.get_mut(name).filter(|stored| stored.sql_type != to) {
+            let from = stored.sql_type.clone();
+            stored.widen(client, &self.sql, name, to)?;
+            if to == "text" {
+                let table = &self.sql;
+                let note = format!(
+                    "a value does not fit the column {name:?} of {table}, so it changes from {from} to text"
+                );
+                message::log("WARN", &note)?;
+            }
+        }
+        self.types[column] = (to.to_owned(), ColumnType::of(to, self.kinds[column]));
         self.route = None;
         Ok(())
     }
 
     /// Names the record but not the value, because a user who may see the connector's status may
     /// lack the right to read the stream.
-    fn conversion_error(&self, column: usize, id: Option<&str>) -> Failure {
+    fn conversion_error(&self, column: usize, id: Option<&str>, wider: &str) -> Failure {
         let (table, field, name) = (&self.sql, self.columns.field(column), &self.columns.names()[column]);
         let record = id.map_or_else(|| "a record".to_owned(), |id| format!("the record {id}"));
         let change =
-            format!("change the column: ALTER TABLE {table} ALTER COLUMN {} TYPE text", quoted(name));
+            format!("change the column: ALTER TABLE {table} ALTER COLUMN {} TYPE {wider}", quoted(name));
         // Records with an id come from HStream, where they cannot be corrected.
         let remedy = match (id, self.rejection_policy) {
             (None, _) => format!("correct the records, or {change}"),
@@ -336,15 +350,10 @@ impl Table {
             return Ok(());
         }
         let doing = format!("write to the table {}", self.sql);
-        if self.route.is_none() {
-            self.route = Some(self.prepare(client).reason(&doing)?);
-            self.used = false;
-        }
+        self.ensure_route(client, &doing)?;
         let mut rows = std::mem::take(&mut self.rows);
         match self.rejection_policy {
-            RejectionPolicy::EndsTheRun => {
-                self.send(client, &rows, &doing).map_err(|refused| refused.failure)?
-            }
+            RejectionPolicy::EndsTheRun => self.copy_all_rows(client, &rows, &doing)?,
             RejectionPolicy::IsReported => self.copy_valid_rows(client, &rows, &doing)?,
         }
         rows.clear();
@@ -353,7 +362,43 @@ impl Table {
         Ok(())
     }
 
-    fn send(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> std::result::Result<(), Refused> {
+    fn ensure_route(&mut self, client: &mut Client, doing: &str) -> Result<()> {
+        if self.route.is_none() {
+            let Table { sql, waiting, identity, columns, types, .. } = &*self;
+            self.route =
+                Some(Layout { sql, waiting, identity, columns, types }.prepare(client).reason(doing)?);
+            self.used = false;
+        }
+        Ok(())
+    }
+
+    /// Sends rows, and widens the columns whose values only the server can check, such as times.
+    fn copy_all_rows(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> Result<()> {
+        while (0..self.types.len()).any(|column| self.may_become_text(column)) {
+            let Some(SendError { refused, column }) = self.try_send(client, rows, doing)? else {
+                return Ok(());
+            };
+            let column = column.filter(|column| self.may_become_text(*column)).ok_or(refused.failure)?;
+            self.widen(client, column, "text")?;
+            self.ensure_route(client, doing)?;
+        }
+        self.send(client, rows, doing).map_err(|error| error.refused.failure)
+    }
+
+    /// Like [`Table::send`], but if a row is the cause of an error, the transaction continues without these rows.
+    fn try_send(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> Result<Option<SendError>> {
+        client.batch_execute("SAVEPOINT hstream_rows").reason(doing)?;
+        let (end, error) = match self.send(client, rows, doing) {
+            Ok(()) => ("RELEASE SAVEPOINT hstream_rows", None),
+            Err(error) if error.refused.is_of_a_row => {
+                ("ROLLBACK TO SAVEPOINT hstream_rows; RELEASE SAVEPOINT hstream_rows", Some(error))
+            }
+            Err(error) => return Err(error.refused.failure),
+        };
+        client.batch_execute(end).reason(doing).map(|()| error)
+    }
+
+    fn send(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> std::result::Result<(), SendError> {
         let Some(route) = &self.route else { return Ok(()) };
         if self.used && route.merge.is_some() {
             client.batch_execute(&format!("TRUNCATE pg_temp.{}", self.waiting)).reason(doing)?;
@@ -379,20 +424,10 @@ impl Table {
     fn copy_valid_rows(&mut self, client: &mut Client, rows: &[u8], doing: &str) -> Result<()> {
         let mut parts = vec![rows];
         while let Some(part) = parts.pop() {
-            client.batch_execute("SAVEPOINT hstream_rows").reason(doing)?;
-            let Err(Refused { failure, is_of_a_row }) = self.send(client, part, doing) else {
-                client.batch_execute("RELEASE SAVEPOINT hstream_rows").reason(doing)?;
-                continue;
-            };
-            if !is_of_a_row {
-                return Err(failure);
-            }
-            client
-                .batch_execute("ROLLBACK TO SAVEPOINT hstream_rows; RELEASE SAVEPOINT hstream_rows")
-                .reason(doing)?;
+            let Some(SendError { refused, .. }) = self.try_send(client, part, doing)? else { continue };
             match halves(part) {
                 Some((first, second)) => parts.extend([second, first]),
-                None => self.rejection_policy.reject(self.id_of(part).as_deref(), failure)?,
+                None => self.rejection_policy.reject(self.id_of(part).as_deref(), refused.failure)?,
             }
         }
         Ok(())
@@ -415,19 +450,20 @@ impl Table {
         })
     }
 
-    fn refused(&self, error: &Error, rows: &[u8], doing: &str) -> Refused {
+    fn refused(&self, error: &Error, rows: &[u8], doing: &str) -> SendError {
         let code = error.code().map(SqlState::code).unwrap_or_default();
         // Data errors, constraint violations, check options of views, and keys too long for an
         // index.
         let is_of_a_row = ["22", "23", "44", "54000"].iter().any(|class| code.starts_with(class));
-        Refused { failure: self.explain(error, rows, doing), is_of_a_row }
+        let (failure, column) = self.explain(error, rows, doing);
+        SendError { refused: Refused { failure, is_of_a_row }, column }
     }
 
     /// Translates the COPY line in an error to a column and a record. The server's own message
     /// would reveal the value.
-    fn explain(&self, error: &Error, rows: &[u8], doing: &str) -> Failure {
+    fn explain(&self, error: &Error, rows: &[u8], doing: &str) -> (Failure, Option<usize>) {
         let Some(code) = error.code().map(SqlState::code).filter(|code| code.starts_with("22")) else {
-            return of_call(error, doing);
+            return (of_call(error, doing), None);
         };
         let location = || {
             let context = error.as_db_error()?.where_()?;
@@ -445,110 +481,15 @@ impl Table {
                 context.strip_prefix(&*named(*column)).is_some_and(|rest| rest.starts_with(": "))
             })?;
             let row = rows.split(|byte| *byte == b'\n').nth(line.parse::<usize>().ok()?.checked_sub(1)?)?;
-            Some(self.conversion_error(column, self.id_of(row).as_deref()))
+            Some((self.conversion_error(column, self.id_of(row).as_deref(), "text"), Some(column)))
         };
         location().unwrap_or_else(|| {
-            Failure::config(format!(
+            let text = format!(
                 "cannot {doing}: a value of the stream {} does not fit (SQLSTATE {code}); the log of PostgreSQL names it",
                 self.stream
-            ))
+            );
+            (Failure::config(text), None)
         })
-    }
-
-    /// Prepares the statements for the current columns.
-    fn prepare(&self, client: &mut Client) -> std::result::Result<Route, Error> {
-        let table = &self.sql;
-        let names: Vec<String> = self.columns.names().iter().map(|name| quoted(name)).collect();
-        let all = names.join(", ");
-        if self.identity == Identity::None {
-            return Ok(Route {
-                copy: client.prepare(&format!("COPY {table} ({all}) FROM STDIN"))?,
-                merge: None,
-                delete: None,
-            });
-        }
-        let waiting = format!("pg_temp.{}", self.waiting);
-        let columns: Vec<String> =
-            names.iter().enumerate().map(|(column, name)| format!("{name} AS c{column}")).collect();
-        let position =
-            if matches!(self.identity, Identity::Key { .. }) { ", 0::bigint AS position" } else { "" };
-        client.batch_execute(&format!(
-            "DROP TABLE IF EXISTS {waiting};
-             CREATE TEMPORARY TABLE {} ON COMMIT DELETE ROWS AS SELECT {}{position} FROM {table} WITH NO DATA",
-            self.waiting,
-            columns.join(", ")
-        ))?;
-        let copy = client.prepare(&format!("COPY {waiting} FROM STDIN"))?;
-        let delete = self.delete(&waiting, &names).map(|sql| client.prepare(&sql)).transpose()?;
-        Ok(Route { copy, merge: Some(client.prepare(&self.merge(&waiting, &names))?), delete })
-    }
-
-    /// Builds the statement that removes rows whose latest version is a deletion.
-    fn delete(&self, waiting: &str, names: &[String]) -> Option<String> {
-        let Identity::Key { columns, .. } = &self.identity else { return None };
-        let change = self.columns.of_field(CHANGE)?;
-        let key: Vec<String> =
-            columns.iter().map(|column| format!("kept.{} = sent.c{column}", names[*column])).collect();
-        Some(format!(
-            "DELETE FROM {} AS kept USING {waiting} AS sent
-             WHERE sent.c{change}::text = '{DELETE}' AND kept.{}::text = '{DELETE}' AND {}",
-            self.sql,
-            names[change],
-            key.join(" AND ")
-        ))
-    }
-
-    /// Builds the upsert from the temporary table. An existing row is updated only if it differs,
-    /// so a duplicate creates no new row version.
-    fn merge(&self, waiting: &str, names: &[String]) -> String {
-        let listed = |columns: &[usize]| {
-            columns.iter().map(|column| format!("c{column}")).collect::<Vec<_>>().join(", ")
-        };
-        let every: Vec<usize> = (0..names.len()).collect();
-        let (from, newer) = match &self.identity {
-            Identity::Key { columns, cursor } => {
-                let key = listed(columns);
-                let (by_cursor, newer) = match cursor {
-                    Some(cursor) => {
-                        let (name, ordered) = (&names[*cursor], ordered_as(&self.types[*cursor].0));
-                        let newer = format!(
-                            "(kept.{name} IS NULL OR excluded.{name}{ordered} >= kept.{name}{ordered}) AND "
-                        );
-                        (format!("c{cursor}{ordered} DESC NULLS LAST, "), newer)
-                    }
-                    None => Default::default(),
-                };
-                let from = format!(
-                    "(SELECT DISTINCT ON ({key}) * FROM {waiting} ORDER BY {key}, {by_cursor}position DESC) AS latest"
-                );
-                (from, newer)
-            }
-            _ => (waiting.to_owned(), String::new()),
-        };
-        let unique: Vec<String> = self.unique().into_iter().map(quoted).collect();
-        let changing: Vec<usize> =
-            every.iter().copied().filter(|column| !unique.contains(&names[*column])).collect();
-        let action = if changing.is_empty() {
-            "NOTHING".to_owned()
-        } else {
-            let set: Vec<String> =
-                changing.iter().map(|column| format!("{0} = excluded.{0}", names[*column])).collect();
-            let compared = |row: &str| {
-                let values = changing
-                    .iter()
-                    .map(|column| format!("{row}.{}{}", names[*column], compared_as(&self.types[*column].0)));
-                format!("ROW({})", values.collect::<Vec<_>>().join(", "))
-            };
-            let (kept, new) = (compared("kept"), compared("excluded"));
-            format!("UPDATE SET {} WHERE {newer}{kept} IS DISTINCT FROM {new}", set.join(", "))
-        };
-        format!(
-            "INSERT INTO {} AS kept ({}) SELECT {} FROM {from} ON CONFLICT ({}) DO {action}",
-            self.sql,
-            names.join(", "),
-            listed(&every),
-            unique.join(", ")
-        )
     }
 }
 
@@ -567,46 +508,6 @@ fn copy(client: &mut Client, statement: &Statement, rows: &[u8]) -> std::result:
     // A failed write shows up in `finish`, as an error or as a different row count.
     let _ = writer.write_all(rows);
     writer.finish()
-}
-
-fn sql_type(kind: ColumnKind) -> &'static str {
-    match kind {
-        ColumnKind::Text => "text",
-        ColumnKind::Boolean => "boolean",
-        ColumnKind::Integer => "bigint",
-        ColumnKind::Number => "numeric",
-        ColumnKind::Timestamp => "timestamp with time zone",
-        ColumnKind::LocalTimestamp => "timestamp without time zone",
-        ColumnKind::Float => "double precision",
-        ColumnKind::Date => "date",
-        ColumnKind::Time => "time without time zone",
-        ColumnKind::Interval => "interval",
-        ColumnKind::Bytes => "bytea",
-        ColumnKind::Json => "jsonb",
-    }
-}
-
-/// Returns a cast to text for types that may lack an equality operator.
-fn compared_as(sql: &str) -> &'static str {
-    const COMPARABLE: [&str; 11] = [
-        "text",
-        "character varying",
-        "boolean",
-        "bigint",
-        "integer",
-        "smallint",
-        "numeric",
-        "double precision",
-        "timestamp",
-        "date",
-        "jsonb",
-    ];
-    if COMPARABLE.iter().any(|name| sql.starts_with(name) && !sql.ends_with("[]")) { "" } else { "::text" }
-}
-
-/// Returns a bytewise collation for text. A locale's collation may ignore dashes, for example.
-fn ordered_as(sql: &str) -> &'static str {
-    if sql == "text" || sql.starts_with("character") { " COLLATE \"C\"" } else { "" }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod values;
 use crate::{
     catalog::{Catalog, EarlierRecords},
     failure::{Failure, Result},
+    file_id::FileId,
     message,
     name::quoted,
     write::Store,
@@ -32,6 +33,8 @@ const GENERATIONS: &str = "_hstream_generations";
 /// A database file that the streams of a catalog are written to.
 pub struct Database<'a> {
     connection: &'a Connection,
+    path: &'a Path,
+    file: FileId,
     tables: Vec<Table<'a>>,
     /// Per stream, the SQL that deletes older records at the start of the next transaction.
     replacing: Vec<Option<String>>,
@@ -58,8 +61,14 @@ pub fn connect(path: &Path) -> Result<Connection> {
 }
 
 impl<'a> Database<'a> {
-    /// Prepares a table for every stream.
-    pub fn open(connection: &'a Connection, table: Option<&str>, catalog: &Catalog) -> Result<Database<'a>> {
+    /// Prepares a table for every stream. `connection` has just opened `path`.
+    pub fn open(
+        connection: &'a Connection,
+        path: &'a Path,
+        table: Option<&str>,
+        catalog: &Catalog,
+    ) -> Result<Database<'a>> {
+        let file = std::fs::metadata(path).map_err(|error| unreadable(path, &error))?;
         connection.execute_batch("BEGIN IMMEDIATE").reason("begin a transaction")?;
         let (mut tables, mut replacing) = (Vec::new(), Vec::new());
         for stream in &catalog.streams {
@@ -77,13 +86,38 @@ impl<'a> Database<'a> {
             tables.push(table);
         }
         connection.execute_batch("COMMIT").reason("create the tables")?;
-        Ok(Database { connection, tables, replacing, in_transaction: false })
+        let database =
+            Database { connection, path, file: FileId::of(&file), tables, replacing, in_transaction: false };
+        database.empty_log()?;
+        Ok(database)
+    }
+
+    /// Fails if another program has moved, deleted or emptied the file. SQLite would keep writing to the open one.
+    fn check_in_place(&self) -> Result<()> {
+        match self.file.length_at(self.path).map_err(|error| unreadable(self.path, &error))? {
+            Some(1..) => Ok(()),
+            _ => Err(Failure::transient(format!(
+                "another program moved, deleted or emptied the SQLite database {}; the next attempt resumes \
+                 from the last commit in the file at that path",
+                self.path.display()
+            ))),
+        }
+    }
+
+    /// Copies the write-ahead log into the database file, so that this file alone has every confirmed row.
+    fn empty_log(&self) -> Result<()> {
+        const OPERATION: &str = "set the lock timeout of the SQLite database";
+        self.connection.busy_timeout(Duration::ZERO).reason(OPERATION)?;
+        // The rows are durable in the log. If a reader or a full disk prevents the copy, a later commit repeats it.
+        let _ = self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", (), |_| Ok(()));
+        self.connection.busy_timeout(LOCK_TIMEOUT).reason(OPERATION)
     }
 
     fn begin(&mut self) -> Result<()> {
         if self.in_transaction {
             return Ok(());
         }
+        self.check_in_place()?;
         self.connection.execute_batch("BEGIN IMMEDIATE").reason("begin a transaction")?;
         self.in_transaction = true;
         for replace in self.replacing.iter().flatten() {
@@ -106,7 +140,10 @@ impl Store for Database<'_> {
         if !self.in_transaction {
             return Ok(());
         }
+        self.check_in_place()?;
         self.connection.execute_batch("COMMIT").reason("commit to the SQLite database")?;
+        self.empty_log()?;
+        self.check_in_place()?;
         self.in_transaction = false;
         self.replacing.fill(None);
         for table in &mut self.tables {
@@ -120,6 +157,10 @@ impl Store for Database<'_> {
     fn replaces(&self, stream: usize) -> bool {
         self.replacing.get(stream).is_some_and(Option::is_some)
     }
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::file(&format!("look at the SQLite database {}", path.display()), error)
 }
 
 /// Returns the SQL that deletes older records, if any must be deleted.

@@ -259,7 +259,11 @@ impl<'a> Table<'a> {
             }
             match self.insert(record) {
                 Ok(None) => return self.apply_deletion(record),
-                Ok(Some(column)) => self.untype(column)?,
+                Ok(Some(column)) if self.may_untype(column)? => self.untype(column)?,
+                Ok(Some(column)) => {
+                    let id = self.columns.id(record);
+                    return self.rejection_policy.reject(id, self.conversion_error(column, id));
+                }
                 Err(Refused { failure, is_of_a_row: true }) => {
                     return self.rejection_policy.reject(self.columns.id(record), failure);
                 }
@@ -311,6 +315,36 @@ impl<'a> Table<'a> {
             Refused { failure: reason(&error, &doing()), is_of_a_row }
         })?;
         Ok(None)
+    }
+
+    /// Returns whether [`Table::untype`] leaves the user's columns unchanged. SQLite keeps the text of each column
+    /// definition, so this program recognises its own: a quoted name and a type, without constraints.
+    fn may_untype(&self, column: usize) -> Result<bool> {
+        let name = &self.columns.names()[column];
+        let sql = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = ?1 COLLATE NOCASE";
+        let definition =
+            self.connection.query_row(sql, [&self.name], |row| row.get::<_, String>(0)).optional();
+        let definition =
+            definition.reason(&format!("look at the table {:?}", self.name))?.unwrap_or_default();
+        let is_own = |kind: &ColumnKind| {
+            [',', ')']
+                .iter()
+                .any(|end| definition.contains(&format!("{} {}{end}", quoted(name), declared(*kind))))
+        };
+        let numeric = [ColumnKind::Integer, ColumnKind::Number, ColumnKind::Float, ColumnKind::Boolean];
+        Ok(is_row_number(name) || numeric.iter().any(is_own))
+    }
+
+    /// Names the record but not the value, which a user who sees the connector's status may not be allowed to read.
+    fn conversion_error(&self, column: usize, id: Option<&str>) -> Failure {
+        let record = id.map_or_else(|| "a record".to_owned(), |id| format!("the record {id}"));
+        Failure::config(format!(
+            "the field {:?} of {record} does not fit its column in the table {:?}, which would change its digits; \
+             declare the column as TEXT or without a type, or set \"error_stream\" for the connector, so that such \
+             records are left out",
+            self.columns.field(column),
+            self.name
+        ))
     }
 
     /// Replaces a column with an untyped one, which stores every value unchanged. SQLite cannot

@@ -10,7 +10,7 @@ mod tests;
 
 use super::json_fields::{Malformed, elements, members};
 use crate::airbyte::field_type::FieldType;
-use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime};
+use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime};
 use hstream_records::labels;
 use hstreamdb_proto::label::SqlValue;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,8 @@ pub(super) const MAX_COLUMNS: usize = 1000;
 const MAX_NESTED_FIELDS: usize = 200;
 /// Maximum nesting depth of individually declared fields.
 const MAX_DECLARED_DEPTH: u32 = 6;
+/// Maximum offset of a timestamp from UTC that PostgreSQL accepts, in seconds.
+const MAX_OFFSET_SECONDS: u32 = 16 * 3600 - 1;
 
 /// The type of a field. Every type is nullable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -291,9 +293,9 @@ impl Type {
             SqlValue::Integer(_) => Type::Integer,
             SqlValue::Float(_) => Type::Float,
             SqlValue::Decimal(_) => Type::Number,
-            SqlValue::Date(_) => Type::Date,
+            SqlValue::Date(date) if has_common_year(&date) => Type::Date,
             SqlValue::Time(_) => Type::Time,
-            SqlValue::Timestamp(_) => Type::Timestamp,
+            SqlValue::Timestamp(time) if has_common_year(&time) => Type::Timestamp,
             SqlValue::Interval(_) => Type::Interval,
             SqlValue::Bytes(_) => Type::Bytes,
             _ => Type::Text,
@@ -344,13 +346,20 @@ impl Type {
     fn parses(&self, string: &str) -> bool {
         let text = string.trim_matches('"');
         let is_local = || {
-            text.parse::<NaiveDateTime>().is_ok() || NaiveDateTime::parse_from_str(text, "%F %T%.f").is_ok()
+            let time = text.parse().or_else(|_| NaiveDateTime::parse_from_str(text, "%F %T%.f"));
+            time.is_ok_and(|time| has_common_year(&time))
         };
         // The second form has an offset without a colon, as in `+0100`.
-        let has_offset =
-            || DateTime::parse_from_rfc3339(text).is_ok() || text.parse::<DateTime<FixedOffset>>().is_ok();
+        let has_offset = || {
+            let time = DateTime::parse_from_rfc3339(text).or_else(|_| text.parse::<DateTime<FixedOffset>>());
+            time.is_ok_and(|time| {
+                has_common_year(&time) && time.offset().local_minus_utc().unsigned_abs() <= MAX_OFFSET_SECONDS
+            })
+        };
         match self {
-            Type::Date => text.parse::<NaiveDate>().is_ok(),
+            // The parser also skips leading spaces and accepts a sign.
+            _ if !text.starts_with(|first: char| first.is_ascii_digit()) => false,
+            Type::Date => text.parse::<NaiveDate>().is_ok_and(|date| has_common_year(&date)),
             Type::Time => text.parse::<NaiveTime>().is_ok(),
             Type::Timestamp => has_offset() || is_local(),
             Type::LocalTimestamp => is_local(),
@@ -446,6 +455,11 @@ impl Type {
             Type::Array(of) => json!({"type": ["null", "array"], "items": of.schema()}),
         }
     }
+}
+
+/// Returns whether databases accept the year of a date. They have no year 0, and read no sign before a year.
+fn has_common_year(date: &impl Datelike) -> bool {
+    (1..=9999).contains(&date.year())
 }
 
 /// Returns whether a JSON number is a 64-bit integer literal.

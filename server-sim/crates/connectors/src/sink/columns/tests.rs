@@ -70,6 +70,28 @@ fn a_declared_time_format_applies_only_if_the_values_have_it() {
 }
 
 #[test]
+fn a_time_that_databases_refuse_makes_its_column_text() {
+    for (format, value, is_kept) in [
+        ("date-time", r#""0001-01-01T00:00:00+15:59""#, true),
+        ("date-time", r#""0000-12-30T00:00:00Z""#, false),
+        ("date-time", r#""0000-12-30 00:00:00""#, false),
+        ("date-time", r#""2026-01-05T00:00:00+16:00""#, false),
+        ("date-time", r#"" 2026-01-05T00:00:00Z""#, false),
+        ("date-time", r#"{"$timestamp":"0000-12-30T00:00:00Z"}"#, false),
+        ("date", r#""9999-12-31""#, true),
+        ("date", r#""0000-12-30""#, false),
+        ("date", r#""+12026-01-05""#, false),
+        ("date", r#"{"$date":"0000-12-30"}"#, false),
+    ] {
+        let mut columns =
+            Columns::declared(json!({"at": {"type": "string", "format": format}}).as_object().unwrap());
+        assert_eq!(columns.lookup().covers("at", value), is_kept, "{value}");
+        columns.learn(&format!(r#"{{"at":{value}}}"#), "_id", &Columns::default());
+        assert_eq!(columns.properties()["at"]["format"].is_string(), is_kept, "{value}");
+    }
+}
+
+#[test]
 fn declared_types_win_over_the_first_values() {
     let at = json!({"anyOf": [{"type": "null"}, {"type": "string", "format": "date-time"}]});
     let declared = json!({
