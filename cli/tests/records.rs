@@ -108,7 +108,7 @@ fn lines_that_are_not_stored_are_told_with_their_numbers_and_can_be_appended_lat
 
 #[test]
 fn every_output_holds_what_its_readers_need() {
-    let cluster = Cluster::start(&[("s", 1), ("copy", 1)]);
+    let cluster = Cluster::start(&[("s", 1), ("copy", 1), ("text", 1)]);
     cluster.file("a.ndjson", "{\"x\":1,\"y\":\"a,b\"}\n{\"x\":[2],\"z\":true}\n");
     cluster.printed(&["append", "s", "a.ndjson", "--key", "k"]);
     let (_, stdout, stderr) = cluster.run(&["read", "s", "-o", "csv"]);
@@ -116,6 +116,8 @@ fn every_output_holds_what_its_readers_need() {
     assert!(stderr.contains("did not have z") && stderr.contains("--fields"), "{stderr}");
     let chosen = cluster.printed(&["read", "s", "-o", "csv", "--fields", "@key,z,x"]);
     assert_eq!(chosen, "@key,z,x\nk,,1\nk,true,[2]\n");
+    cluster.with_input(&["append", "text"], b"{\"a\":1,\"b\":2}\n");
+    assert_eq!(cluster.printed(&["read", "text", "-o", "csv", "--fields", "a,b"]), "a,b\n1,2\n");
 
     cluster.with_input(&["append", "s"], b"text\n\xff\n");
     let dump = cluster.printed(&["read", "s", "-o", "json"]);
@@ -226,12 +228,12 @@ fn a_table_for_a_spreadsheet_runs_nothing_and_comes_back_as_it_was() {
     let lines = [
         r#"{"=a":"=1+1","b":"@x","c":-2,"d":"-2.5"}"#,
         r#"{"=a":"'=1+1","b":"'tis","c":1,"d":"+49 30 1"}"#,
-        r#"{"=a":"\t=1","b":"1-1","c":0,"d":"-"}"#,
+        r#"{"=a":"\t=1","b":"a;=1+1;","c":0,"d":"-"}"#,
     ];
     cluster.file("in.ndjson", lines.join("\n"));
     cluster.printed(&["append", "s", "in.ndjson", "--key", "=k"]);
     let table = cluster.printed(&["read", "s", "-o", "csv", "--fields", "@key,=a,b,c,d"]);
-    let expected = "@key,'=a,b,c,d\n'=k,'=1+1,'@x,-2,-2.5\n'=k,''=1+1,'tis,1,'+49 30 1\n'=k,'\t=1,1-1,0,-\n";
+    let expected = "@key,'=a,b,c,d\n'=k,'=1+1,'@x,-2,-2.5\n'=k,''=1+1,'tis,1,'+49 30 1\n'=k,\"'\t'=1\",\"a;'=1+1;\",0,-\n";
     assert_eq!(table, expected);
     let plain = cluster.printed(&["read", "s", "-o", "csv", "--raw", "-n", "1"]);
     assert_eq!(plain, "=a,b,c,d\n=1+1,@x,-2,-2.5\n");

@@ -9,6 +9,7 @@ use encoding_rs::Encoding;
 use hstreamdb::Record;
 use hstreamdb_proto::parse::number;
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 /// Maximum number of numeric columns listed in a hint.
@@ -71,7 +72,7 @@ impl Columns {
             return;
         }
         for (column, cell) in self.columns.iter_mut().zip(cells(row, self.decoded)) {
-            column.observe(line, cell.unwrap_or_default());
+            column.observe(line, &cell.unwrap_or_default());
         }
     }
 
@@ -113,7 +114,7 @@ impl Columns {
             _ => String::new(),
         };
         for (at, (column, text)) in self.columns.iter_mut().zip(cells(row, self.decoded)).enumerate() {
-            let text = text?;
+            let text = &*text?;
             let value = column.value(line, text, notes)?;
             if self.key == Some(at) {
                 key = match &value {
@@ -137,11 +138,11 @@ impl Columns {
 fn cells<'a>(
     row: &'a ByteRecord,
     decoded: Option<&'static Encoding>,
-) -> impl Iterator<Item = Result<&'a str, String>> {
+) -> impl Iterator<Item = Result<Cow<'a, str>, String>> {
     row.iter().enumerate().map(move |(at, cell)| {
         let cell = if at + 1 == row.len() { cell.strip_suffix(b"\r").unwrap_or(cell) } else { cell };
         let text = std::str::from_utf8(cell)
             .map_err(|_| "is not UTF-8 text; --encoding names another encoding, such as windows-1252")?;
-        undecodable(text, decoded).map_or(Ok(unguarded(text).unwrap_or(text)), Err)
+        undecodable(text, decoded).map_or_else(|| Ok(unguarded(text)), Err)
     })
 }

@@ -1,10 +1,10 @@
 //! Prints records as text, JSON or CSV.
 
-use crate::formula::guarded;
+use crate::formula::{OTHER_SEPARATORS, guarded};
 use crate::show::Show;
 use crate::stdout::written;
 use crate::text::{plain, plain_json};
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -12,7 +12,8 @@ use clap::{Args, ValueEnum};
 use hstreamdb::{PayloadKind, ReceivedRecord, SqlValue, plain_row};
 use hstreamdb_proto::label::{self, has_label};
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
+use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, IsTerminal as _, Stdout, Write};
@@ -21,6 +22,8 @@ use std::io::{BufWriter, IsTerminal as _, Stdout, Write};
 const WRITE_BYTES: usize = 64 << 10;
 /// Columns for record metadata.
 const METADATA_COLUMNS: [&str; 3] = ["@id", "@time", "@key"];
+/// The column for a record that is text.
+const TEXT_COLUMN: &str = "value";
 /// Maximum number of omitted field names to remember.
 const MAX_NAMES: usize = 100;
 
@@ -51,15 +54,12 @@ pub(crate) struct Output {
 
 /// A buffered record writer. Call [`flush`](Self::flush) to make the records visible.
 pub(crate) struct Printer<W: Write = Stdout> {
-    out: Out<W>,
+    out: BufWriter<W>,
+    /// Used for CSV.
+    columns: Columns,
     style: Style,
     /// Control characters are escaped on a terminal.
     is_terminal: bool,
-}
-
-enum Out<W: Write> {
-    Lines(BufWriter<W>),
-    Rows(Box<csv::Writer<W>>, Columns),
 }
 
 #[derive(Default)]
@@ -73,6 +73,15 @@ struct Columns {
     has_header: bool,
     /// Fields that have no column.
     left_out: BTreeSet<String>,
+    /// For each column, whether a record has had its field.
+    are_found: Vec<bool>,
+}
+
+/// The value of a record's field.
+enum Field<'a> {
+    Decoded(Value),
+    /// A part of a JSON text. Its numbers keep all their digits.
+    Text(&'a RawValue),
 }
 
 /// The JSON form of a record, in output order.
@@ -99,30 +108,19 @@ impl Printer {
 
 impl<W: Write> Printer<W> {
     fn to(out: W, is_terminal: bool, style: Style, output: &Output) -> Self {
-        let out = match style {
-            Style::Csv => {
-                let (names, are_raw) = (output.fields.clone(), output.raw);
-                let columns = Columns {
-                    are_chosen: !names.is_empty(),
-                    names,
-                    are_raw,
-                    is_terminal,
-                    ..Columns::default()
-                };
-                let rows = csv::WriterBuilder::new().buffer_capacity(WRITE_BYTES).from_writer(out);
-                Out::Rows(Box::new(rows), columns)
-            }
-            _ => Out::Lines(BufWriter::with_capacity(WRITE_BYTES, out)),
-        };
-        Printer { out, style, is_terminal }
+        let (names, are_raw) = (output.fields.clone(), output.raw);
+        let columns =
+            Columns { are_chosen: !names.is_empty(), names, are_raw, is_terminal, ..Columns::default() };
+        Printer { out: BufWriter::with_capacity(WRITE_BYTES, out), columns, style, is_terminal }
     }
 
     /// # Errors
     /// Writing to stdout failed, or the record cannot be decoded.
     pub(crate) fn print(&mut self, record: &ReceivedRecord) -> Result<()> {
-        match &mut self.out {
-            Out::Rows(out, columns) => columns.print(out, record),
-            Out::Lines(out) if self.style == Style::Json => {
+        let out = &mut self.out;
+        match self.style {
+            Style::Csv => self.columns.print(out, record),
+            Style::Json => {
                 let (value, base64) = match content(record)? {
                     Ok(value) => (Some(value), None),
                     Err(bytes) => (None, Some(bytes)),
@@ -140,7 +138,7 @@ impl<W: Write> Printer<W> {
                 let json = serde_json::to_string(&line)?;
                 written(writeln!(out, "{}", if self.is_terminal { plain_json(&json) } else { json }))
             }
-            Out::Lines(out) => {
+            Style::Text => {
                 let text = match record.kind {
                     PayloadKind::Raw => Cow::Borrowed(&record.payload[..]),
                     PayloadKind::HRecord if has_label(&record.payload) => {
@@ -160,21 +158,16 @@ impl<W: Write> Printer<W> {
     /// # Errors
     /// Writing to stdout failed.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        written(match &mut self.out {
-            Out::Lines(out) => out.flush(),
-            Out::Rows(out, _) => out.flush(),
-        })
+        written(self.out.flush())
     }
 
-    /// Flushes the output and reports omitted fields on stderr.
+    /// Flushes the output and reports omitted and missing fields on stderr.
     ///
     /// # Errors
     /// Writing to stdout failed.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.flush()?;
-        if let Out::Rows(_, columns) = &self.out
-            && let Some(text) = columns.warning()
-        {
+        if let Some(text) = self.columns.warning() {
             eprintln!("hstream: {text}");
         }
         Ok(())
@@ -182,12 +175,31 @@ impl<W: Write> Printer<W> {
 }
 
 impl Columns {
-    fn print<W: Write>(&mut self, out: &mut csv::Writer<W>, record: &ReceivedRecord) -> Result<()> {
-        let mut fields = match content(record)? {
-            Ok(Value::Object(fields)) => fields,
-            Ok(other) => Map::from_iter([("value".to_owned(), other)]),
-            Err(bytes) => Map::from_iter([("base64".to_owned(), bytes.into())]),
-        };
+    /// The fields of an HRecord or of a JSON object in a text. Any other payload is one field.
+    fn fields<'a>(&self, record: &'a ReceivedRecord) -> Result<BTreeMap<String, Field<'a>>> {
+        if record.kind == PayloadKind::Raw
+            && let Ok(fields) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(&record.payload)
+            && !self.wants_text(&fields)
+        {
+            return Ok(fields.into_iter().map(|(name, json)| (name, Field::Text(json))).collect());
+        }
+        Ok(match content(record)? {
+            Ok(Value::Object(fields)) => {
+                fields.into_iter().map(|(name, value)| (name, Field::Decoded(value))).collect()
+            }
+            Ok(other) => BTreeMap::from([(TEXT_COLUMN.to_owned(), Field::Decoded(other))]),
+            Err(bytes) => BTreeMap::from([("base64".to_owned(), Field::Decoded(bytes.into()))]),
+        })
+    }
+
+    /// Whether the table has a column for text, and none for these fields, as for JSON among the lines of a log.
+    fn wants_text(&self, fields: &BTreeMap<String, &RawValue>) -> bool {
+        self.names.iter().any(|name| name == TEXT_COLUMN)
+            && !self.names.iter().any(|name| fields.contains_key(name))
+    }
+
+    fn print(&mut self, out: &mut impl Write, record: &ReceivedRecord) -> Result<()> {
+        let mut fields = self.fields(record)?;
         if self.names.is_empty() {
             self.names = fields.keys().cloned().collect();
         }
@@ -199,9 +211,15 @@ impl Columns {
             self.has_header = true;
         }
         let mut cells = Vec::with_capacity(self.names.len());
-        for name in &self.names {
-            cells.push(match (fields.remove(name), name.as_str()) {
-                (Some(value), _) => self.value_cell(value),
+        self.are_found.resize(self.names.len(), false);
+        for (column, name) in self.names.iter().enumerate() {
+            let field = fields.remove(name);
+            if let Some(is_found) = self.are_found.get_mut(column) {
+                *is_found |= field.is_some() || METADATA_COLUMNS.contains(&name.as_str());
+            }
+            cells.push(match (field, name.as_str()) {
+                (Some(Field::Decoded(value)), _) => self.value_cell(value),
+                (Some(Field::Text(json)), _) => self.json_cell(json.get()),
                 (None, "@id") => record.id.to_string(),
                 (None, "@time") => time(record).unwrap_or_default(),
                 (None, "@key") => self.cell(&record.key),
@@ -209,19 +227,38 @@ impl Columns {
             });
         }
         if !self.are_chosen && self.left_out.len() < MAX_NAMES {
-            self.left_out.extend(fields.into_iter().map(|(name, _)| name));
+            self.left_out.extend(fields.into_keys());
         }
         self.write_row(out, cells)
     }
 
-    fn write_row<W: Write>(&self, out: &mut csv::Writer<W>, mut cells: Vec<String>) -> Result<()> {
-        if self.is_terminal {
-            cells.iter_mut().for_each(|cell| *cell = plain(cell));
+    fn write_row(&self, out: &mut impl Write, cells: Vec<String>) -> Result<()> {
+        let needs_quotes = |character: char| {
+            matches!(character, ',' | '"' | '\n' | '\r')
+                || (!self.are_raw && OTHER_SEPARATORS.contains(&character))
+        };
+        let mut row = String::new();
+        for (column, cell) in cells.into_iter().enumerate() {
+            let cell = if self.is_terminal { plain(&cell) } else { cell };
+            if column > 0 {
+                row.push(',');
+            }
+            match cell.contains(needs_quotes) {
+                true => row.extend(["\"", &cell.replace('"', "\"\""), "\""]),
+                false => row.push_str(&cell),
+            }
         }
-        match out.write_record(cells).map_err(csv::Error::into_kind) {
-            Err(csv::ErrorKind::Io(error)) => written(Err(error)),
-            Err(other) => Err(anyhow!("cannot write a row: {other:?}")),
-            Ok(()) => Ok(()),
+        // Readers skip an empty line.
+        written(writeln!(out, "{}", if row.is_empty() { "\"\"" } else { &row }))
+    }
+
+    /// Like [`Columns::value_cell`], for the JSON text of a value.
+    fn json_cell(&self, json: &str) -> String {
+        let is_decoded = json == "null" || json.starts_with('"') || has_label(json.as_bytes());
+        match is_decoded.then(|| serde_json::from_str(json).ok()).flatten() {
+            Some(value) => self.value_cell(value),
+            None if json.starts_with(['[', '{', '"']) => self.cell(&compact(json)),
+            None => json.to_owned(),
         }
     }
 
@@ -233,7 +270,7 @@ impl Columns {
         match label::plain(value) {
             Value::String(text) => self.cell(&text),
             Value::Null => String::new(),
-            value => value.to_string(),
+            value => self.cell(&value.to_string()),
         }
     }
 
@@ -243,12 +280,30 @@ impl Columns {
     }
 
     fn warning(&self) -> Option<String> {
-        let names: Vec<&str> = self.left_out.iter().map(String::as_str).collect();
-        (!names.is_empty()).then(|| {
-            let names = plain(&names.join(","));
-            format!("the first record did not have {names}, so that is not in the output; --fields names the columns")
+        let missing = self.names.iter().zip(&self.are_found).filter(|(_, is_found)| !**is_found);
+        let names: Vec<&str> =
+            missing.map(|(name, _)| name).chain(&self.left_out).map(String::as_str).collect();
+        let names = (!names.is_empty()).then(|| plain(&names.join(",")))?;
+        Some(match self.are_chosen {
+            true => {
+                format!("no record had {names}, so these cells are empty; field names are case-sensitive")
+            }
+            false => format!(
+                "the first record did not have {names}, so that is not in the output; --fields names the columns"
+            ),
         })
     }
+}
+
+/// Removes the whitespace between the tokens of a JSON text.
+fn compact(json: &str) -> String {
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    let is_kept = |character: &char| {
+        is_in_string ^= *character == '"' && !is_escaped;
+        is_escaped = *character == '\\' && !is_escaped;
+        is_in_string || !character.is_ascii_whitespace()
+    };
+    json.chars().filter(is_kept).collect()
 }
 
 /// The append time. Reads by key do not provide it.
@@ -321,6 +376,71 @@ mod tests {
         assert_eq!(shown(Style::Csv), "a,day,sum\n[2],2026-01-05,-2.50\n");
         assert_eq!(shown(Style::Text), "{\"a\":[2],\"day\":\"2026-01-05\",\"sum\":-2.5}\n");
         assert!(shown(Style::Json).contains(json));
+    }
+
+    /// Prints raw records as CSV, and returns the table and the warning.
+    fn table(texts: &[&str], fields: &[&str], raw: bool) -> (String, Option<String>) {
+        let output = Output {
+            output: Style::Csv,
+            fields: fields.iter().map(|name| (*name).to_owned()).collect(),
+            raw,
+        };
+        let mut out = Vec::new();
+        let mut printer = Printer::to(&mut out, false, Style::Csv, &output);
+        for text in texts {
+            let record = ReceivedRecord {
+                id: RecordId::default(),
+                key: String::new(),
+                attributes: Vec::new(),
+                publish_time_ms: 0,
+                kind: PayloadKind::Raw,
+                payload: text.as_bytes().to_vec().into(),
+            };
+            printer.print(&record).unwrap();
+        }
+        let warning = printer.columns.warning();
+        printer.finish().unwrap();
+        (String::from_utf8(out).unwrap(), warning)
+    }
+
+    #[test]
+    fn the_fields_of_json_text_are_columns_with_all_their_digits() {
+        let texts = [
+            r#"{"b": 1.2500, "a": 12345678901234567890123}"#,
+            r#" {"a": [1.10, -2, "x\\", " \" "], "b": null}"#,
+            r#"{"a": "=\u00e4", "b": {"$date": "2026-01-05"}}"#,
+        ];
+        let expected = r#"a,b
+12345678901234567890123,1.2500
+"[1.10,-2,""x\\"","" \"" ""]",
+'=ä,2026-01-05
+"#;
+        assert_eq!(table(&texts, &[], false), (expected.to_owned(), None));
+        assert_eq!(table(&texts, &["b"], false).0, "b\n1.2500\n\"\"\n2026-01-05\n");
+    }
+
+    #[test]
+    fn json_text_without_columns_of_its_own_goes_to_the_column_for_text() {
+        let expected = "value\n\"{\"\"a\"\":1}\"\n";
+        assert_eq!(table(&[r#"{"a":1}"#], &["value"], false), (expected.to_owned(), None));
+        assert_eq!(
+            table(&["started", r#"{"a":1}"#], &[], false).0,
+            expected.replace("value", "value\nstarted")
+        );
+        assert_eq!(table(&[r#"{"a":1}"#, r#"{"value":2}"#], &["a", "value"], false).0, "a,value\n1,\n,2\n");
+    }
+
+    #[test]
+    fn a_field_that_no_record_has_is_reported() {
+        let (_, warning) = table(&[r#"{"a":null}"#, "text"], &["@key", "a", "B"], false);
+        assert!(warning.unwrap().starts_with("no record had B,"));
+    }
+
+    #[test]
+    fn text_with_another_separator_is_quoted_and_guarded() {
+        let texts = [r#"{"a":"a;=1+1;","b":["|@x"],"c":"x\ty"}"#];
+        assert_eq!(table(&texts, &[], false).0, "a,b,c\n\"a;'=1+1;\",\"[\"\"|'@x\"\"]\",\"x\ty\"\n");
+        assert_eq!(table(&texts, &["a", "c"], true).0, "a,c\na;=1+1;,x\ty\n");
     }
 
     #[test]
