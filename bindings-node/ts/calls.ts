@@ -110,12 +110,27 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * store copies the records in the background.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-   * `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`.
+   * `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an upstream server or
+   * an earlier release; `OutcomeUnknownError`.
    */
   raiseReplicas(
     options?: { stream?: string | undefined; replicationFactor?: number | undefined } & CallOptions,
   ): Promise<StreamReplicas[]> {
     return this.call('raise_replicas', {}, options)
+  }
+
+  /**
+   * Removes replicas of `stream`, or of all streams, down to `replicationFactor`. No stream gets fewer replicas
+   * than it was created with, which is also the default. Returns the streams that lost replicas, which include
+   * those that the store keeps together with `stream`.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that many
+   * replicas; `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`.
+   */
+  lowerReplicas(
+    options?: { stream?: string | undefined; replicationFactor?: number | undefined } & CallOptions,
+  ): Promise<StreamReplicas[]> {
+    return this.call('lower_replicas', {}, options)
   }
 
   /** Returns whether a stream exists. */

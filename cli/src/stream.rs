@@ -55,6 +55,14 @@ pub(crate) enum Stream {
         #[arg(long, short)]
         replication_factor: Option<u32>,
     },
+    /// Remove replicas that were added to streams
+    LowerReplicas {
+        /// Name of the stream; streams that are stored with it lose the replicas too [default: all streams]
+        name: Option<String>,
+        /// Replication factor [default and minimum: the one that the stream was created with]
+        #[arg(long, short)]
+        replication_factor: Option<u32>,
+    },
     /// Delete a stream with its records
     Delete {
         #[command(flatten)]
@@ -142,6 +150,9 @@ impl Stream {
             }
             Stream::RaiseReplicas { name, replication_factor } => {
                 stream_storage::raise_replicas(client, show, name.as_deref(), *replication_factor).await
+            }
+            Stream::LowerReplicas { name, replication_factor } => {
+                stream_storage::lower_replicas(client, show, name.as_deref(), *replication_factor).await
             }
             Stream::Create { stream, replication_factor, backlog_duration, shards } => {
                 let options = options([

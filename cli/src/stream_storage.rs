@@ -1,4 +1,4 @@
-//! `hstream stream describe`, `alter` and `raise-replicas`: the size, the retention and the replicas of a stream.
+//! The `hstream stream` commands for the size, the retention and the replicas of a stream.
 
 use crate::show::{Show, rows};
 use crate::table::table;
@@ -85,13 +85,33 @@ pub(crate) async fn raise_replicas(
     let text = if raised.is_empty() {
         "No stream needs more replicas.".to_owned()
     } else {
-        let rows = raised.iter().map(|stream| [stream.name.clone(), stream.replication_factor.to_string()]);
-        let table = table(["Stream Name", "Replica"], rows);
+        let table = replica_table(&raised);
         format!(
             "{table}\n\nNATS copies the records in the background. Wait until /healthz succeeds on all NATS servers before you stop one."
         )
     };
     show.either(Value::from(raised), || text)
+}
+
+/// Removes replicas and lists the streams that lost them.
+pub(crate) async fn lower_replicas(
+    client: &Client,
+    show: Show,
+    name: Option<&str>,
+    replicas: Option<u32>,
+) -> Result<ExitCode> {
+    let lowered = client.lower_replicas(name, replicas).await?;
+    let text = if lowered.is_empty() {
+        "No stream has replicas to remove. A stream keeps those that it was created with.".to_owned()
+    } else {
+        replica_table(&lowered)
+    };
+    show.either(Value::from(lowered), || text)
+}
+
+fn replica_table(streams: &[hstreamdb::StreamReplicas]) -> String {
+    let rows = streams.iter().map(|stream| [stream.name.clone(), stream.replication_factor.to_string()]);
+    table(["Stream Name", "Replica"], rows)
 }
 
 fn limit(bytes: u64) -> String {

@@ -193,4 +193,5 @@ fn the_retention_of_a_stream_is_changed_and_its_size_is_shown() {
     assert_eq!(cluster.run(&["stream", "alter", "s"]).0, Some(2));
     assert_eq!(cluster.run(&["stream", "alter", "s", "--retention-bytes", "10.000"]).0, Some(2));
     assert_eq!(cluster.printed(&["stream", "raise-replicas"]), "No stream needs more replicas.\n");
+    assert!(cluster.printed(&["stream", "lower-replicas"]).starts_with("No stream has replicas to remove."));
 }

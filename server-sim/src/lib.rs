@@ -8,6 +8,7 @@ pub mod http;
 pub mod io;
 pub mod local_cluster;
 pub mod log_output;
+mod lower_replicas;
 mod manual;
 pub mod node;
 pub mod program;

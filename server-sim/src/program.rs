@@ -68,6 +68,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     if is_supervised {
         test_server::end_with_supervisor();
     }
+    let lowers_replicas = arguments.lowers_replicas();
     let backup_flags = arguments.backup;
     let (mut settings, log_format) = match arguments.settle_with_log_format() {
         Ok(settings) => settings,
@@ -78,6 +79,11 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
         Ok(log) => log,
         Err(text) => return fail(&text),
     };
+    if lowers_replicas {
+        let done = crate::lower_replicas::run(settings.node.store.as_ref());
+        drop(log);
+        return done.map_or_else(|text| fail(&text), |()| ExitCode::SUCCESS);
+    }
     if let Some((command, folder)) = settings.command {
         let node = &settings.node;
         let directory = Location::Directory { path: &node.data_dir, serve_damaged: node.serve_damaged_log };

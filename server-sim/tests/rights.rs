@@ -257,6 +257,7 @@ async fn no_command_tells_or_does_anything_with_a_stream_that_the_token_does_not
         ("stream alter private-stream --backlog-duration 1", true),
         ("stream storage private-stream", true),
         ("stream raise-replicas", true),
+        ("stream lower-replicas", true),
         ("stream delete --force private-stream", true),
         ("sub list", false),
         ("sub describe private-sub", true),

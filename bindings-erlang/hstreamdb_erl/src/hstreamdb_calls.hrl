@@ -14,6 +14,8 @@
     stream_storage/3,
     raise_replicas/1,
     raise_replicas/2,
+    lower_replicas/1,
+    lower_replicas/2,
     stream_exists/2,
     stream_exists/3,
     list_streams/1,
@@ -660,11 +662,27 @@ raise_replicas(Client) -> raise_replicas(Client, #{}).
 %%
 %% Options: `stream', `replication_factor'.
 %%
-%% Errors: `not_found'; `invalid_argument' if the store cannot keep that many replicas; `unimplemented' on an upstream
-%% server or an earlier release; `outcome_unknown'.
+%% Errors: `not_found'; `invalid_argument' if the store cannot keep that many replicas; `failed_precondition' if the
+%% replicas do not fit into the store; `unimplemented' on an upstream server or an earlier release; `outcome_unknown'.
 -spec raise_replicas(client(), options()) -> {ok, [stream_replicas()]} | {error, error()}.
 raise_replicas(Client, Options) ->
     manage(Client, raise_replicas, [], named, Options).
+
+%% @equiv lower_replicas(Client, #{})
+-spec lower_replicas(client()) -> {ok, [stream_replicas()]} | {error, error()}.
+lower_replicas(Client) -> lower_replicas(Client, #{}).
+
+%% @doc Removes replicas of `stream', or of all streams, down to `replication_factor'. No stream gets fewer replicas
+%% than it was created with, which is also the default. Returns the streams that lost replicas, which include those
+%% that the store keeps together with `stream'.
+%%
+%% Options: `stream', `replication_factor'.
+%%
+%% Errors: `not_found'; `invalid_argument' if the store or the named stream cannot have that many replicas;
+%% `unimplemented' on an upstream server or an earlier release; `outcome_unknown'.
+-spec lower_replicas(client(), options()) -> {ok, [stream_replicas()]} | {error, error()}.
+lower_replicas(Client, Options) ->
+    manage(Client, lower_replicas, [], named, Options).
 
 %% @equiv stream_exists(Client, Name, #{})
 -spec stream_exists(client(), text()) -> {ok, boolean()} | {error, error()}.

@@ -101,8 +101,27 @@ class ClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
+        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lower_replicas(
+        self,
+        *,
+        stream: Optional[str] = None,
+        replication_factor: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[List[resources.StreamReplicas]]:
+        """Removes replicas of `stream`, or of all streams, down to `replication_factor`. No stream gets fewer
+        replicas than it was created with, which is also the default. Returns the streams that lost
+        replicas, which include those that the store keeps together with `stream`.
+
+        Result: `List[StreamReplicas]`.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
+        many replicas; `UnimplementedError` on an upstream server or an earlier release;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[bool]:
@@ -1043,8 +1062,27 @@ class SyncClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
+        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def lower_replicas(
+        self,
+        *,
+        stream: Optional[str] = None,
+        replication_factor: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> List[resources.StreamReplicas]:
+        """Removes replicas of `stream`, or of all streams, down to `replication_factor`. No stream gets fewer
+        replicas than it was created with, which is also the default. Returns the streams that lost
+        replicas, which include those that the store keeps together with `stream`.
+
+        Result: `List[StreamReplicas]`.
+
+        Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
+        many replicas; `UnimplementedError` on an upstream server or an earlier release;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> bool:

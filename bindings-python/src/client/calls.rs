@@ -108,8 +108,9 @@ impl ClientBase {
     /// Result: `List[StreamReplicas]`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-    /// `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
-    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
+    /// upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, stream = None, replication_factor = None, timeout = None))]
     fn raise_replicas<'py>(
         &self,
@@ -119,6 +120,26 @@ impl ClientBase {
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "raise_replicas", timeout, named_values![stream, replication_factor])
+    }
+
+    /// Removes replicas of `stream`, or of all streams, down to `replication_factor`. No stream gets fewer
+    /// replicas than it was created with, which is also the default. Returns the streams that lost
+    /// replicas, which include those that the store keeps together with `stream`.
+    ///
+    /// Result: `List[StreamReplicas]`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
+    /// many replicas; `UnimplementedError` on an upstream server or an earlier release;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (*, stream = None, replication_factor = None, timeout = None))]
+    fn lower_replicas<'py>(
+        &self,
+        py: Python<'py>,
+        stream: Option<String>,
+        replication_factor: Option<u32>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "lower_replicas", timeout, named_values![stream, replication_factor])
     }
 
     /// Returns whether a stream exists.

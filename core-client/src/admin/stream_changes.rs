@@ -10,8 +10,8 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Timeout of a request for more replicas. The server may wait for an election in the store.
-const RAISE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of a change of replica counts. The server measures the store's space, and may wait for an election in it.
+const REPLICAS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// New limits for [`Client::alter_stream`]. A limit that is not set stays unchanged.
 ///
@@ -151,6 +151,7 @@ impl Client {
     /// # Errors
     /// - `NotFound` if the stream does not exist.
     /// - `InvalidArgument` if the store cannot keep that many replicas.
+    /// - `FailedPrecondition` if the replicas do not fit into the store. Nothing was changed.
     /// - `PermissionDenied` unless the token may manage all streams.
     /// - `Unimplemented` on an upstream server or an earlier release.
     /// - `OutcomeUnknown` as for [`alter_stream`](Client::alter_stream).
@@ -159,17 +160,45 @@ impl Client {
         stream: Option<&str>,
         replication_factor: Option<u32>,
     ) -> Result<Vec<StreamReplicas>> {
-        let operation = Operation::once("raise replicas").with_min_timeout(RAISE_TIMEOUT);
+        self.change_replicas("raise replicas", "stream raise-replicas", stream, replication_factor).await
+    }
+
+    /// Removes replicas of one stream or of all, down to `replication_factor`. No stream gets fewer replicas than it
+    /// was created with, which is also the default. This works while the store is over its storage limit.
+    ///
+    /// Returns the streams that lost replicas. They include streams that the store keeps together with the named one.
+    ///
+    /// # Errors
+    /// - `NotFound` if the stream does not exist.
+    /// - `InvalidArgument` if the store cannot keep that many replicas, or the named stream was created with more.
+    /// - `PermissionDenied` unless the token may manage all streams.
+    /// - `Unimplemented` on an upstream server or an earlier release.
+    /// - `OutcomeUnknown` as for [`alter_stream`](Client::alter_stream).
+    pub async fn lower_replicas(
+        &self,
+        stream: Option<&str>,
+        replication_factor: Option<u32>,
+    ) -> Result<Vec<StreamReplicas>> {
+        self.change_replicas("lower replicas", "stream lower-replicas", stream, replication_factor).await
+    }
+
+    async fn change_replicas(
+        &self,
+        operation: &'static str,
+        command: &str,
+        stream: Option<&str>,
+        replication_factor: Option<u32>,
+    ) -> Result<Vec<StreamReplicas>> {
+        let operation = Operation::once(operation).with_min_timeout(REPLICAS_TIMEOUT);
         let flags = flags(&[("replication-factor", replication_factor.map(u64::from))]);
-        let rows =
-            self.table_command(operation, Target::Any, ("stream raise-replicas", stream, &flags)).await?;
-        let raised = |row: &CommandRow| {
+        let rows = self.table_command(operation, Target::Any, (command, stream, &flags)).await?;
+        let changed = |row: &CommandRow| {
             Ok(StreamReplicas {
                 name: row.get("Stream Name")?,
                 replication_factor: row.get("Replication Factor")?,
             })
         };
-        rows.iter().map(raised).collect()
+        rows.iter().map(changed).collect()
     }
 
     async fn stream_row(

@@ -275,9 +275,20 @@ calls! {
         raise_replicas(; stream: Option<String>, replication_factor: Option<u32>) -> Vec<StreamReplicas>,
         [
             NotFound, InvalidArgument "if the store cannot keep that many replicas",
+            FailedPrecondition "if the replicas do not fit into the store",
             Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
         ],
         |client| client.raise_replicas(stream.as_deref(), replication_factor);
+
+        /// Removes replicas of `stream`, or of all streams, down to `replication_factor`. No stream gets fewer replicas
+        /// than it was created with, which is also the default. Returns the streams that lost replicas, which include
+        /// those that the store keeps together with `stream`.
+        lower_replicas(; stream: Option<String>, replication_factor: Option<u32>) -> Vec<StreamReplicas>,
+        [
+            NotFound, InvalidArgument "if the store or the named stream cannot have that many replicas",
+            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+        ],
+        |client| client.lower_replicas(stream.as_deref(), replication_factor);
 
         /// Returns whether a stream exists.
         stream_exists(name: String) -> bool,

@@ -64,3 +64,18 @@ pub(super) async fn raise_replicas(
     })
     .await
 }
+
+/// Needs the right to manage all streams, because other streams can lose replicas too.
+pub(super) async fn lower_replicas(
+    node: &Access,
+    name: Option<String>,
+    replicas: Option<u32>,
+) -> Result<Vec<(String, u32)>> {
+    if let Some(name) = &name {
+        check_name(Class::InvalidStreamName, name)?;
+    }
+    run_detached(node, move |node| async move {
+        node.everything(Right::Manage)?.streams.lower_replicas(name.as_deref(), replicas).await
+    })
+    .await
+}

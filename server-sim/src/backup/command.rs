@@ -10,7 +10,7 @@ pub enum Command {
 }
 
 /// The flags that only `backup` or `restore` takes.
-#[derive(Debug, Clone, Copy, Default, clap::Args)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, clap::Args)]
 pub(crate) struct BackupFlags {
     /// With `backup`: check the files of an existing backup instead of taking one; needs no store
     #[arg(long, requires = "command")]

@@ -36,13 +36,35 @@ fn is_for_tests() -> bool {
     std::env::args_os().any(|argument| argument == FOR_TESTS)
 }
 
+/// The first word of the command line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Subcommand {
+    /// Copy the store to a new folder while the server keeps running
+    Backup,
+    /// Restore a backup to a new data directory or an empty NATS store
+    Restore,
+    /// Remove the replicas that were added to streams in a NATS store; needs no running node
+    LowerReplicas,
+}
+
+impl Subcommand {
+    /// Returns the command if it works on a backup folder.
+    pub(super) fn for_backups(self) -> Option<Command> {
+        match self {
+            Subcommand::Backup => Some(Command::Backup),
+            Subcommand::Restore => Some(Command::Restore),
+            Subcommand::LowerReplicas => None,
+        }
+    }
+}
+
 /// A durable, HStreamDB-compatible streaming server.
 #[derive(Debug, Parser)]
 #[command(name = "hstream-server", version = crate::RELEASE, disable_version_flag = true)]
 pub struct Arguments {
     /// Command to run on --data-dir or --store instead of serving
-    #[arg(value_name = "COMMAND", requires = "folder")]
-    pub(super) command: Option<Command>,
+    #[arg(value_name = "COMMAND", requires_ifs = [("backup", "folder"), ("restore", "folder")])]
+    pub(super) command: Option<Subcommand>,
     /// Backup folder; `backup` needs a new one
     #[arg(value_name = "FOLDER")]
     pub(super) folder: Option<PathBuf>,
@@ -226,6 +248,11 @@ impl Arguments {
         }
         let matches = command.try_get_matches()?;
         Ok(Arguments { ignored, ..Arguments::from_arg_matches(&matches)? })
+    }
+
+    /// Returns whether the command is `lower-replicas`.
+    pub(crate) fn lowers_replicas(&self) -> bool {
+        self.command == Some(Subcommand::LowerReplicas)
     }
 
     /// Returns the flags that were given but are ignored.

@@ -13,12 +13,13 @@ mod test_server;
 pub use flags::Arguments;
 
 use crate::auth::{Token, Tokens};
-use crate::backup::Command;
+use crate::backup::{BackupFlags, Command};
 use crate::cluster::ClusterConfig;
 use crate::listener::{ExtraListener, apply_protocols, parse_listeners, without_certificates};
 use crate::node::NodeConfig;
 use crate::tls::TlsFiles;
 use file::File;
+use flags::Subcommand;
 use http::HostName;
 use std::path::{Path, PathBuf};
 use tracing::Level;
@@ -193,6 +194,13 @@ impl Arguments {
             return Err("--max-connections: it must be at least 1".to_owned());
         }
 
+        let command = self.command.and_then(Subcommand::for_backups);
+        if command.is_none() && (self.folder.is_some() || self.backup != BackupFlags::default()) {
+            return Err(
+                "`lower-replicas` applies to all streams, and takes only the flags of the store".to_owned()
+            );
+        }
+        let command = command.zip(self.folder);
         let http_hosts =
             if self.http_hosts.is_empty() { server.http_hosts.unwrap_or_default() } else { self.http_hosts };
         let level = match self.log_level.or(server.log_level) {
@@ -228,7 +236,7 @@ impl Arguments {
             None => Tokens::new(tokens),
         };
         Ok(Settings {
-            command: self.command.zip(self.folder),
+            command,
             node: NodeConfig {
                 bind_address: self.bind_address.or(server.bind_address).unwrap_or(default.bind_address),
                 port,

@@ -62,6 +62,10 @@ fn commands_take_a_folder_and_the_settings_of_a_node() {
     assert_eq!(settings.command, Some((Command::Restore, "/b/1".into())));
     assert_eq!((settings.log.level, settings.node.store.is_some()), (Level::INFO, true));
     assert!(parse(&["backup"]).unwrap_err().contains("FOLDER"));
+    assert_eq!(settle(&["lower-replicas", "--store", "nats://h/x"], "").unwrap().command, None);
+    for argument in ["orders", "--verify"] {
+        assert!(settle(&["lower-replicas", argument], "").unwrap_err().contains("applies to all streams"));
+    }
     assert!(parse(&["serve", "/b/1"]).unwrap_err().contains("serve"));
 }
 

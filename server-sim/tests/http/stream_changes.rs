@@ -39,6 +39,9 @@ async fn a_size_limit_holds_while_records_are_appended_and_each_call_needs_its_r
         ("owner", Method::POST, "/v1/streams/s/raise-replicas", json!({}), 403),
         ("admin", Method::POST, "/v1/streams/s/raise-replicas", json!({"replication_factor": 2}), 400),
         ("admin", Method::POST, "/v1/raise-replicas", json!({}), 200),
+        ("owner", Method::POST, "/v1/streams/s/lower-replicas", json!({}), 403),
+        ("admin", Method::POST, "/v1/streams/s/lower-replicas", json!({"replication_factor": 2}), 400),
+        ("admin", Method::POST, "/v1/lower-replicas", json!({}), 200),
     ] {
         let answer = call(token, method, path, body.clone()).await;
         assert_eq!(answer.0, status, "{token} {path} {body}: {answer:?}");

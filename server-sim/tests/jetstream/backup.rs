@@ -293,9 +293,10 @@ async fn a_backup_names_the_streams_of_an_unreachable_lane_and_can_leave_them_ou
     client.create_stream("single", StreamOptions::new().replication_factor(1)).await.unwrap();
     client.append("safe", Record::raw("kept")).await.unwrap();
     let shard = client.append("single", Record::raw("unreachable")).await.unwrap().shard_id;
-    cluster_before.shutdown().await;
     let lane = format!("before_log_r1_{}", shard % 8);
-    nats.stop(nats.only_peer_of(&lane).await.unwrap()).unwrap();
+    let peer = nats.only_peer_of(&lane).await.unwrap();
+    cluster_before.shutdown().await;
+    nats.stop(peer).unwrap();
     nats.ready().await.unwrap();
 
     let (whole, partial) = (folder.path().join("whole"), folder.path().join("partial"));

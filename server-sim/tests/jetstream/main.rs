@@ -15,4 +15,5 @@ mod named_producers;
 mod quota;
 mod replicas;
 mod restoring;
+mod space;
 mod takeover;

@@ -98,6 +98,10 @@ async fn streams_with_one_replica_are_named_until_they_are_raised() {
     assert!(!warned.contains("fewer replicas"), "{warned}");
     assert!(worker::table(client, "server stream raise-replicas single").await.is_empty());
 
+    assert_eq!(worker::table(client, "server stream lower-replicas single -r 2").await, [["single", "2"]]);
+    assert_eq!(worker::table(client, "server stream describe single").await, [["single", "2"]]);
+    assert_eq!(worker::table(client, "server stream raise-replicas single").await, [["single", "3"]]);
+
     worker::table(client, "server stream alter single -b 600").await;
     let longer = worker::table(client, "server stream alter single -b 6000").await.concat();
     assert!(longer[3] == "true" && longer[4].contains("after 600 seconds"), "{longer:?}");

@@ -46,6 +46,7 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "alter_stream" => |client| client.alter_stream("s", hstreamdb::AlterStreamOptions::new().retention_bytes(1));
         "stream_storage" => |client| client.stream_storage("s");
         "raise_replicas" => |client| client.raise_replicas(None, None);
+        "lower_replicas" => |client| client.lower_replicas(None, None);
         "stream_exists" => |client| client.stream_exists("s");
         "list_streams" => |client| client.list_streams();
         "list_streams_with_prefix" => |client| client.list_streams_with_prefix("s");
@@ -232,6 +233,7 @@ async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
                     "list_connector_streams",
                     "reset_connector_stream",
                     "raise_replicas",
+                    "lower_replicas",
                 ]
                 .contains(&name);
             check(name, &error, if patient { " within " } else { " within 300ms" });

@@ -6,6 +6,9 @@ use std::fmt;
 /// The error of a node that has seen data which the servers have since lost. After a restart it accepts their state.
 pub(crate) const ROLLBACK_MESSAGE: &str = "the NATS servers have lost messages that they had acknowledged; start this node again to continue with the remaining data";
 
+/// The end of the error of a request that had no effect.
+pub(crate) const NOTHING_CHANGED: &str = "nothing was changed";
+
 /// A request that got no response.
 #[derive(Debug, Clone)]
 pub(crate) struct NoResponse {

@@ -15,7 +15,7 @@ pub(crate) struct Inventory {
     pub lanes: Vec<String>,
     /// The stream with the stamps of producers.
     pub producers: Option<String>,
-    /// The stream with which a restore measures the peers.
+    /// The stream with which a space check measures the peers.
     pub probe: Option<String>,
     /// The stream that exists from the start of a restore until its metadata are stored.
     pub marker: Option<String>,
@@ -43,6 +43,12 @@ pub(crate) fn probe_stream(store: &str) -> String {
     format!("{store}_restore_probe")
 }
 
+/// Returns the initial replica count and the number of a lane, or `None` if the stream is not a lane of this store.
+pub(crate) fn lane_numbers(store: &str, stream: &str) -> Option<(u32, u32)> {
+    let (replicas, number) = stream.strip_prefix(store)?.strip_prefix("_log_r")?.split_once('_')?;
+    Some((replicas.parse().ok()?, number.parse().ok()?))
+}
+
 impl Inventory {
     /// Asks the leader of the NATS cluster, which also knows the streams of offline peers.
     pub async fn read(connection: &Connection) -> Result<Inventory, ApiFailure> {
@@ -63,13 +69,7 @@ impl Inventory {
     /// Picks the streams of `store` from those of its account.
     pub fn among(store: &str, names: Vec<String>) -> Inventory {
         let find = |name: String| names.contains(&name).then_some(name);
-        let lane_prefix = format!("{store}_log_r");
-        let is_lane = |name: &&String| {
-            let numbers = name.strip_prefix(&lane_prefix).and_then(|rest| rest.split_once('_'));
-            numbers.is_some_and(|(replicas, lane)| {
-                replicas.parse::<u32>().is_ok() && lane.parse::<u32>().is_ok()
-            })
-        };
+        let is_lane = |name: &&String| lane_numbers(store, name).is_some();
         Inventory {
             metadata: find(metadata_stream(store)),
             lanes: names.iter().filter(is_lane).cloned().collect(),

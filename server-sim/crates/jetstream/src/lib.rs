@@ -8,6 +8,8 @@
 //! | `checks`, `metadata_check`, `attempt`, `open_error` | start-up checks and their errors |
 //! | `backoff`, `failure` | retry delays and request failures |
 //! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
+//! | `space` | checks that a restore or additional replicas fit |
+//! | `lowering` | removes added replicas without a node |
 //! | `meta` | the metadata store: streams, subscriptions and leases |
 //! | `log` | the record log |
 //! | `backup` | consistent backup and restore of both |
@@ -23,15 +25,19 @@ mod credentials;
 mod failure;
 mod inventory;
 pub mod log;
+mod lowering;
 mod meta;
 mod metadata_check;
 mod open_error;
 mod opening;
 mod options;
+mod space;
 #[cfg(test)]
 mod tests;
 mod url;
 
+#[doc(hidden)]
+pub use lowering::lower_replicas;
 pub use open_error::OpenError;
 pub use opening::JetStreamStore;
 pub use options::{JetStreamOptions, REPLICAS};

@@ -141,7 +141,8 @@ pub enum OpenError {
     /// The account or a server is over its storage limit and rejects all writes, including leases.
     #[error(
         "the NATS account of {url}, or a server, is over its storage limit{usage}: {reason}; raise max_file of the account or \
-         max_file_store of the servers, or delete other streams with the tools of NATS"
+         max_file_store of the servers, remove added replicas with `hstream-server lower-replicas`, or delete other streams \
+         with the tools of NATS"
     )]
     Full {
         /// The store.
@@ -149,6 +150,21 @@ pub enum OpenError {
         /// Usage and limit of the account in parentheses, or nothing if it has no limit.
         usage: String,
         /// The answer of the servers.
+        reason: String,
+    },
+    /// The additional replicas of the metadata do not fit.
+    #[error(
+        "the metadata at {url} keeps its replica count of {found}, because {replicas} replicas do not fit: {reason}; raise the \
+         limit, or start with --store-replicas {found} and trim or delete streams"
+    )]
+    NoSpace {
+        /// The store URL.
+        url: String,
+        /// The present replica count.
+        found: usize,
+        /// The requested replica count.
+        replicas: usize,
+        /// The limit and the sizes involved.
         reason: String,
     },
     /// The servers rejected a request.

@@ -92,6 +92,11 @@ impl<L: Layer> LogStore for Layered<L> {
         self.0.call(async move { log.raise_replicas(&shards, replicas).await }).await
     }
 
+    async fn lower_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<Vec<ShardId>> {
+        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        self.0.call(async move { log.lower_replicas(&shards, replicas).await }).await
+    }
+
     fn copies(&self, chosen: Option<u32>) -> u32 {
         self.0.log().copies(chosen)
     }
@@ -174,6 +179,10 @@ impl<L: Layer> LogStore for Layered<L> {
 
     async fn measure(&self, shard: ShardId, after: Lsn) -> Result<crate::Measured> {
         self.0.log().measure(shard, self.0.lsn_map(shard).stored_up_to(after)).await
+    }
+
+    async fn record_offset(&self, shard: ShardId, after: Lsn) -> Result<Option<i64>> {
+        self.0.log().record_offset(shard, after).await
     }
 
     fn figures(&self) -> LogStats {

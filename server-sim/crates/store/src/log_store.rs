@@ -57,7 +57,17 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Gives shards at least this many replicas, and returns once the copying has begun.
     ///
     /// Other shards that are stored with them may get the replicas too. Unknown shards are ignored.
+    /// [`StoreError::DiskFull`] means that the replicas do not fit and that no shard was changed.
     async fn raise_replicas(&self, _shards: &[ShardId], _replicas: u32) -> Result<()> {
+        Err(StoreError::Io("this store does not replicate shards".into()))
+    }
+
+    /// Removes replicas of shards down to this many, but not below the count that a shard was created with. It must
+    /// work while the store is full.
+    ///
+    /// Returns the shards that lost replicas, which may include others that are stored with them. Unknown shards are
+    /// ignored.
+    async fn lower_replicas(&self, _shards: &[ShardId], _replicas: u32) -> Result<Vec<ShardId>> {
         Err(StoreError::Io("this store does not replicate shards".into()))
     }
 
@@ -170,6 +180,16 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// estimates, so measure many positions concurrently. The default reports no size.
     async fn measure(&self, shard: ShardId, after: Lsn) -> Result<Measured> {
         Ok(Measured::new(self.lag(shard, after)?, 0, false))
+    }
+
+    /// Returns the number of records that precede the first readable record after `after`, including removed ones.
+    ///
+    /// Counting starts at an arbitrary record, so only the difference between two results of one open store has a
+    /// meaning. If `after` is the same in both, it is the number of records after it that were removed in between.
+    /// Returns `None` if the engine cannot count exactly now. It may wait as [`LogStore::measure`] does.
+    #[doc(hidden)]
+    async fn record_offset(&self, _shard: ShardId, _after: Lsn) -> Result<Option<i64>> {
+        Ok(None)
     }
 
     /// Returns the log's statistics. This may block briefly to query the free disk space.

@@ -51,6 +51,14 @@ pub(super) enum Stream {
         #[arg(short, long, allow_negative_numbers = true)]
         replication_factor: Option<u32>,
     },
+    /// Remove replicas that were added to streams
+    LowerReplicas {
+        /// Stream name [default: all streams]
+        name: Option<String>,
+        /// Number of replicas of each record [default and minimum: the number at the stream's creation]
+        #[arg(short, long, allow_negative_numbers = true)]
+        replication_factor: Option<u32>,
+    },
     /// List unreachable or under-replicated streams, with the cause and the remedy
     Check,
     /// Show one stream
@@ -115,6 +123,9 @@ impl Stream {
             }
             Stream::RaiseReplicas { name, replication_factor } => {
                 stream_changes::raise_replicas(node, name, replication_factor).await.map(table)
+            }
+            Stream::LowerReplicas { name, replication_factor } => {
+                stream_changes::lower_replicas(node, name, replication_factor).await.map(table)
             }
             Stream::Check => {
                 let rows = node.replica_warnings().into_iter().map(|notice| {

@@ -23,6 +23,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(stream_storage))
         .routes(routes!(raise_stream_replicas))
         .routes(routes!(raise_all_replicas))
+        .routes(routes!(lower_stream_replicas))
+        .routes(routes!(lower_all_replicas))
 }
 
 /// Runs `server stream COMMAND NAME` with the flags that have a value.
@@ -155,6 +157,22 @@ struct RaisedStreams {
     streams: Vec<StreamReplicas>,
 }
 
+/// The replica count to lower streams to.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct FewerReplicas {
+    /// Number of replicas of each record. Default and minimum: the number that the stream was created with.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(minimum = 1, maximum = 5, value_type = u32, required = false)]
+    replication_factor: Option<u32>,
+}
+
+/// The streams that lost replicas.
+#[derive(Debug, Serialize, ToSchema)]
+struct LoweredStreams {
+    streams: Vec<StreamReplicas>,
+}
+
 /// The replica count of a stream.
 #[derive(Debug, Serialize, ToSchema)]
 struct StreamReplicas {
@@ -162,20 +180,40 @@ struct StreamReplicas {
     replication_factor: u32,
 }
 
-async fn raise(
+/// Runs `raise-replicas` or `lower-replicas`, and returns the changed streams.
+async fn change_replicas(
     calls: &Calls,
+    command: &str,
     name: Option<&str>,
-    new: Option<NewReplicas>,
-) -> Result<Json<RaisedStreams>, Problem> {
-    let flags = [("replication-factor", new.and_then(|new| new.replication_factor).map(u64::from))];
-    let table = stream_command(calls, "raise-replicas", name, &flags).await?;
+    replicas: Option<u32>,
+) -> Result<Vec<StreamReplicas>, Problem> {
+    let flags = [("replication-factor", replicas.map(u64::from))];
+    let table = stream_command(calls, command, name, &flags).await?;
     let streams = table.iter().map(|row| {
         Ok(StreamReplicas {
             stream_name: row.get("Stream Name")?,
             replication_factor: row.get("Replication Factor")?,
         })
     });
-    Ok(Json(RaisedStreams { streams: streams.collect::<Result<_, Problem>>()? }))
+    streams.collect()
+}
+
+async fn raise(
+    calls: &Calls,
+    name: Option<&str>,
+    new: Option<NewReplicas>,
+) -> Result<Json<RaisedStreams>, Problem> {
+    let replicas = new.and_then(|new| new.replication_factor);
+    Ok(Json(RaisedStreams { streams: change_replicas(calls, "raise-replicas", name, replicas).await? }))
+}
+
+async fn lower(
+    calls: &Calls,
+    name: Option<&str>,
+    new: Option<FewerReplicas>,
+) -> Result<Json<LoweredStreams>, Problem> {
+    let replicas = new.and_then(|new| new.replication_factor);
+    Ok(Json(LoweredStreams { streams: change_replicas(calls, "lower-replicas", name, replicas).await? }))
 }
 
 /// Adds replicas to a stream, and to the streams that are stored with it.
@@ -197,4 +235,25 @@ async fn raise_all_replicas(
     JsonBody(new): JsonBody<Option<NewReplicas>>,
 ) -> Result<Json<RaisedStreams>, Problem> {
     raise(&calls, None, new).await
+}
+
+/// Removes added replicas from a stream, and from the streams that are stored with it.
+#[utoipa::path(post, path = "/v1/streams/{stream}/lower-replicas", tag = "Streams", params(("stream" = String, Path)),
+    request_body = Option<FewerReplicas>, responses((status = OK, body = LoweredStreams)))]
+async fn lower_stream_replicas(
+    calls: Calls,
+    PathParams(name): PathParams<String>,
+    JsonBody(new): JsonBody<Option<FewerReplicas>>,
+) -> Result<Json<LoweredStreams>, Problem> {
+    lower(&calls, Some(&name), new).await
+}
+
+/// Removes added replicas from all streams.
+#[utoipa::path(post, path = "/v1/lower-replicas", tag = "Streams", request_body = Option<FewerReplicas>,
+    responses((status = OK, body = LoweredStreams)))]
+async fn lower_all_replicas(
+    calls: Calls,
+    JsonBody(new): JsonBody<Option<FewerReplicas>>,
+) -> Result<Json<LoweredStreams>, Problem> {
+    lower(&calls, None, new).await
 }

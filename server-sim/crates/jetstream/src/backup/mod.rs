@@ -17,7 +17,6 @@
 //! | `check` | verifies a backup and selects the messages to restore |
 //! | `restore` | runs a restore |
 //! | `target`, `marker` | the servers of a restore; the stream that marks it as unfinished |
-//! | `peers`, `space` | finds the peers; checks their storage and the account's |
 //! | `transfer`, `image`, `upload` | turns a file into a stream; builds a NATS snapshot; uploads it |
 //! | `replicas`, `placement` | verifies the replicas of a stream; spreads lanes with one replica |
 //! | `embedded` | backups of an embedded store, and their conversion to streams |
@@ -31,13 +30,11 @@ mod listed_file;
 mod manifest;
 mod marker;
 mod part;
-mod peers;
 mod placement;
 mod progress;
 mod replicas;
 mod restore;
 mod source;
-mod space;
 mod stream_copy;
 mod survey;
 mod target;

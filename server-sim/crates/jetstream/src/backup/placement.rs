@@ -4,12 +4,11 @@
 //! peer becomes its leader, and the other replicas are dropped. Here the lane has data, so the replicas are verified first.
 
 use super::error::BackupError;
-use super::peers::Peers;
 use super::replicas;
-use super::space::{Demand, PeerSpace, check_account};
 use super::target::{POLL_INTERVAL, REQUEST_TIMEOUT, Target};
 use crate::log::lane::{Lane, LaneId};
 use crate::log::replica_status::ReplicaStatus;
+use crate::space::{Demand, PeerSpace, Peers, SpaceError, check_account};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
@@ -78,7 +77,7 @@ impl<'a> Placement<'a> {
         let counts: Vec<String> = lanes.iter().map(|(peer, lanes)| format!("{lanes} on {peer}")).collect();
         (max - fewest > 1).then(|| {
             format!(
-                "the NATS streams with one replica are not spread evenly ({}); to move them see \"Streams with one copy\" in \
+                "the NATS streams with one replica are not spread evenly ({}); to move them see \"Streams with one replica\" in \
                  docs/jetstream.md",
                 counts.join(", ")
             )
@@ -91,8 +90,8 @@ impl<'a> Placement<'a> {
             return Ok(false);
         }
         match self.space.check_stream(demand).await {
-            Err(BackupError::NoSpace { .. }) => Ok(false),
-            checked => checked.map(|()| true),
+            Err(SpaceError::NoSpace(_)) => Ok(false),
+            outcome => self.target.checked(outcome).map(|()| true),
         }
     }
 

@@ -5,9 +5,9 @@
 //! replica, which reveals its progress.
 
 use super::error::BackupError;
-use super::peers::Peers;
 use super::target::{POLL_INTERVAL, Target};
 use crate::log::replica_status::ReplicaStatus;
+use crate::space::Peers;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;

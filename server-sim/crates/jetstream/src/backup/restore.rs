@@ -7,15 +7,14 @@ use super::listed_file::ListedFile;
 use super::manifest::{Manifest, Origin};
 use super::marker::{self, Marker};
 use super::part::Part;
-use super::peers::Peers;
 use super::placement::Placement;
 use super::replicas;
-use super::space::{Demand, PeerSpace, check_account};
 use super::target::{POLL_INTERVAL, Target};
 use super::transfer::{Content, Transfer, end_lsn};
 use crate::JetStreamOptions;
 use crate::account::format_bytes;
 use crate::log::{directory, lsn};
+use crate::space::{Demand, PeerSpace, Peers, USAGE_DELAY, check_account};
 use bytes::Bytes;
 use hstream_store::disk::LocalDisk;
 use hstream_store::{ShardSpec, now_ms};
@@ -34,8 +33,6 @@ const MAX_UPLOADS: usize = 3;
 /// Attempts to begin an upload. With one of three peers killed, NATS chooses that peer for a third of them.
 const MAX_BEGINS: usize = 12;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Time that the peers of a cluster need to propagate an account's reduced usage.
-const USAGE_DELAY: Duration = Duration::from_secs(2);
 
 /// A verified backup that is ready to be restored.
 #[derive(Debug)]
@@ -219,7 +216,7 @@ impl Restoration<'_> {
         let (mut marker, mut peers) = (Marker::new(target), Peers::default());
         let stored = async {
             marker.create(target, self.replicas).await?;
-            peers = Peers::find(target, self.replicas).await?;
+            peers = target.checked(Peers::find(&target.probe, self.replicas).await)?;
             self.store(&marker, &peers).await
         };
         let (metadata, mut lacking, uneven) = match stored.await {
@@ -290,7 +287,7 @@ impl Restoration<'_> {
             let (away, running) = (peers.away.join(", "), peers.running.join(", "));
             (self.report)(&format!("NATS peers that do not answer: {away}; restoring to {running}"));
         }
-        let space = PeerSpace::check(target, peers, &self.demands()).await?;
+        let space = target.checked(PeerSpace::check(&target.probe, peers, &self.demands()).await)?;
         let mut placement = Placement::new(target, peers, &space, self.replicas);
         let (mut content, mut lacking) = (Content::default(), BTreeSet::new());
         for (number, transfer) in (1..).zip(&self.transfers) {
@@ -306,7 +303,7 @@ impl Restoration<'_> {
             let (mut uploads, mut begins) = (0, 0);
             loop {
                 marker.check(target).await?;
-                space.check_stream(demand).await?;
+                target.checked(space.check_stream(demand).await)?;
                 let error = match Box::pin(self.store_stream(transfer, peers, &mut placement)).await {
                     Ok((stored, incomplete)) => {
                         content = stored;

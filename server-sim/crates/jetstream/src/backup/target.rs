@@ -6,6 +6,7 @@ use crate::JetStreamOptions;
 use crate::connection::Connection;
 use crate::inventory::Inventory;
 use crate::log::api::JetStreamApi;
+use crate::space::{Probe, SpaceError};
 use hstream_store::StoreError;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -13,15 +14,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Time for a request and its retries. NATS takes up to 9 s to elect a leader.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Interval between polls of the servers.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) use crate::space::{POLL_INTERVAL, REQUEST_TIMEOUT};
 
 /// The servers of a restore.
 pub(super) struct Target {
     pub connection: Arc<Connection>,
     pub jetstream: JetStreamApi,
+    pub probe: Probe,
     /// Cancelled when the restore is to end early.
     pub stop: CancellationToken,
 }
@@ -34,12 +33,22 @@ impl Target {
         let connected = stop.run_until_cancelled(connect(options)).await;
         let (connection, mut jetstream) = connected.ok_or(BackupError::Interrupted)??;
         jetstream.timeout = REQUEST_TIMEOUT;
-        Ok(Target { connection, jetstream, stop: stop.clone() })
+        let probe = Probe::new(&jetstream, connection.name(), stop);
+        Ok(Target { connection, jetstream, probe, stop: stop.clone() })
     }
 
     /// The address, without a password.
     pub fn url(&self) -> String {
         self.connection.url().to_string()
+    }
+
+    /// Converts the outcome of a space check.
+    pub fn checked<T>(&self, outcome: Result<T, SpaceError>) -> Result<T, BackupError> {
+        outcome.map_err(|error| match error {
+            SpaceError::NoSpace(reason) => BackupError::NoSpace { url: self.url(), reason },
+            SpaceError::Store(error) => error.into(),
+            SpaceError::Interrupted => BackupError::Interrupted,
+        })
     }
 
     /// Sleeps, unless the restore is stopped.

@@ -2,7 +2,8 @@
 
 use super::quota::Quota;
 use super::reads::Reads;
-use super::responses::{ApiFailure, NO_STREAM, Response, parse_response, unreachable};
+use super::replica_status::{BEING_PLACED, ReplicaStatus};
+use super::responses::{ApiFailure, NO_STREAM, Response, STREAM_EXISTS, parse_response, unreachable};
 use super::settings::LogSettings;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::failure::{ApiError, WRITE_FAILED};
@@ -28,7 +29,6 @@ mod code {
     /// The expected sequence cannot be checked, because another message of the subject is in flight. Occurs only in
     /// clusters.
     pub const WRONG_LAST_IN_FLIGHT: u32 = 10164;
-    pub const STREAM_EXISTS: u32 = 10058;
     /// An atomic batch failed: the stream does not allow it, or some messages did not arrive.
     pub const NO_BATCH: [u32; 2] = [10174, 10176];
     /// The message exceeds the stream's size limit.
@@ -237,14 +237,14 @@ impl JetStreamApi {
         purged.map(|_| ()).map_err(|failure| failure.into_error("removing data"))
     }
 
-    /// Creates the stream if it is missing. Otherwise checks its `allow_*` settings and tries to raise its replica
-    /// count.
-    pub async fn ensure_stream(&self, config: &Value) -> Result<()> {
+    /// Creates the stream if it is missing. If it exists with another configuration, checks its `allow_*` settings
+    /// and returns its status.
+    pub async fn ensure_stream(&self, config: &Value) -> Result<Option<ReplicaStatus>> {
         let name = config.get("name").and_then(Value::as_str).unwrap_or_default();
         match self.api(&format!("STREAM.CREATE.{name}"), config).await {
-            Ok(_) => return Ok(()),
+            Ok(_) => return Ok(None),
             // An operator may have changed other settings, which is allowed.
-            Err(ApiFailure::Rejected(ApiError { err_code: code::STREAM_EXISTS, .. })) => {}
+            Err(ApiFailure::Rejected(ApiError { err_code: STREAM_EXISTS, .. })) => {}
             Err(failure) => return Err(failure.into_error(&format!("creating the stream {name}"))),
         }
         let info = self.info(name, &json!({})).await?;
@@ -258,14 +258,7 @@ impl JetStreamApi {
                 )));
             }
         }
-        let wanted = config.get("num_replicas").and_then(Value::as_u64).unwrap_or_default();
-        let found = info.get("config").and_then(|config| config.get("num_replicas")).and_then(Value::as_u64);
-        if found < Some(wanted)
-            && let Err(failure) = self.raise_replicas(name, u32::try_from(wanted).unwrap_or(1)).await
-        {
-            tracing::warn!("the stream {name} has fewer than {wanted} replicas: {failure}");
-        }
-        Ok(())
+        Ok(Some(ReplicaStatus::of(&info)))
     }
 
     /// Returns the info of a stream that is known to exist.
@@ -285,15 +278,16 @@ impl JetStreamApi {
         }
     }
 
-    /// Raises the replica count of a stream.
+    /// Sets the replica count of a stream. A higher count needs a space check first.
     ///
     /// # Errors
     /// The API failure, usually because too few servers are available.
-    pub async fn raise_replicas(&self, stream: &str, wanted: u32) -> Result<(), ApiFailure> {
+    pub async fn set_replicas(&self, stream: &str, wanted: u32) -> Result<(), ApiFailure> {
         let info = self.api_once(&format!("STREAM.INFO.{stream}"), &json!({})).await?;
         let Some(Value::Object(config)) = info.get("config") else { return Ok(()) };
         let mut config = config.clone();
         config.insert("num_replicas".to_owned(), json!(wanted));
+        config.retain(|key, value| key != "description" || value != BEING_PLACED);
         self.api_once(&format!("STREAM.UPDATE.{stream}"), &Value::Object(config)).await?;
         tracing::info!("the stream {stream} gets {wanted} replicas");
         Ok(())

@@ -6,6 +6,7 @@ use super::api::JetStreamApi;
 use super::demux::Demux;
 use super::expiry::Retention;
 use super::lane::{Lane, LaneId};
+use super::replica_change::Direction;
 use super::shard::Shard;
 use super::shard_ranges::{Listed, ShardRange, decode, encode, ranges, runs};
 use super::shard_state::ShardState;
@@ -88,6 +89,17 @@ pub async fn lanes(meta: &dyn MetaStore) -> Result<BTreeMap<LaneId, Vec<ShardId>
         }
     }
     Ok(lanes)
+}
+
+/// Returns the recorded replica counts of all lanes to the ones that they were created with.
+///
+/// # Errors
+/// Returns any error from the metadata store.
+pub async fn forget_raised_replicas(meta: &dyn MetaStore) -> Result<()> {
+    for (key, _) in meta.list(REPLICAS).await? {
+        meta.delete(&key, Expect::Any).await?;
+    }
+    Ok(())
 }
 
 /// Returns the lane of a shard, in a store with `count` lanes per replica count.
@@ -325,12 +337,14 @@ impl Directory {
         .await
     }
 
-    /// Records that a lane has at least this many replicas.
-    pub async fn record_replicas(&self, lane: LaneId, replicas: u32) -> Result<()> {
+    /// Records that a lane has at least, or at most, this many replicas.
+    pub async fn record_replicas(&self, lane: LaneId, direction: Direction, replicas: u32) -> Result<()> {
         let key = format!("{REPLICAS}{}-{}", lane.replicas, lane.number);
         for _ in 0..MAX_WRITE_ATTEMPTS {
             let found = self.present.fetch(&key).await?;
-            if found.as_ref().and_then(number) >= Some(replicas) {
+            if direction
+                .has_reached(found.as_ref().and_then(number).unwrap_or(lane.replicas).into(), replicas)
+            {
                 return Ok(());
             }
             let expect = found.map_or(Expect::Absent, |found| Expect::Version(found.version));

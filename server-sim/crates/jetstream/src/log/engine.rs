@@ -40,6 +40,8 @@ pub(super) struct Engine {
     pub(super) lookup_permits: Arc<Semaphore>,
     /// The requested replica counts that have already caused a warning.
     pub(super) warned_replicas: Mutex<HashSet<u32>>,
+    /// Held from a space check until the replica counts are changed.
+    pub(super) scaling: tokio::sync::Mutex<()>,
     pub(super) notice: DiskFullLog,
 }
 

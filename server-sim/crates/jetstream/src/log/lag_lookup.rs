@@ -37,6 +37,17 @@ impl Engine {
         Ok(state.lag_index.behind(after, &state.known, |point| self.is_current(shard, point)).0)
     }
 
+    /// Returns the number of observed records minus those that are readable after `after`, if that is known exactly.
+    pub async fn record_offset(self: &Arc<Self>, shard: &Arc<Shard>, after: Lsn) -> Result<Option<i64>> {
+        self.measure(shard, after).await?;
+        // Take both numbers under one lock, because an append changes both.
+        let state = shard.live()?;
+        let (measured, _) =
+            state.lag_index.behind(after, &state.known, |point| self.is_current(shard, point));
+        Ok((!measured.is_estimate)
+            .then(|| state.observed_records.saturating_sub_unsigned(measured.lag.records)))
+    }
+
     /// Returns the index's answer, and the lookup that will improve it, if any.
     fn measure_or_look_up(
         self: &Arc<Self>,

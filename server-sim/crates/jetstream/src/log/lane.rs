@@ -149,7 +149,7 @@ impl Lane {
             if self.id.replicas > 1 {
                 self.create().await?;
             }
-            self.jetstream.ensure_stream(&self.config(self.id.replicas)).await
+            self.jetstream.ensure_stream(&self.config(self.id.replicas)).await.map(|_| ())
         });
         made.await.map(|_| ())
     }

@@ -16,6 +16,7 @@
 //! | `quota` | tracks the account's remaining storage |
 //! | `lane`, `barrier` | the streams and their read barriers |
 //! | `replica_status`, `replicas`, `placement` | monitor replicas; place lanes with one replica |
+//! | `scaling`, `replica_change` | add and remove replicas; report the outcome |
 //! | `peers` | lists the NATS servers |
 //! | `fences`, `fencing` | track and write producer fences |
 //! | `demux`, `follower` | follow a lane and route its messages to shards |
@@ -60,10 +61,12 @@ mod read_timeout;
 mod reader;
 mod reads;
 mod recent;
+pub(super) mod replica_change;
 pub(super) mod replica_status;
 mod replicas;
 pub(super) mod responses;
 pub(super) mod retention;
+mod scaling;
 mod sequence_repair;
 mod settings;
 mod shard;
@@ -138,7 +141,7 @@ impl JetStreamLog {
         let end = CancellationToken::new();
         let guard = end.clone().drop_guard();
         let snapshots = Snapshots::new(&settings.namespace, settings.replicas);
-        jetstream.ensure_stream(&snapshots.config()).await?;
+        let existing = jetstream.ensure_stream(&snapshots.config()).await?;
         let lanes = Lanes::new(settings.namespace.clone(), count, jetstream.clone(), end.clone());
         let directory = Directory::open(meta, lanes, settings.replicas).await?;
         let engine = Arc::new(Engine {
@@ -148,6 +151,7 @@ impl JetStreamLog {
             closed: AtomicBool::new(false),
             lookup_permits: Arc::new(Semaphore::new(lag_lookup::MAX_CONCURRENT_LOOKUPS)),
             warned_replicas: Mutex::default(),
+            scaling: tokio::sync::Mutex::default(),
             notice: DiskFullLog::default(),
             jetstream,
             directory,
@@ -155,6 +159,9 @@ impl JetStreamLog {
             end: end.clone(),
             settings,
         });
+        if let Some(status) = existing {
+            Box::pin(engine.raise_snapshot_replicas(&status)).await;
+        }
         engine.recover_lanes().await?;
         // Snapshots of stamps can outlive their frames.
         engine.outgrow(&engine.covered().await?).await?;
@@ -162,6 +169,7 @@ impl JetStreamLog {
         background::spawn(retention::watch_account(engine.jetstream.clone(), looks, end.clone()));
         let looks = engine.settings.copies_interval;
         background::spawn(replicas::watch(Arc::downgrade(&engine), looks, end.clone()));
+        background::spawn(scaling::keep_replicas(Arc::downgrade(&engine), looks, end.clone()));
         background::spawn(retention::run_maintenance(Arc::downgrade(&engine), interval, end));
         Ok(JetStreamLog { engine, imported, _end: guard })
     }
@@ -237,6 +245,11 @@ impl LogStore for JetStreamLog {
     async fn raise_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<()> {
         self.engine.open()?;
         self.engine.raise_replicas(shards, replicas).await
+    }
+
+    async fn lower_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<Vec<ShardId>> {
+        self.engine.open()?;
+        self.engine.lower_replicas(shards, replicas).await
     }
 
     fn copies(&self, chosen: Option<u32>) -> u32 {
@@ -320,6 +333,11 @@ impl LogStore for JetStreamLog {
     async fn measure(&self, shard: ShardId, after: Lsn) -> Result<hstream_store::Measured> {
         let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
         self.engine.measure(&shard, map.stored_up_to(after)).await
+    }
+
+    async fn record_offset(&self, shard: ShardId, after: Lsn) -> Result<Option<i64>> {
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        self.engine.record_offset(&shard, map.stored_up_to(after)).await
     }
 
     fn figures(&self) -> LogStats {

@@ -3,9 +3,11 @@
 //! NATS places a stream with one replica on the server with the most free storage. A difference of a few bytes puts all
 //! lanes on the same server, and only server tags could select another. However, a stream that is scaled down keeps its
 //! leader's replica, and the leader can be chosen. A new lane therefore starts with a replica on every server, makes
-//! its round-robin server the leader, and drops the other replicas before it stores anything.
+//! its round-robin server the leader, and drops the other replicas before it stores anything. Until then its
+//! description says so, and any node completes a placement that was interrupted.
 
 use super::lane::Lane;
+use super::replica_status::BEING_PLACED;
 use super::responses::ApiFailure;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use hstream_store::background;
@@ -46,12 +48,12 @@ impl Lane {
     async fn settle(&self, copies: u32) -> Result<(), ApiFailure> {
         let jetstream = &self.jetstream;
         for copies in [MAX_REPLICAS, copies] {
+            let mut config = self.config(copies);
+            if let Some(config) = config.as_object_mut() {
+                config.insert("description".to_owned(), BEING_PLACED.into());
+            }
             // This usually fails because the stream exists or there are fewer servers.
-            if jetstream
-                .api_once(&format!("STREAM.CREATE.{}", self.stream), &self.config(copies))
-                .await
-                .is_ok()
-            {
+            if jetstream.api_once(&format!("STREAM.CREATE.{}", self.stream), &config).await.is_ok() {
                 break;
             }
         }
@@ -68,7 +70,8 @@ impl Lane {
             }
         };
         // An operator may have added replicas to a lane that is in use.
-        if replica_status.copies < 2 || !replica_status.is_new {
+        let is_unplaced = replica_status.is_new || replica_status.is_being_placed && self.replicas() == 1;
+        if replica_status.copies < 2 || !is_unplaced {
             return Ok(());
         }
         let rotation =

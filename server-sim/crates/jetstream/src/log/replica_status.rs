@@ -10,6 +10,9 @@ const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// A replica that lacks this many messages counts as lagging. Under load the slowest one always lacks some.
 const MAX_REPLICA_LAG: u64 = 1000;
 
+/// The description of a lane while it has additional replicas for its placement.
+pub(super) const BEING_PLACED: &str = "has additional replicas until it is placed";
+
 /// The replicas of a stream, as the servers report them.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
@@ -22,8 +25,12 @@ pub struct ReplicaStatus {
     pub copies: usize,
     /// The configured number of replicas.
     pub configured: u64,
+    /// Size of the leader's replica.
+    pub bytes: u64,
     /// Whether no message was ever stored.
     pub is_new: bool,
+    /// Whether the description is [`BEING_PLACED`].
+    pub is_being_placed: bool,
 }
 
 impl ReplicaStatus {
@@ -46,7 +53,10 @@ impl ReplicaStatus {
             copies: others.len() + usize::from(leader.is_some()),
             leader,
             configured: number("config", "num_replicas").unwrap_or_default(),
+            bytes: number("state", "bytes").unwrap_or_default(),
             is_new: number("state", "last_seq") == Some(0),
+            is_being_placed: info.get("config").and_then(|config| config.get("description")?.as_str())
+                == Some(BEING_PLACED),
         }
     }
 }
@@ -78,6 +88,10 @@ pub struct ReplicaHealth {
     /// The servers that held the replicas when the lane last had a leader.
     pub(super) servers: Vec<String>,
     pub(super) fault: Option<Fault>,
+    /// Whether the last check found a lower replica count in NATS than the lane should have.
+    pub(super) is_configured_too_low: bool,
+    /// Whether the last check found that the placement of the lane is not complete.
+    pub(super) is_unplaced: bool,
 }
 
 #[derive(Debug)]
@@ -129,7 +143,9 @@ mod tests {
             missing: none(),
             copies: 0,
             configured: 1,
+            bytes: 0,
             is_new: false,
+            is_being_placed: false,
         };
         assert_eq!(status, expected);
     }

@@ -1,4 +1,4 @@
-//! Monitors the replicas of the lanes, reports missing ones and adds more.
+//! Monitors the replicas of the lanes and reports missing ones.
 
 use super::demux::Demux;
 use super::engine::Engine;
@@ -6,7 +6,6 @@ use super::lane::{Lane, LaneId};
 use super::replica_status::{Fault, ReplicaStatus};
 use super::responses::ApiFailure;
 use super::settings::LogSettings;
-use crate::backoff::{REQUEST_BACKOFF, back_off};
 use hstream_store::{MissingReplicas, Result, ShardId, ShardSpec};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -80,42 +79,7 @@ impl Lane {
         is_reachable
     }
 
-    /// Makes NATS keep at least `wanted` replicas.
-    async fn scale_up(&self, wanted: u32) -> Result<()> {
-        let (deadline, mut backoff) = (Instant::now() + self.jetstream.timeout, REQUEST_BACKOFF);
-        loop {
-            let outcome = match self.replica_status().await {
-                Ok(status) if status.configured >= u64::from(wanted) => Ok(()),
-                Ok(_) => self.jetstream.raise_replicas(&self.stream, wanted).await,
-                Err(failure) => Err(failure),
-            };
-            let Err(failure) = outcome else { return Ok(()) };
-            if !failure.is_transient() || back_off(&mut backoff, deadline).await.is_err() {
-                return Err(
-                    failure.into_error(&format!("giving the stream {} {wanted} replicas", self.stream))
-                );
-            }
-        }
-    }
-
-    /// Waits for a limited time until the new replicas follow the leader. Before that, their servers report that they
-    /// are healthy, although the lane cannot survive the loss of its first server.
-    async fn wait_for_replicas(&self, wanted: u32) {
-        let (deadline, mut backoff) = (Instant::now() + self.jetstream.timeout, REQUEST_BACKOFF);
-        let have_joined = |status: ReplicaStatus| {
-            status.leader.is_some() && status.copies >= wanted as usize && status.missing.is_empty()
-        };
-        while !self.replica_status().await.is_ok_and(have_joined) {
-            // A long copy continues in the background, and the periodic check reports a replica that stays behind.
-            if back_off(&mut backoff, deadline).await.is_err() {
-                return;
-            }
-        }
-        // NATS may not count the vote of a replica that has not received any message.
-        let _ = self.catch_up().await;
-    }
-
-    /// Checks the replicas, and adds more if the lane was created while too few servers were up, or was restored.
+    /// Checks the replicas and records the result.
     async fn check_replicas(&self, is_followed: bool) {
         let found = match self.replica_status().await {
             // The lane has no shards yet. Its fault dates from a check during an outage.
@@ -129,34 +93,15 @@ impl Lane {
             .as_ref()
             .filter(|replica_status| replica_status.leader.is_some())
             .map(|replica_status| replica_status.configured);
+        let is_being_placed = found.as_ref().is_some_and(|replica_status| replica_status.is_being_placed);
         self.note(found);
-        if configured.is_some_and(|configured| configured < u64::from(self.replicas())) {
-            let raised = self.jetstream.raise_replicas(&self.stream, self.replicas()).await;
-            if let Err(failure) = raised {
-                tracing::debug!(stream = self.stream, "cannot add replicas yet: {failure}");
-            }
-        }
+        let (mut copies, wanted) = (self.copies.lock(), self.replicas());
+        copies.is_configured_too_low = configured.is_some_and(|configured| configured < u64::from(wanted));
+        copies.is_unplaced = is_being_placed && wanted == 1;
     }
 }
 
 impl Engine {
-    /// Raises the replica count of the lanes of these shards. If one lane fails, the others are still raised.
-    pub async fn raise_replicas(&self, shards: &[ShardId], wanted: u32) -> Result<()> {
-        let wanted = wanted.min(self.settings.replicas);
-        self.directory.fresh().await?;
-        let lanes = shards.iter().filter_map(|id| self.directory.find(*id)).map(|shard| shard.lane.clone());
-        let lanes: BTreeMap<LaneId, Arc<Lane>> =
-            lanes.filter(|lane| lane.replicas() < wanted).map(|lane| (lane.id, lane)).collect();
-        let raised = lanes.into_values().map(|lane| async move {
-            lane.scale_up(wanted).await?;
-            self.directory.record_replicas(lane.id, wanted).await?;
-            lane.wait_for_replicas(wanted).await;
-            Ok(())
-        });
-        let outcomes: Vec<Result<()>> = futures::future::join_all(raised).await;
-        outcomes.into_iter().collect()
-    }
-
     /// Returns those of the new shards whose lanes are unreachable.
     pub async fn away(&self, shards: &[ShardSpec]) -> Vec<ShardId> {
         let max = self.settings.replicas;

@@ -15,6 +15,8 @@ use serde_json::Value;
 /// Error codes for "message not found" and "stream not found".
 const NO_MESSAGE: u32 = 10037;
 pub const NO_STREAM: u32 = 10059;
+/// Error code for a stream that exists with another configuration.
+pub const STREAM_EXISTS: u32 = 10058;
 
 /// A stored message.
 #[derive(Debug, Clone)]

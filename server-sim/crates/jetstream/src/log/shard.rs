@@ -44,6 +44,9 @@ pub struct State {
     recent: RecentFrames,
     /// The index of observed records, for computing lag.
     pub lag_index: LagIndex,
+    /// The number of records that were appended since this node first saw the shard. Unlike the totals, it does not start
+    /// again at a mark. It omits missed frames that the totals do not cover.
+    pub observed_records: i64,
     /// The positions that are being looked up. Each token is cancelled when its lookup ends.
     pub lookups: Vec<(Lsn, CancellationToken)>,
     watch: Option<watch::Sender<Lsn>>,
@@ -66,6 +69,7 @@ impl Shard {
                 deleted: false,
                 recent: RecentFrames::default(),
                 lag_index: LagIndex::at(&known),
+                observed_records: 0,
                 lookups: Vec::new(),
                 watch: None,
                 writer: None,
@@ -137,7 +141,7 @@ impl Shard {
         if state.deleted {
             return;
         }
-        let before = state.known.tail;
+        let ShardState { tail: before, totals: totals_before, .. } = state.known;
         // Whether messages between the previous one and this one were not observed.
         let missed = match frame_header {
             Some(FrameHeader::Frame(frame)) => frame.prev != before,
@@ -160,6 +164,13 @@ impl Shard {
                 state.recent.observe(seq, frame_header, missed);
                 let known = state.known;
                 state.lag_index.observe(seq, frame_header, &known);
+                if let Some(FrameHeader::Frame(frame)) = frame_header {
+                    let added = match known.totals.since == totals_before.since {
+                        true => known.totals.amount - totals_before.amount,
+                        false => frame.amount_from(0),
+                    };
+                    state.observed_records = state.observed_records.saturating_add(added.records);
+                }
                 let tail = state.known.tail;
                 if let Some(writer) = &mut state.writer {
                     writer.observe(seq, frame_header, skipped, missed);

@@ -4,10 +4,15 @@ use crate::attempt::AttemptError;
 use crate::connection::Connection;
 use crate::failure::{ApiFailure, NO_SUITABLE_PEERS, NOT_CLUSTERED};
 use crate::inventory::metadata_stream;
+use crate::log::LogSettings;
+use crate::log::api::JetStreamApi;
+use crate::log::replica_status::ReplicaStatus;
 use crate::open_error::OpenError;
-use serde_json::{Value, json};
+use crate::space::{Growth, Probe, SpaceError, check_growth};
+use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// How long the servers deduplicate messages by id.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(60);
@@ -35,8 +40,8 @@ impl Bucket {
         Bucket { stream: metadata_stream(name), prefix: format!("$KV.{name}_meta.") }
     }
 
-    /// Creates the bucket if it is missing, or raises its replica count if that is too low. Returns the resulting
-    /// count.
+    /// Creates the bucket if it is missing, or raises its replica count if that is too low and the replicas fit.
+    /// Returns the resulting count.
     pub(super) async fn ensure(
         &self,
         connection: &Connection,
@@ -45,10 +50,11 @@ impl Bucket {
         let deadline = Instant::now() + connection.timeout();
         let lone = if connection.is_clustered() { DEFAULT_REPLICAS } else { 1 };
         let wanted = replicas.unwrap_or(lone);
-        let info =
-            connection.api::<Value>(&format!("STREAM.INFO.{}", self.stream), &Value::Null, deadline).await;
-        let config = match info {
-            Ok(info) => info.get("config").cloned().unwrap_or_default(),
+        let info = connection
+            .api::<Map<String, Value>>(&format!("STREAM.INFO.{}", self.stream), &Value::Null, deadline)
+            .await;
+        let (config, status) = match info {
+            Ok(info) => (info.get("config").cloned().unwrap_or_default(), ReplicaStatus::of(&info)),
             Err(ApiFailure::Refused(error)) if error.err_code == STREAM_NOT_FOUND => {
                 let made = self.create(connection, wanted, deadline).await;
                 let wanted = match made {
@@ -77,6 +83,21 @@ impl Bucket {
         if has >= wanted {
             return Ok(has);
         }
+        match check_space(connection, &status, wanted).await {
+            Ok(()) => {}
+            Err(error) if replicas.is_none() => {
+                tracing::warn!(
+                    "the metadata keeps fewer than {wanted} replicas after the space check: {error}"
+                );
+                return Ok(has);
+            }
+            Err(SpaceError::NoSpace(reason)) => {
+                let url = connection.url().to_string();
+                return Err(OpenError::NoSpace { url, found: has, replicas: wanted, reason }.into());
+            }
+            Err(error) => return Err(AttemptError::Again(error.to_string())),
+        }
+        let deadline = Instant::now() + connection.timeout();
         let mut more = config;
         if let Some(more) = more.as_object_mut() {
             more.insert("num_replicas".to_owned(), json!(wanted));
@@ -161,6 +182,19 @@ impl Bucket {
             }
         }
     }
+}
+
+/// Checks that the bucket can have `wanted` replicas.
+async fn check_space(
+    connection: &Connection,
+    status: &ReplicaStatus,
+    wanted: usize,
+) -> Result<(), SpaceError> {
+    let jetstream = JetStreamApi::new(connection.log(), &LogSettings::new(connection.name()));
+    let probe = Probe::new(&jetstream, connection.name(), &CancellationToken::new());
+    let streams = [Growth { status, wanted: u32::try_from(wanted).unwrap_or(u32::MAX) }];
+    // Boxed, because it would enlarge the future of every caller that opens a store.
+    Box::pin(check_growth(&probe, &streams)).await
 }
 
 /// Whether the server reported that it supports only one replica.

@@ -3,7 +3,7 @@
 use super::bucket::Bucket;
 use super::mirror::Mirror;
 use crate::connection::Connection;
-use crate::failure::NoResponse;
+use crate::failure::{NOTHING_CHANGED, NoResponse};
 use hstream_store::StoreError;
 use parking_lot::Mutex;
 use std::fmt;
@@ -60,7 +60,7 @@ impl MetaState {
 
     pub(super) fn unreachable(&self, what: &str, lost: &NoResponse, outcome: WriteEffect) -> StoreError {
         let outcome = match outcome {
-            WriteEffect::Nothing => "nothing was changed",
+            WriteEffect::Nothing => NOTHING_CHANGED,
             WriteEffect::Open => "whether it took effect is not known",
         };
         let (timeout, why) = (self.connection.timeout(), self.deletion().unwrap_or_else(|| lost.why.clone()));

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod founding;
+mod space;
 
 use crate::JetStreamOptions;
 use hstream_testkit::nats::Nats;

@@ -281,6 +281,10 @@ impl LogStore for SegmentLog {
         self.shard(shard)?.behind(after, (self.shared.options.clock)())
     }
 
+    async fn record_offset(&self, shard: ShardId, after: Lsn) -> Result<Option<i64>> {
+        Ok(i64::try_from(self.shard(shard)?.record_offset(after)?).ok())
+    }
+
     fn figures(&self) -> LogStats {
         let shared = &*self.shared;
         let segments = shared.segments.in_order();

@@ -71,6 +71,11 @@ impl PrefixSums {
         self.marks.range_mut(behind..).for_each(|(_, before)| *before = before.minus(removed));
     }
 
+    /// Returns the number of records before the first batch after the LSN `after`, including trimmed ones.
+    pub fn before(&self, after: Lsn, index: &VecDeque<Entry>) -> u64 {
+        self.total.records - self.behind(after, index).lag.records
+    }
+
     /// Returns the lag and the bytes after the LSN `after`.
     pub fn behind(&self, after: Lsn, index: &VecDeque<Entry>) -> Measured {
         let first = index.partition_point(|entry| entry.lsn <= after);

@@ -460,6 +460,12 @@ impl Shard {
         Ok(measured)
     }
 
+    /// Returns the number of records since the shard was opened that precede the first readable one after `after`.
+    pub fn record_offset(&self, after: Lsn) -> Result<u64> {
+        let state = self.state();
+        if state.deleted { Err(self.not_found()) } else { Ok(state.records.before(after, &state.index)) }
+    }
+
     /// Plans a read that starts at `from`.
     pub fn plan(&self, from: Lsn, limits: ReadLimits) -> Result<ReadPlan> {
         let state = self.state();

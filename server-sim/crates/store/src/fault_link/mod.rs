@@ -113,6 +113,10 @@ impl LogStore for LinkedLog {
         self.gate.through("adding replicas", self.log.raise_replicas(shards, replicas)).await
     }
 
+    async fn lower_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<Vec<ShardId>> {
+        self.gate.through("removing replicas", self.log.lower_replicas(shards, replicas)).await
+    }
+
     fn copies(&self, chosen: Option<u32>) -> u32 {
         self.log.copies(chosen)
     }
@@ -184,6 +188,11 @@ impl LogStore for LinkedLog {
     async fn measure(&self, shard: ShardId, after: Lsn) -> Result<crate::Measured> {
         self.gate.through_now("measuring the lag", || Ok(()))?;
         self.log.measure(shard, after).await
+    }
+
+    async fn record_offset(&self, shard: ShardId, after: Lsn) -> Result<Option<i64>> {
+        self.gate.through_now("counting records", || Ok(()))?;
+        self.log.record_offset(shard, after).await
     }
 
     fn figures(&self) -> LogStats {

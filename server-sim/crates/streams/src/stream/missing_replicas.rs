@@ -93,7 +93,10 @@ fn text(reason: &Reason, streams: &BTreeSet<String>) -> String {
             "Records of {of} cannot be reached: too few of the NATS servers that have copies of them answer. Start the others again."
         ),
         Reason::Some(servers) if servers.is_empty() => {
-            format!("Records of {of} have too few copies, because there are too few NATS servers. Add one.")
+            format!(
+                "Records of {of} have too few copies, because there are too few NATS servers. Add one. If there are enough, the \
+                 copies do not fit, and the nodes log the space that they need."
+            )
         }
         Reason::Some(servers) => format!(
             "Records of {of} lack copies: NATS server {} does not answer, or is behind. Start it again, or replace it.",

@@ -212,6 +212,26 @@ async fn lanes_with_one_copy_are_spread_over_the_servers() {
     assert!(lanes.iter().all(|count| (1..=4).contains(count)), "{lanes:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_placement_that_a_stopped_node_left_unfinished_is_completed() {
+    let nats = three();
+    let mut world = World::on(&nats).await;
+    world.settings.copies_interval = Duration::from_millis(200);
+    let node = world.node().await;
+    node.create_shards(&[spec(1)]).await.unwrap();
+    let lane = node.engine.directory.find(1).unwrap().lane.clone();
+    nats.only_peer_of(&lane.stream).await.unwrap();
+    let kept = node.append(1, batch("kept")).await.unwrap();
+    let mut unfinished = lane.config(3);
+    unfinished["description"] = super::super::replica_status::BEING_PLACED.into();
+    lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &unfinished).await.unwrap();
+    eventually("the lane has one replica again", SOON, || async {
+        lane.replica_status().await.ok().filter(|status| status.configured == 1 && !status.is_being_placed)
+    })
+    .await;
+    assert_eq!(everything(&node).await, [(kept.lsn, "kept".to_owned())]);
+}
+
 /// The steps of `docs/jetstream.md` for a lane that an earlier release has created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lane_that_is_moved_by_hand_loses_nothing() {

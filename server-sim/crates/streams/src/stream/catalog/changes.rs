@@ -8,6 +8,7 @@ use super::super::{Stream, size_limit};
 use super::{MAX_ATTEMPTS, Streams, contended, not_found};
 use crate::error::{Class, Result, ServerError};
 use hstream_store::{Expect, RECLAIM_TIMEOUT, ShardId, StoreError};
+use std::collections::HashSet;
 use std::sync::Arc;
 use tokio::time::timeout;
 use tonic::Code;
@@ -70,6 +71,15 @@ fn unfinished(name: &str, cause: &ServerError) -> ServerError {
          repeat the call to confirm that"
     );
     ServerError::plain(Code::Unavailable, text)
+}
+
+/// The error of additional replicas that do not fit.
+fn no_space(wanted: u32, reason: &str) -> ServerError {
+    let text = format!(
+        "raising the replica count to {wanted} does not fit, and nothing was changed: {reason}; trim or delete streams, raise \
+         that limit, or name one stream"
+    );
+    ServerError::plain(Code::FailedPrecondition, text)
 }
 
 impl Streams {
@@ -227,53 +237,122 @@ impl Streams {
     /// that the store keeps together with the named one.
     ///
     /// # Errors
-    /// [`Class::StreamNotFound`], [`Class::InvalidReplicaFactor`] if the store cannot keep that many, or any store
-    /// error. After a store error, some streams may have been changed.
+    /// [`Class::StreamNotFound`], [`Class::InvalidReplicaFactor`] if the store cannot keep that many,
+    /// [`Code::FailedPrecondition`] if the replicas do not fit, or any store error. A store error says what was changed.
     pub async fn raise_replicas(
         &self,
         name: Option<&str>,
         replicas: Option<u32>,
     ) -> Result<Vec<(String, u32)>> {
         self.catch_up().await?;
-        let shards = match name {
-            Some(name) => shard_ids(&*self.by_name(name).ok_or_else(|| not_found(name))?),
-            None => self.log.shards().into_iter().map(|spec| spec.shard).collect(),
-        };
-        let (wanted, max) = (replicas.unwrap_or_else(|| self.default_replicas()), self.log.max_replicas());
-        if !(1..=max).contains(&wanted) {
-            let text = format!("the replication factor is {wanted}; this store can keep 1 to {max} replicas");
-            return Err(ServerError::new(Class::InvalidReplicaFactor, text));
-        }
+        let shards = self.shards_of(name)?;
+        let wanted = self.check_replicas(replicas.unwrap_or_else(|| self.default_replicas()))?;
         if wanted == 1 {
             return Ok(Vec::new());
         }
         let before: Vec<_> =
             self.with_prefix("").into_iter().map(|stream| (self.replicas(&stream), stream)).collect();
-        self.log.raise_replicas(&shards, wanted).await?;
-        let mut raised = Vec::new();
-        for (before, stream) in before {
-            self.record_replicas(&stream).await?;
-            let now = self.replicas(&stream).filter(|now| Some(*now) > before);
-            raised.extend(now.map(|now| (stream.name.clone(), now)));
-        }
-        Ok(raised)
+        self.log.raise_replicas(&shards, wanted).await.map_err(|error| match error {
+            StoreError::DiskFull(reason) => no_space(wanted, &reason),
+            error => error.into(),
+        })?;
+        self.record_all_replicas().await;
+        let raised = before.into_iter().filter_map(|(before, stream)| {
+            Some((stream.name.clone(), self.replicas(&stream).filter(|now| Some(*now) > before)?))
+        });
+        Ok(raised.collect())
     }
 
-    /// Updates the replication factor of a stream whose shards have gained replicas.
-    pub(super) async fn record_replicas(&self, stream: &Stream) -> Result<()> {
-        let Some(count) = self.replicas(stream).filter(|count| *count > stream.replication_factor) else {
+    /// Lowers the replica count of one stream, or of all, to `replicas`. No stream gets fewer replicas than it was
+    /// created with, which is also the default. This works while the store is full.
+    ///
+    /// Returns the streams that lost replicas, each with its new count. They include other streams that the store
+    /// keeps together with the named one.
+    ///
+    /// # Errors
+    /// [`Class::StreamNotFound`], [`Class::InvalidReplicaFactor`] if the store or the named stream cannot have that
+    /// count, or any store error. A store error says what was changed.
+    #[doc(hidden)]
+    pub async fn lower_replicas(
+        &self,
+        name: Option<&str>,
+        replicas: Option<u32>,
+    ) -> Result<Vec<(String, u32)>> {
+        // A full store cannot confirm that the catalog is current, but it accepts no changes of it either.
+        let current = self.catch_up().await;
+        let shards = self.shards_of(name).map_err(|missing| current.err().unwrap_or(missing))?;
+        let wanted = self.check_replicas(replicas.unwrap_or(1))?;
+        let max = self.log.max_replicas();
+        if max == 1 {
+            return Ok(Vec::new());
+        }
+        if let (Some(name), Some(_)) = (name, replicas) {
+            let specs = self.log.shards().into_iter().filter(|spec| Some(&spec.shard) == shards.first());
+            if let Some(initial) = specs.map(|spec| spec.replicas.min(max)).find(|initial| *initial > wanted)
+            {
+                let text = format!(
+                    "stream {name} was created with {initial} replicas and cannot have fewer; copy it to a new stream instead"
+                );
+                return Err(ServerError::new(Class::InvalidReplicaFactor, text));
+            }
+        }
+        let lowered: HashSet<ShardId> = self.log.lower_replicas(&shards, wanted).await?.into_iter().collect();
+        self.record_all_replicas().await;
+        let mut streams = self.with_prefix("");
+        streams.retain(|stream| stream.shards.iter().any(|shard| lowered.contains(&shard.id)));
+        Ok(streams.iter().filter_map(|stream| Some((stream.name.clone(), self.replicas(stream)?))).collect())
+    }
+
+    /// Returns the shards of one stream, or all shards including those of queries.
+    fn shards_of(&self, name: Option<&str>) -> Result<Vec<ShardId>> {
+        Ok(match name {
+            Some(name) => shard_ids(&*self.by_name(name).ok_or_else(|| not_found(name))?),
+            None => self.log.shards().into_iter().map(|spec| spec.shard).collect(),
+        })
+    }
+
+    fn check_replicas(&self, wanted: u32) -> Result<u32> {
+        let max = self.log.max_replicas();
+        if (1..=max).contains(&wanted) {
+            return Ok(wanted);
+        }
+        let text = format!("the replication factor is {wanted}; this store can keep 1 to {max} replicas");
+        Err(ServerError::new(Class::InvalidReplicaFactor, text))
+    }
+
+    /// Updates the replication factors of the streams whose shards have gained or lost replicas. After a failure, the
+    /// next round of the maintenance task continues.
+    pub(super) async fn record_all_replicas(&self) {
+        for stream in self.with_prefix("") {
+            if let Err(error) = self.record_replicas(&stream).await {
+                tracing::debug!(stream = stream.name, %error, "cannot update the replication factor yet");
+                return;
+            }
+        }
+    }
+
+    async fn record_replicas(&self, stream: &Stream) -> Result<()> {
+        if self.changed_replicas(stream).is_none() {
             return Ok(());
-        };
+        }
         let updated = self.update(&stream.name, |entry| {
             if entry.stream.id != stream.id {
                 return Err(not_found(&stream.name));
             }
-            entry.stream.replication_factor = entry.stream.replication_factor.max(count);
+            let count = self.changed_replicas(&entry.stream);
+            entry.stream.replication_factor = count.unwrap_or(entry.stream.replication_factor);
             Ok(())
         });
         match updated.await {
             Err(error) if error.class() != Some(Class::StreamNotFound) => Err(error),
             _ => Ok(()),
         }
+    }
+
+    /// Returns the replica count of a stream's shards if its replication factor is outdated. A factor above the
+    /// store's maximum stays, because the shards regain those replicas on a larger store.
+    fn changed_replicas(&self, stream: &Stream) -> Option<u32> {
+        let (factor, max) = (stream.replication_factor, self.log.max_replicas());
+        self.replicas(stream).filter(|count| *count > factor || *count < factor.min(max))
     }
 }

@@ -61,12 +61,7 @@ impl Streams {
     /// Runs one round.
     pub(super) async fn maintain(&self, checked: &CheckedSizes) -> CheckedSizes {
         if self.log.max_replicas() > 1 {
-            for stream in self.with_prefix("") {
-                if let Err(error) = self.record_replicas(&stream).await {
-                    tracing::debug!(stream = stream.name, %error, "cannot update the replication factor yet");
-                    break;
-                }
-            }
+            self.record_all_replicas().await;
         }
         let altered = self.read().altered();
         if altered.is_empty() {
