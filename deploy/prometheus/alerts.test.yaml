@@ -345,3 +345,31 @@ tests:
             exp_annotations:
               summary: "Stream over holds 2GiB, well above its size limit"
               description: "Trims fail, or the size of its oldest records is only an estimate. Check the nodes' logs, or trim the stream."
+
+  - name: records that are removed unread raise an alert for half an hour, also in a new series
+    interval: 1m
+    input_series:
+      - series: hstream_subscription_removed_unread_records_total{instance="a",subscription="current",stream="s"}
+        values: "0x120"
+      - series: hstream_subscription_removed_unread_records_total{instance="a",subscription="slow",stream="s"}
+        values: "0x40 7x80"
+      - series: hstream_subscription_removed_unread_records_total{instance="a",subscription="new",stream="s"}
+        values: "_x40 3x80"
+    alert_rule_test:
+      - alertname: HStreamRecordsRemovedUnread
+        eval_time: 35m
+        exp_alerts: []
+      - alertname: HStreamRecordsRemovedUnread
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: { severity: warning, subscription: slow, stream: s }
+            exp_annotations:
+              summary: "Records of stream s were removed before subscription slow delivered them"
+              description: "The node's log has their number. Raise the retention of the stream, add consumers, or delete the subscription if it is unused."
+          - exp_labels: { severity: warning, subscription: new, stream: s }
+            exp_annotations:
+              summary: "Records of stream s were removed before subscription new delivered them"
+              description: "The node's log has their number. Raise the retention of the stream, add consumers, or delete the subscription if it is unused."
+      - alertname: HStreamRecordsRemovedUnread
+        eval_time: 90m
+        exp_alerts: []

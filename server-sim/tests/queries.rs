@@ -234,7 +234,9 @@ async fn records_that_fail_go_to_the_dead_letter_stream_of_the_query() {
     assert_eq!(refusal(make(client, "r", sql).await).1.unwrap().0, 402);
 
     let drop_it = DeleteStreamRequest { stream_name: "wrong".into(), ..Default::default() };
-    client.delete_stream(drop_it).await.unwrap();
+    let refused = client.delete_stream(drop_it.clone()).await.unwrap_err();
+    assert!(refused.message().contains("it is the dead-letter stream of query q"), "{refused:?}");
+    client.delete_stream(DeleteStreamRequest { force: true, ..drop_it }).await.unwrap();
     append(client, shard, "!y").await;
     let has_ended = async || get(client, "q").await.unwrap().status == TaskStatusPb::TaskAborted as i32;
     poll("the query has ended", has_ended).await;

@@ -232,8 +232,8 @@ impl Client {
     /// Deletes a stream and its records.
     ///
     /// # Errors
-    /// `NotFound` unless `ignore_missing` is set, `FailedPrecondition` if the stream has subscriptions and `force`
-    /// is not set, `OutcomeUnknown` as for [`create_stream`](Client::create_stream).
+    /// `NotFound` unless `ignore_missing` is set, `FailedPrecondition` if the stream has subscriptions or is a
+    /// dead-letter stream and `force` is not set, `OutcomeUnknown` as for [`create_stream`](Client::create_stream).
     pub async fn delete_stream(&self, name: &str, options: DeleteStreamOptions) -> Result<()> {
         let request = api::DeleteStreamRequest {
             stream_name: name.to_owned(),

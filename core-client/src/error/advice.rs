@@ -16,6 +16,8 @@ pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool, deta
         (_, Some(ErrorCode::StreamFoundSubscription)) if detail.contains(" reads it") => {
             (!detail.contains("; ")).then_some("terminate and drop the query first")
         }
+        // The server has named the remedy.
+        (_, Some(ErrorCode::StreamFoundSubscription)) if detail.contains(" dead-letter stream of ") => None,
         (_, Some(ErrorCode::StreamFoundSubscription)) => Some("delete its subscriptions first, or use force"),
         (_, Some(ErrorCode::SubscriptionFoundActiveConsumers)) => {
             Some("stop its consumers first, or use force")

@@ -96,6 +96,19 @@ groups:
           summary: "Subscription {{ $labels.subscription }} is lagging: its oldest unacknowledged record is {{ $value | humanizeDuration }} old"
           description: "Its consumers are disconnected, too slow or not acknowledging. `hstream subscription consumers` lists the attached consumers."
 
+      - alert: HStreamRecordsRemovedUnread
+        # The second part covers records that were removed before the first scrape of the series.
+        expr: |
+          sum by (subscription, stream) (
+            increase(hstream_subscription_removed_unread_records_total[30m]) > 0
+              or hstream_subscription_removed_unread_records_total > 0
+                unless hstream_subscription_removed_unread_records_total offset 30m
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: "Records of stream {{ $labels.stream }} were removed before subscription {{ $labels.subscription }} delivered them"
+          description: "The node's log has their number. Raise the retention of the stream, add consumers, or delete the subscription if it is unused."
+
       - alert: HStreamConnectorFailed
         # A failed connector runs briefly at each retry. Retries are at most 5 minutes apart.
         expr: max by (connector, state) (max_over_time(hstream_connector_state{state=~"failed|stranded"}[10m])) == 1

@@ -3,7 +3,7 @@
 use super::fetch::fetch_forwarded;
 use super::forwarded_identity::verify_identity;
 use super::process_usage::ProcessUsage;
-use super::{connector, node_stats};
+use super::{audit, connector, node_stats};
 use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
@@ -48,7 +48,8 @@ impl CallsForOthers for ForwardedCalls {
         request: Request<wire::CreateConnectorRequest>,
     ) -> Result<Response<wire::Connector>, Status> {
         let node = self.check(&request)?;
-        connector::create_here(&node, request.into_inner()).await
+        let entry = audit::begin(&node, &request);
+        entry.end(connector::create_here(&node, request.into_inner()).await)
     }
 
     async fn get_connector_spec(

@@ -5,6 +5,7 @@
 mod admin;
 mod append;
 mod append_batches;
+mod audit;
 mod capabilities;
 mod cluster;
 mod connector;

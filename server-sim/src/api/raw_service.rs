@@ -3,6 +3,7 @@
 
 use super::append;
 use super::append_batches::append_batches;
+use super::audit::{self, Audited};
 use super::encoded_rows::{EXECUTE_IN_NAMESPACE, EXECUTE_QUERY, EXECUTE_VIEW_QUERY};
 use super::open_producer::open_producer;
 use super::push_query::push_query;
@@ -10,7 +11,7 @@ use super::select::select;
 use super::service::Api;
 use super::{connector, connector_inspection, statement, streaming_read, view};
 use crate::node::access::Access;
-use futures::future::{BoxFuture, Either};
+use futures::future::{BoxFuture, Either, FutureExt as _};
 use futures::stream::Stream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_server::HStreamApiServer;
@@ -54,12 +55,12 @@ impl RawService {
 
     fn unary<Q, R, F>(&self, request: http::Request<Body>, handler: fn(Access, Request<Q>) -> F) -> Handled
     where
-        Q: Message + Default + 'static,
+        Q: Audited + Message + Default + 'static,
         R: Message + 'static,
         F: Future<Output = Result<Response<R>, Status>> + Send + 'static,
     {
         let (mut grpc, api) = (self.grpc(), self.api.clone());
-        let service = service_fn(move |request| handler(api.of(&request), request));
+        let service = service_fn(move |request| audited(&api, handler, request));
         Box::pin(async move { Ok(grpc.unary(service, request).await) })
     }
 
@@ -69,13 +70,13 @@ impl RawService {
         handler: fn(Access, Request<Q>) -> F,
     ) -> Handled
     where
-        Q: Message + Default + 'static,
+        Q: Audited + Message + Default + 'static,
         R: Message + 'static,
         S: Stream<Item = Result<R, Status>> + Send + 'static,
         F: Future<Output = Result<Response<S>, Status>> + Send + 'static,
     {
         let (mut grpc, api) = (self.grpc(), self.api.clone());
-        let service = service_fn(move |request| handler(api.of(&request), request));
+        let service = service_fn(move |request| audited(&api, handler, request));
         Box::pin(async move { Ok(grpc.server_streaming(service, request).await) })
     }
 
@@ -86,14 +87,26 @@ impl RawService {
     ) -> Handled
     where
         Q: Message + Default + 'static,
+        Streaming<Q>: Audited,
         R: Message + 'static,
         S: Stream<Item = Result<R, Status>> + Send + 'static,
         F: Future<Output = Result<Response<S>, Status>> + Send + 'static,
     {
         let (mut grpc, api) = (self.grpc(), self.api.clone());
-        let service = service_fn(move |request| handler(api.of(&request), request));
+        let service = service_fn(move |request| audited(&api, handler, request));
         Box::pin(async move { Ok(grpc.streaming(service, request).await) })
     }
+}
+
+/// Calls a handler as the request's caller, and writes the audit log.
+fn audited<Q: Audited, R, F: Future<Output = Result<Response<R>, Status>>>(
+    api: &Api,
+    handler: fn(Access, Request<Q>) -> F,
+    request: Request<Q>,
+) -> impl Future<Output = Result<Response<R>, Status>> + use<Q, R, F> {
+    let node = api.of(&request);
+    let entry = audit::begin(&node, &request);
+    handler(node, request).map(|outcome| entry.end(outcome))
 }
 
 /// The response of an RPC that the generated service does not handle.

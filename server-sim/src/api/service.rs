@@ -1,8 +1,8 @@
 //! The `HStreamApi` service: maps each RPC to its handler.
 
 use super::{
-    admin, append, cluster, connector, counts, fetch, lookup, query, shard_reader, statement, stats, stream,
-    streaming_read, subscription, trim, view,
+    admin, append, audit, cluster, connector, counts, fetch, lookup, query, shard_reader, statement, stats,
+    stream, streaming_read, subscription, trim, view,
 };
 use crate::error::Result;
 use crate::node::access::Access;
@@ -49,7 +49,8 @@ macro_rules! service {
             $(
                 async fn $call(&self, request: Request<wire::$request>) -> Result<Response<$response>, Status> {
                     let node = self.of(&request);
-                    $handler(&node, request.into_inner()).await.map(Response::new).map_err(status)
+                    let entry = audit::begin(&node, &request);
+                    entry.end($handler(&node, request.into_inner()).await.map(Response::new).map_err(status))
                 }
             )*
             $(
@@ -59,10 +60,9 @@ macro_rules! service {
                 ) -> Result<Response<$lookup_response>, Status> {
                     let through = cluster::listener(request.extensions());
                     let node = self.of(&request);
-                    $lookup_handler(&node, through, request.into_inner())
-                        .await
-                        .map(Response::new)
-                        .map_err(status)
+                    let entry = audit::begin(&node, &request);
+                    let outcome = $lookup_handler(&node, through, request.into_inner()).await;
+                    entry.end(outcome.map(Response::new).map_err(status))
                 }
             )*
             $(
@@ -70,9 +70,12 @@ macro_rules! service {
                     &self,
                     request: Request<$whole_request>,
                 ) -> Result<Response<$whole_response>, Status> {
-                    $($check(request.get_ref()).map_err(status)?;)?
                     let node = self.of(&request);
-                    $whole_handler(&node, request).await.map_err(status)
+                    let entry = audit::begin(&node, &request);
+                    $(if let Err(error) = $check(request.get_ref()) {
+                        return entry.end(Err(status(error)));
+                    })?
+                    entry.end($whole_handler(&node, request).await.map_err(status))
                 }
             )*
             $(
@@ -82,7 +85,8 @@ macro_rules! service {
                 ) -> Result<Response<$passed_response>, Status> {
                     // The handler returns a `Status`, which may come from another node.
                     let node = self.of(&request);
-                    $passed_handler(&node, request).await
+                    let entry = audit::begin(&node, &request);
+                    entry.end($passed_handler(&node, request).await)
                 }
             )*
             $(
@@ -93,7 +97,8 @@ macro_rules! service {
                     request: Request<$stream_request>,
                 ) -> Result<Response<Self::$stream_type>, Status> {
                     let node = self.of(&request);
-                    $stream_handler(&node, request).await.map_err(status)
+                    let entry = audit::begin(&node, &request);
+                    entry.end($stream_handler(&node, request).await.map_err(status))
                 }
             )*
             type StreamingFetchStream = fetch::Responses;
@@ -104,7 +109,8 @@ macro_rules! service {
             ) -> Result<Response<Self::StreamingFetchStream>, Status> {
                 // The handler returns a `Status`, which may come from another node.
                 let node = self.of(&request);
-                $fetch(&node, request).await
+                let entry = audit::begin(&node, &request);
+                entry.end($fetch(&node, request).await)
             }
 
             $(
@@ -112,8 +118,9 @@ macro_rules! service {
                     &self,
                     request: Request<wire::$missing_request>,
                 ) -> Result<Response<$missing_response>, Status> {
-                    self.of(&request).cluster().map_err(status)?;
-                    Err(Status::unimplemented(concat!("this server does not have ", $name)))
+                    let node = self.of(&request);
+                    let missing = Status::unimplemented(concat!("this server does not have ", $name));
+                    audit::begin(&node, &request).end(Err(node.cluster().map_or_else(status, |_| missing)))
                 }
             )*
         }

@@ -5,6 +5,7 @@ use super::detached::run_detached;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
+use crate::node::dead_letter_users::DeadLetterUsers;
 use crate::node::resources::Resources;
 use crate::records::decoder::timestamp;
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
@@ -63,7 +64,17 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteStreamRequest) ->
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     run_detached(node, move |node| async move {
         let Resources { streams, subscriptions, .. } = node.stream(Right::Manage, &request.stream_name)?;
-        let is_read = |stream| subscriptions.is_read(stream).boxed();
+        let (node, request) = (&node, &request);
+        let is_read = |stream| {
+            async move {
+                let is_read = subscriptions.is_read(stream).await?;
+                if !is_read && !request.force {
+                    DeadLetterUsers::check_none(node, &request.stream_name, stream).await?;
+                }
+                Ok(is_read)
+            }
+            .boxed()
+        };
         match streams.delete(&request.stream_name, request.force, is_read).await {
             Err(error) if error.class() == Some(Class::StreamNotFound) && request.ignore_non_exist => Ok(()),
             Err(error) => Err(error),

@@ -2,7 +2,7 @@
 
 use super::capabilities::with_capabilities;
 use super::placement;
-use crate::auth::Right;
+use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -40,6 +40,15 @@ pub async fn create(
     keys: &MetadataMap,
     request: Subscription,
 ) -> Result<Subscription> {
+    create_as(&Principal::anonymous(), subscriptions, keys, request).await
+}
+
+async fn create_as(
+    caller: &Principal,
+    subscriptions: &Arc<Subscriptions>,
+    keys: &MetadataMap,
+    request: Subscription,
+) -> Result<Subscription> {
     check_name(Class::InvalidSubscriptionId, &request.subscription_id)?;
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let policy = policy(keys)?;
@@ -51,7 +60,7 @@ pub async fn create(
         offset: request.offset,
         policy,
     };
-    let definition = subscriptions.create_queue(new, queue_settings(keys)?).await?;
+    let definition = subscriptions.create_as(caller, new, queue_settings(keys)?).await?;
     Ok(definition.to_wire(&definition.stream_name))
 }
 
@@ -69,7 +78,7 @@ pub(super) async fn create_at(
         );
         return Err(ServerError::new(Class::Unimplemented, text));
     }
-    create(subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)
+    create_as(node.caller(), subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)
 }
 
 /// Checks the rights needed to create a subscription: read on its stream, and write on its dead-letter

@@ -72,6 +72,18 @@ pub(super) fn of_node(node: u32) {
     NODE.set(Some(node));
 }
 
+/// Escapes line breaks, so that a client's text in an error or a name cannot add lines to the log.
+struct OneLine<W>(W);
+
+impl<W: fmt::Write> fmt::Write for OneLine<W> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        text.chars().try_for_each(|c| match c {
+            '\n' | '\r' => write!(self.0, "{}", c.escape_default()),
+            _ => self.0.write_char(c),
+        })
+    }
+}
+
 impl<S, N> FormatEvent<S, N> for Line
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
@@ -91,7 +103,7 @@ where
             return writer.write_str(&entry.to_line());
         };
         begin(&mut writer, color, *metadata.level(), metadata.target(), line)?;
-        context.field_format().format_fields(writer.by_ref(), event)?;
+        context.field_format().format_fields(Writer::new(&mut OneLine(&mut writer)), event)?;
         writeln!(writer)
     }
 }
@@ -172,6 +184,13 @@ mod tests {
         chrono::DateTime::parse_from_rfc3339(entry["time"].as_str().unwrap()).unwrap();
         let own: serde_json::Value = serde_json::from_str(&own(Level::WARN, Line::Json, "lost")).unwrap();
         assert_eq!(own["message"], "lost");
+    }
+
+    #[test]
+    fn a_text_event_is_one_line_whatever_its_text_and_fields() {
+        let text = "two\r\nlines";
+        let line = logged_as(Line::Text { color: false }, || tracing::warn!(error = %text, "{text}"));
+        assert!(line.ends_with("]two\\r\\nlines error=two\\r\\nlines\n"), "{line:?}");
     }
 
     #[test]

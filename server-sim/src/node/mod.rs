@@ -6,6 +6,7 @@ pub(crate) mod call_counts;
 pub(crate) mod config;
 pub(crate) mod context;
 mod credential_reload;
+pub(crate) mod dead_letter_users;
 mod grpc_only;
 mod health;
 mod identity;
@@ -236,6 +237,7 @@ impl Node {
             || Subscriptions::open(log.clone(), stores.meta.clone(), streams.clone(), ownership.clone());
         let subscriptions = progress.read("reading the subscriptions", lease, subscriptions).await?;
         let subscriptions = subscriptions.map_err(unusable)?;
+        subscriptions.use_tokens(config.tokens.clone());
         let responses = Budget::new(config.limits.response_memory, config.limits.stall);
         let readers =
             || PolledReaders::open(log.clone(), stores.meta.clone(), responses.clone(), ownership.clone());
@@ -319,6 +321,7 @@ impl Node {
         context.as_server().connectors.start();
         context.as_server().queries.start();
         context.as_server().subscriptions.end_with_streams();
+        context.as_server().subscriptions.watch_removals(context.stop.clone());
         context.as_server().streams.start_maintenance(context.stop.clone());
         Ok((context, internal))
     }

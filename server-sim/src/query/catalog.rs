@@ -214,6 +214,16 @@ impl Catalog {
         self.definitions().find(|one| !one.terminated && one.sources.iter().any(|from| from.stream == stream))
     }
 
+    /// Returns the queries that have this dead-letter stream, except terminated ones, in name order.
+    pub fn with_dead_letter_stream(&self, stream: StreamId) -> Vec<Arc<Definition>> {
+        let running =
+            self.definitions().filter(|one| !one.terminated && one.intent.wanted != DesiredState::Deleted);
+        running
+            .filter(|one| one.dead_letters.as_ref().is_some_and(|to| to.stream == stream))
+            .cloned()
+            .collect()
+    }
+
     /// Returns a query through which writes to `written` flow back to one of `sources`, if there is one.
     pub(super) fn cycle(&self, written: Vec<StreamId>, sources: &[StreamId]) -> Option<&str> {
         let (mut reached, mut next) = (BTreeSet::from_iter(written.iter().copied()), written);

@@ -53,8 +53,7 @@ impl Definition {
 
     /// Sets the token whose rights the query runs with.
     pub fn belongs_to(&mut self, caller: &Principal) {
-        // Queries of a token with all rights keep running if that token is removed.
-        self.maker = (!caller.rights().are_all()).then(|| caller.name().to_owned());
+        self.maker = caller.as_maker();
     }
 
     /// Checks that the query's token still has the rights to run it.
@@ -62,12 +61,8 @@ impl Definition {
     /// # Errors
     /// A sentence with the reason and the remedy.
     pub fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
-        let Some(name) = &self.maker else { return Ok(()) };
         let remedy = "give the right to the token, or create the query again with another one";
-        let rights = tokens.rights_of(name).ok_or_else(|| {
-            format!("it runs with the rights of {name}, and this node has no token of that name; {remedy}")
-        })?;
-        self.check_run(&Principal::new(name, rights)).map_err(|refused| format!("{refused}; {remedy}"))
+        tokens.check_maker(self.maker.as_deref(), remedy, |maker| self.check_run(maker))
     }
 }
 

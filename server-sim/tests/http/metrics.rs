@@ -6,7 +6,9 @@ use crate::support::fetch::{subscribe, subscription};
 use crate::support::worker::{Worker, create_with, table};
 use crate::support::*;
 use axum::http::Method;
-use hstreamdb_proto::api::{GetStreamRequest, ReadShardStreamRequest};
+use hstreamdb_proto::api::{
+    GetStreamRequest, ReadShardStreamRequest, SpecialOffset, StreamOffset, TrimStreamRequest, stream_offset,
+};
 use hstreamdb_proto::directives::Directive;
 use hstreamdb_proto::metadata::BACKOFF_BASE_MS;
 use std::collections::BTreeSet;
@@ -226,5 +228,49 @@ async fn calls_and_requests_are_counted_by_method_and_status() {
         assert_eq!(value(&text, sample), count, "{sample}");
     }
     assert!(!text.to_lowercase().contains("invented"), "{text}");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn records_that_a_trim_or_a_limit_removes_unread_are_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = TestNode::start_with(with_http(dir.path())).await;
+    let (address, client) = (node.node.http_address().unwrap(), &mut node.client);
+    let name = |id| {
+        format!(r#"hstream_subscription_removed_unread_records_total{{subscription="{id}",stream="{id}"}}"#)
+    };
+    let streams = ["trimmed", "limited", "expired", "consumed"];
+    let mut shards = Vec::new();
+    for stream in streams {
+        shards.push(create(client, stream, 1).await[0]);
+        subscribe(client, stream, stream).await;
+        poll("the node counts", async || scrape(address).await.contains(&name(stream))).await;
+    }
+    let mut consumer = Consumer::attach(client, "consumed", "c").await.unwrap();
+    for _ in 0..4 {
+        for shard in &shards {
+            client.append(append_request(*shard, batch(vec![record("", "a"); 3]))).await.unwrap();
+        }
+        consumer.take().await;
+    }
+    for stream in ["consumed", "trimmed"] {
+        let latest = stream_offset::Offset::SpecialOffset(SpecialOffset::Latest as i32);
+        let trim_point = Some(StreamOffset { offset: Some(latest) });
+        client.trim_stream(TrimStreamRequest { stream_name: stream.into(), trim_point }).await.unwrap();
+    }
+    // A size limit keeps the newest batch.
+    table(client, "server stream alter limited --retention-bytes 1").await;
+    poll("the records expire", async || {
+        // Each change makes the store look for expired records.
+        table(client, "server stream alter expired -b 1").await;
+        table(client, "server stream storage expired").await[0][2] == "0"
+    })
+    .await;
+    poll("they are counted", async || {
+        let text = scrape(address).await;
+        streams.map(|stream| value(&text, &name(stream))) == [12.0, 9.0, 12.0, 0.0]
+    })
+    .await;
+    consumer.finish().await;
     node.stop().await;
 }

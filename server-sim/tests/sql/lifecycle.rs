@@ -94,7 +94,11 @@ async fn an_aborted_view_answers_with_its_last_rows() {
     let view = "CREATE VIEW v AS SELECT COUNT(*) AS n FROM s WITH (DEAD_LETTER_STREAM = wrong);";
     run(&client, &["CREATE STREAM s;", "CREATE STREAM wrong;", view, "INSERT INTO s (a) VALUES (1);"]).await;
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": 1}]));
-    run(&client, &["DROP STREAM wrong;", "INSERT INTO s VALUES CAST ('text' AS BYTEA);"]).await;
+    assert!(
+        refusal(&client, "DROP STREAM wrong;").await.contains("it is the dead-letter stream of query v;")
+    );
+    client.delete_stream("wrong", DeleteStreamOptions::new().force(true)).await.unwrap();
+    run(&client, &["INSERT INTO s VALUES CAST ('text' AS BYTEA);"]).await;
     assert!(until_aborted(&client, "v").await.contains("dead-letter stream wrong"));
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": 1}]));
 }

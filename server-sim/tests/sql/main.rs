@@ -1,9 +1,12 @@
 //! Tests of SQL against real server processes, some of which are killed.
 
+mod audit_log;
+mod dead_letter_streams;
 mod join_recovery;
 mod large_views;
 mod lifecycle;
 mod push_queries;
+mod refused_statements;
 mod results;
 mod revocation;
 mod scans;

@@ -4,7 +4,7 @@ use crate::TIMEOUT;
 use hstream_testkit::{Port, ServerOptions, ServerProcess};
 use hstreamdb::Client;
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
@@ -34,7 +34,9 @@ impl Server {
             ["--io-connector".into(), format!("sink fixture {} -S -E {FIXTURES}/destination.py", python())],
         ];
         let binary = env!("CARGO_BIN_EXE_hstream-server").into();
-        let options = ServerOptions { binary, flags: flags.concat(), ..ServerOptions::new(path("data")) };
+        let log = Some(path("log").into());
+        let options =
+            ServerOptions { binary, flags: flags.concat(), log, ..ServerOptions::new(path("data")) };
         Server {
             process: ServerProcess::start(&options).unwrap_or_else(|error| panic!("{error:#}")),
             http,
@@ -49,6 +51,11 @@ impl Server {
     /// The process id.
     pub fn id(&self) -> u32 {
         self.process.id()
+    }
+
+    /// The lines of the log so far that contain this text.
+    pub fn logged(&self, text: &str) -> Vec<String> {
+        logged(&self.folder.path().join("log"), text)
     }
 
     pub fn set_tokens(&self, tokens: &str) {
@@ -127,6 +134,13 @@ impl Body {
         }
         rest
     }
+}
+
+/// Returns the complete lines of a log that contain this text.
+pub fn logged(log: &Path, text: &str) -> Vec<String> {
+    let log = String::from_utf8_lossy(&std::fs::read(log).unwrap()).into_owned();
+    let lines = log.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
+    lines.filter(|line| line.contains(text)).map(str::to_owned).collect()
 }
 
 /// Replaces the file in one step, so that the server never reads half of it.

@@ -72,8 +72,7 @@ impl Definition {
 
     /// Makes the connector run with the rights of `caller`.
     pub(super) fn belongs_to(&mut self, caller: &Principal) {
-        // A token with all rights is not recorded, so its connectors survive its removal.
-        self.maker = (!caller.rights().are_all()).then(|| caller.name().to_owned());
+        self.maker = caller.as_maker();
     }
 
     /// Checks that the connector's token still has the necessary rights.
@@ -81,12 +80,8 @@ impl Definition {
     /// # Errors
     /// A sentence with the reason and the remedy.
     pub(super) fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
-        let Some(name) = &self.maker else { return Ok(()) };
         let remedy = "give the right to the token, or change the connector's configuration with another one";
-        let rights = tokens.rights_of(name).ok_or_else(|| {
-            format!("it runs with the rights of {name}, and this node has no token of that name; {remedy}")
-        })?;
-        self.check_rights(&Principal::new(name, rights)).map_err(|refused| format!("{refused}; {remedy}"))
+        tokens.check_maker(self.maker.as_deref(), remedy, |maker| self.check_rights(maker))
     }
 }
 

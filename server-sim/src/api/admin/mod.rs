@@ -1,8 +1,10 @@
 //! `SendAdminCommand`: parses and runs admin commands.
 //!
 //! A command is a command line that begins with `server`. Each command group has one file, with its grammar
-//! (a `clap` enum) and its implementation. To add a command, add a variant and a match arm there.
+//! (a `clap` enum) and its implementation. To add a command, add a variant and a match arm there, and
+//! classify it in `changes`.
 
+mod changes;
 mod connector;
 mod interval;
 mod lookup;
@@ -20,11 +22,12 @@ mod view;
 
 use output::CommandOutput;
 
+use super::audit::{Change, Entry};
 use crate::cluster::NodeId;
 use crate::error::{Result, ServerError};
 use crate::listener::ListenerKey;
 use crate::node::access::Access;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use hstreamdb_proto::api as wire;
 use tonic::Code;
 
@@ -87,7 +90,12 @@ pub(super) async fn command(
 ) -> Result<wire::AdminCommandResponse> {
     node.cluster()?;
     let answer = match parse(&request.command)? {
-        Ok(command) => run(node, through, command).await?,
+        Ok((command, change)) => {
+            let entry = Entry::begin(node, change);
+            let outcome = run(node, through, command).await;
+            entry.end_here(outcome.as_ref().err());
+            outcome?
+        }
         Err(help) => CommandOutput::Plain(help),
     };
     Ok(wire::AdminCommandResponse { result: answer.to_json() })
@@ -111,11 +119,11 @@ async fn run(node: &Access, through: Option<ListenerKey>, command: Command) -> R
     }
 }
 
-/// Returns the parsed command, or the help text if the line asks for help.
+/// Returns the parsed command and its description for the audit log, or the help text if the line asks for help.
 ///
 /// # Errors
 /// INTERNAL with a plain-text reason and usage, as on upstream servers.
-fn parse(line: &str) -> Result<std::result::Result<Command, String>> {
+fn parse(line: &str) -> Result<std::result::Result<(Command, Option<Change>), String>> {
     let unusable = |text: String| ServerError::plain(Code::Internal, text);
     if line.len() > MAX_COMMAND {
         return Err(unusable(format!(
@@ -131,8 +139,10 @@ fn parse(line: &str) -> Result<std::result::Result<Command, String>> {
     if words.first().is_none_or(|first| first != "server") {
         return Err(unusable("a command begins with the word server; see `server --help`".to_owned()));
     }
-    match Line::try_parse_from(words) {
-        Ok(line) => Ok(Ok(line.command)),
+    let mut grammar = Line::command();
+    let matches = grammar.try_get_matches_from_mut(words);
+    match matches.and_then(|matches| Ok((Line::from_arg_matches(&matches)?, matches))) {
+        Ok((line, matches)) => Ok(Ok((line.command, changes::change(&grammar, &matches)))),
         Err(error) if error.use_stderr() => Err(unusable(error.to_string())),
         Err(help) => Ok(Err(help.to_string())),
     }
@@ -141,7 +151,6 @@ fn parse(line: &str) -> Result<std::result::Result<Command, String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory as _;
 
     fn refusal(line: &str) -> String {
         match parse(line) {
@@ -153,6 +162,24 @@ mod tests {
     #[test]
     fn the_grammar_is_consistent() {
         Line::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_is_classified_for_the_audit_log() {
+        assert_eq!(changes::unclassified(&Line::command(), ""), [""; 0]);
+    }
+
+    #[test]
+    fn a_change_is_described_with_its_arguments_and_a_read_is_not() {
+        let change = |line: &str| parse(line).unwrap().unwrap().1;
+        let seek = Change::new("seek_subscription", "s").with("to", "-2h").with("force", true);
+        assert_eq!(change("server subscription seek s --to -2h -f"), Some(seek));
+        let policy = Change::new("alter_subscription", "s").with("max_deliveries", 0);
+        assert_eq!(change("server sub policy s --max-deliveries 0"), Some(policy));
+        assert_eq!(change("server connector delete --id c"), Some(Change::new("delete_connector", "c")));
+        for line in ["server sub policy s", "server sub queue s", "server stream list"] {
+            assert_eq!(change(line), None, "{line}");
+        }
     }
 
     #[test]
@@ -188,7 +215,7 @@ mod tests {
             "server stream create --shards=3 --backlog-duration 60 s",
             "  server   stream create 's'   --shards 3 -b=60 ",
         ] {
-            match parse(line).unwrap().unwrap() {
+            match parse(line).unwrap().unwrap().0 {
                 Command::Stream(stream::Stream::Create { name, shards, backlog_duration, .. }) => {
                     assert_eq!((name.as_str(), shards, backlog_duration), ("s", 3, 60), "{line:?}");
                 }

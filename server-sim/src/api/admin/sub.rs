@@ -50,6 +50,8 @@ pub(super) enum Sub {
         #[arg(short, long)]
         force: bool,
     },
+    /// List the subscriptions that cannot write dead letters, with the cause and the remedy
+    Check,
     /// List the redelivery settings of subscriptions
     Policies(Policies),
     #[command(flatten)]
@@ -102,6 +104,14 @@ impl Sub {
                 calls::create(subscriptions, &MetadataMap::new(), subscription)
                     .await
                     .map(|_| CommandOutput::ok())
+            }
+            Sub::Check => {
+                let mut rows = Vec::new();
+                for definition in node.visible_subscriptions("") {
+                    let problem = node.as_server().subscriptions.dead_letter_problem(&definition).await?;
+                    rows.extend(problem.map(|problem| [definition.id.clone(), problem]));
+                }
+                Ok(CommandOutput::table(["Subscription ID", "Notice"], rows))
             }
             Sub::Policies(command) => command.run(node).await,
             Sub::Extension(command) => command.run(node).await,

@@ -100,13 +100,10 @@ impl SubExtension {
                 Ok(CommandOutput::table(["Shard ID", "First Batch", "First Record"], rows))
             }
             SubExtension::Policy { id, redeliver_on_disconnect, max_deliveries, dead_letter_stream } => {
-                if let Some(dead_letters) = &dead_letter_stream {
-                    node.stream(Right::Write, dead_letters)?;
-                }
                 let change = PolicyChange { redeliver_on_disconnect, max_deliveries, dead_letter_stream };
                 let policy = match change == PolicyChange::default() {
                     true => subscriptions.get(&id)?.policy.clone(),
-                    false => subscriptions.set_policy(&id, change).await?,
+                    false => subscriptions.set_policy_as(node.caller(), &id, change).await?,
                 };
                 Ok(policy_table(id, policy))
             }

@@ -23,6 +23,11 @@ impl SubQueue {
         let SubQueue { id, backoff_base_ms, backoff_max_ms } = self;
         let settings = if backoff_base_ms.or(backoff_max_ms).is_some() {
             let subscriptions = &node.subscription(Right::Read, &id)?.subscriptions;
+            // The back-off decides how soon a record becomes a dead letter.
+            subscriptions.catch_up().await?;
+            if let Some(dead_letters) = &subscriptions.get(&id)?.policy.dead_letter {
+                node.stream(Right::Write, &dead_letters.name)?;
+            }
             subscriptions.set_backoff(&id, backoff_base_ms, backoff_max_ms).await?
         } else {
             let subscriptions = &node.subscription(Right::Describe, &id)?.subscriptions;

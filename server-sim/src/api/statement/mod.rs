@@ -3,9 +3,11 @@
 //! As on upstream servers, each result row has one field, whose name identifies the content.
 
 mod catalog;
+mod changes;
 mod fields;
 mod insert;
 
+use super::audit::Entry;
 use super::encoded_rows::{EncodedRows, decoded};
 use super::peer::{Peer, forward_as_client};
 use super::query::{create_named, queries};
@@ -43,8 +45,19 @@ pub(super) async fn execute_encoded(
     node: &Access,
     request: Request<wire::CommandQuery>,
 ) -> Result<Response<EncodedRows>, Status> {
+    let sql = &request.get_ref().stmt_text;
+    let (command, context) = queries(node).and_then(|queries| queries.parse(sql, "")).map_err(status)?;
+    let entry = Entry::begin(node, changes::change(&command, sql)).requested_with(request.metadata());
+    entry.end(execute_parsed(node, request, command, context).await)
+}
+
+async fn execute_parsed(
+    node: &Access,
+    request: Request<wire::CommandQuery>,
+    command: Command,
+    context: Context,
+) -> Result<Response<EncodedRows>, Status> {
     let (sql, call) = (request.get_ref().stmt_text.clone(), ReadOrigin::of(&request));
-    let (command, context) = queries(node).and_then(|queries| queries.parse(&sql, "")).map_err(status)?;
     let rows = match command {
         Command::Statement(Statement::Select { query, emits: false, .. }) => {
             let selection = Selection { sql, query, context, namespace: String::new() };
@@ -66,10 +79,39 @@ pub(super) async fn execute_encoded(
                 });
                 return Ok(forwarded.await?.map(|response| EncodedRows::of(&response.result_set)));
             }
-            None => run(node, command, sql, &context).await?,
+            None => match command {
+                Command::Statement(Statement::CreateConnector {
+                    name,
+                    is_source,
+                    target,
+                    if_not_exists,
+                    config,
+                }) => {
+                    let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
+                    let request = wire::CreateConnectorRequest { name, r#type, target, config };
+                    return create_connector(node, request, if_not_exists).await;
+                }
+                command => run(node, command, sql, &context).await?,
+            },
         },
     };
     Ok(Response::new(EncodedRows::of(&rows.into_iter().filter_map(structure).collect::<Vec<_>>())))
+}
+
+/// Creates a connector. The response keeps the metadata of the node that has the program, for the audit log.
+async fn create_connector(
+    node: &Access,
+    request: wire::CreateConnectorRequest,
+    if_not_exists: bool,
+) -> Result<Response<EncodedRows>, Status> {
+    let keys = match connector::create(node, Request::new(request)).await {
+        Ok(created) => created.into_parts().0,
+        Err(refused) if if_not_exists && refused.code() == tonic::Code::AlreadyExists => {
+            refused.metadata().clone()
+        }
+        Err(refused) => return Err(refused),
+    };
+    Ok(Response::from_parts(keys, EncodedRows::of(&[]), Default::default()))
 }
 
 /// Wraps an encoded row in the field [`VIEW_ROW`] of another `Struct`.
@@ -122,7 +164,7 @@ async fn elsewhere(node: &Access, command: &Command, text: &str) -> Result<Optio
     Ok(Peer::find(node, owner, "serves it").filter(|_| owner != node.me()))
 }
 
-/// Runs a statement on this node. It is not a finite `SELECT`, and its target has no other owner.
+/// Runs a statement on this node. It is not a finite `SELECT` or `CREATE CONNECTOR`, and its target has no other owner.
 ///
 /// # Errors
 /// The statement's error.
@@ -133,16 +175,6 @@ pub(crate) async fn run(
     context: &Context,
 ) -> Result<Vec<Value>, Status> {
     let rows = match command {
-        Command::Statement(Statement::CreateConnector { name, is_source, target, if_not_exists, config }) => {
-            let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
-            let request = wire::CreateConnectorRequest { name, r#type, target, config };
-            return match connector::create(node, Request::new(request)).await {
-                Err(refused) if !if_not_exists || refused.code() != tonic::Code::AlreadyExists => {
-                    Err(refused)
-                }
-                _ => Ok(Vec::new()),
-            };
-        }
         Command::Statement(statement) => run_statement(node, statement, text, context).await,
         Command::IfNotExists(statement) => match run_statement(node, statement, text, context).await {
             Err(error) if matches!(error.class(), Some(Class::StreamExists | Class::ViewExists)) => {

@@ -4,6 +4,7 @@ use super::listing::{Listing, Page, cut};
 use super::view::{View, find_stream};
 use crate::auth::Right;
 use crate::http::problem::Problem;
+use crate::node::dead_letter_users::DeadLetterUsers;
 use crate::store::{LogStore, Measured, ShardId};
 use crate::stream::{Shard, Stream, StreamId};
 use axum::Json;
@@ -168,6 +169,7 @@ pub(super) struct Detail {
     can_manage: bool,
     traffic: Traffic,
     subscriptions: Vec<String>,
+    dead_letter_users: DeadLetterUsers,
     shards: Page<ShardRow>,
 }
 
@@ -229,6 +231,7 @@ pub(super) async fn show(
         can_manage: can(Right::Manage),
         traffic: seen.streams.get(&stream.id.0).map(Traffic::of).unwrap_or_default(),
         subscriptions: readers.map(|subscription| subscription.id.clone()).collect(),
+        dead_letter_users: DeadLetterUsers::of(&node, &stream.name, stream.id),
         shards,
     }))
 }

@@ -111,6 +111,8 @@ pub(super) struct Detail {
     max_unacked: i32,
     max_deliveries: u32,
     dead_letter_stream: Option<String>,
+    /// The reason why dead letters cannot be written, with the remedy.
+    dead_letter_problem: Option<String>,
     /// The reason why consumers and shards are missing.
     missing: Option<String>,
     /// Whether the caller may seek and delete the subscription.
@@ -173,7 +175,9 @@ pub(super) async fn show(
     let definition = viewer.subscription(Right::Describe, &id)?;
     let can_change = viewer.subscription(Right::Read, &id).is_ok();
     let Viewer { node, caller, .. } = viewer;
-    let (report, is_estimate, missing) = match owner_report(&node, &caller, &id).await {
+    let problem = with_store_timeout(node.as_server().subscriptions.dead_letter_problem(&definition));
+    let (problem, report) = tokio::join!(problem, owner_report(&node, &caller, &id));
+    let (report, is_estimate, missing) = match report {
         Ok((owner, statistics, is_estimate)) => (Some((owner, statistics)), is_estimate, None),
         Err(why) => (None, false, Some(why)),
     };
@@ -192,6 +196,7 @@ pub(super) async fn show(
         max_unacked: definition.max_unacked,
         max_deliveries: definition.policy.max_deliveries,
         dead_letter_stream: definition.policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
+        dead_letter_problem: problem.unwrap_or_else(|unreadable| Some(unreadable.message)),
         missing,
         can_change,
         attached: consumers.collect(),

@@ -211,6 +211,24 @@ test('a stream names some of its subscriptions and leads to all of them', async 
   assert.equal(await call('GET', 'subscriptions/s9'), 404)
 })
 
+test('a dead-letter stream is deleted with consent, and its subscription then says why dead letters wait', async () => {
+  for (const name of ['jobs', 'failed']) await call('POST', 'streams', { stream_name: name })
+  const policy = { max_deliveries: 3, dead_letter_stream: 'failed' }
+  await call('POST', 'subscriptions', { subscription_id: 'workers', stream_name: 'jobs', ...policy })
+  await page.goto(url('#/streams/failed'))
+  await page.getByRole('heading', { level: 1, name: 'failed' }).waitFor()
+  await click('Delete')
+  await page.getByRole('dialog').getByText('subscription workers').waitFor()
+  await page.getByLabel('to confirm').fill('failed')
+  await page.getByLabel('although it is a dead-letter stream').check()
+  await confirm('Delete')
+  await page.getByText('Deleted the stream failed.').waitFor()
+  await page.goto(url('#/subscriptions/workers'))
+  await page.getByText('stream failed was deleted; create it again').waitFor()
+  await call('DELETE', 'subscriptions/workers')
+  await call('DELETE', 'streams/jobs')
+})
+
 test('queries and connectors are paused and resumed, and a source stream is reset', async () => {
   await call('POST', 'connectors', {
     name: 'feed',

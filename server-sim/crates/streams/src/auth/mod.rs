@@ -7,9 +7,11 @@
 //! | `tokens` | the set of valid tokens, and its reloading |
 //! | `rights` | the permissions that a token grants |
 //! | `principal` | an authenticated caller and its rights |
+//! | `maker` | the rights of work that continues after its call |
 //!
 //! The server checks rights in `node::access`, where it resolves names to resources.
 
+mod maker;
 mod principal;
 mod rights;
 mod token;

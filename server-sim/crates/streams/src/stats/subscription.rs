@@ -19,6 +19,7 @@ pub struct SubscriptionStats {
     failed_records: AtomicU64,
     resent_records: AtomicU64,
     resend_failed_records: AtomicU64,
+    removed_unread_records: AtomicU64,
     /// Batches in flight, which wait for their acknowledgements.
     in_flight: AtomicU64,
 }
@@ -73,6 +74,15 @@ impl SubscriptionStats {
         self.resend_failed_records.fetch_add(records as u64, Relaxed);
     }
 
+    /// Counts records that retention or a trim removed before they could be delivered.
+    pub(crate) fn count_removed_unread(&self, records: u64) {
+        self.removed_unread_records.fetch_add(records, Relaxed);
+    }
+
+    pub(crate) fn removed_unread(&self) -> u64 {
+        self.removed_unread_records.load(Relaxed)
+    }
+
     /// Sets the number of batches in flight.
     pub fn in_flight(&self, batches: usize) {
         self.in_flight.store(batches as u64, Relaxed);
@@ -83,7 +93,7 @@ impl SubscriptionStats {
         self.traffic.rates(series, intervals)
     }
 
-    /// Resets all counters except the number of batches in flight.
+    /// Resets all counters except the number of batches in flight and of records that were removed unread.
     pub fn reset(&self) {
         self.traffic.reset();
         for counter in [&self.failed_records, &self.resent_records, &self.resend_failed_records] {

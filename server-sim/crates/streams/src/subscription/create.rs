@@ -2,10 +2,13 @@
 //!
 //! The module of [`Streams`] describes how creation is coordinated with a concurrent deletion of the stream.
 
+use super::dead_letter_target::Makers;
 use super::definition::Definition;
 use super::policy::{Policy, PolicyChange};
 use super::queue_settings::QueueSettings;
 use super::registry::{Subscriptions, in_task};
+use super::settings_keys;
+use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::stream::Stream;
 #[cfg(doc)]
@@ -62,11 +65,25 @@ impl Subscriptions {
         new: NewSubscription,
         settings: QueueSettings,
     ) -> Result<Arc<Definition>> {
+        self.create_as(&Principal::anonymous(), new, settings).await
+    }
+
+    /// Like [`Subscriptions::create_queue`]. Dead letters are written with the rights of `caller`.
+    ///
+    /// # Errors
+    /// Those of [`Subscriptions::create_queue`].
+    #[doc(hidden)]
+    pub async fn create_as(
+        self: &Arc<Self>,
+        caller: &Principal,
+        new: NewSubscription,
+        settings: QueueSettings,
+    ) -> Result<Arc<Definition>> {
         settings.check()?;
-        let this = self.clone();
+        let (this, caller) = (self.clone(), caller.clone());
         in_task(async move {
             for _ in 0..MAX_ATTEMPTS {
-                if let Some(created) = this.try_create(&new, settings).await? {
+                if let Some(created) = this.try_create(&caller, &new, settings).await? {
                     return Ok(created);
                 }
             }
@@ -79,6 +96,7 @@ impl Subscriptions {
     /// Makes one attempt. Returns `None` if the caller should retry immediately.
     async fn try_create(
         self: &Arc<Self>,
+        caller: &Principal,
         new: &NewSubscription,
         settings: QueueSettings,
     ) -> Result<Option<Arc<Definition>>> {
@@ -110,18 +128,19 @@ impl Subscriptions {
             policy,
         };
         // Write the settings first, so that no consumer sees the subscription without them.
-        let has_settings = settings != QueueSettings::default();
-        if has_settings {
-            match self.meta.put(&QueueSettings::key(&definition), settings.encode()?, Expect::Absent).await {
-                Ok(_) => {}
-                // A concurrent creation has the same creation time.
-                Err(StoreError::Conflict { .. }) => {
-                    tokio::time::sleep(Duration::from_millis(1)).await;
-                    return Ok(None);
-                }
-                Err(error) => return Err(error.into()),
-            }
+        let mut values = Vec::new();
+        if settings != QueueSettings::default() {
+            values.push((QueueSettings::key(&definition), settings.encode()?));
         }
+        let makers =
+            definition.policy.dead_letter.as_ref().map(|new| Makers::default().changed(None, new, caller));
+        if let Some(makers) = makers.filter(|makers| *makers != Makers::default()) {
+            values.push(makers.encode(&definition)?);
+        }
+        let Some(stored_settings) = settings_keys::create(values, &*self.meta).await? else {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            return Ok(None);
+        };
         let key = Definition::key(&definition.id);
         let written = self.entries.put(&key, definition.encode()?, Expect::Absent).await;
         let stays = match written {
@@ -130,8 +149,8 @@ impl Subscriptions {
             Err(StoreError::Conflict { .. }) => {
                 self.entries.fetch(&key).await?;
                 let is_own = self.get(&new.id).is_ok_and(|there| there.incarnation == definition.incarnation);
-                if has_settings && !is_own {
-                    QueueSettings::forget(&definition, &*self.meta).await;
+                if !is_own {
+                    settings_keys::forget(&stored_settings, &*self.meta).await;
                 }
                 return Ok(None);
             }

@@ -14,7 +14,11 @@ use hstream_records::decoder::Unpacked;
 use hstream_store::{GapKind, Lsn, ReadLimits, ShardId, StoreError, StoredBatch, TailWatch};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
+
+/// Minimum interval between two warnings that dead letters cannot be written.
+const DEAD_LETTER_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl LiveSubscription {
     /// Delivers until the subscription ends.
@@ -231,7 +235,7 @@ impl LiveSubscription {
                 let all = NewRecords { lsn, indexes: 0..count };
                 self.state().cut_out(shard, &all, outgoing, Instant::now());
             }
-            Cut::Gone | Cut::Never(_) => self.state().pass_over(shard, lsn),
+            Cut::Gone | Cut::Never(_) => self.pass_over(shard, lsn),
         }
         if !self.state().is_in_parts(shard) {
             self.batch_cache.forget(shard, lsn);
@@ -251,7 +255,7 @@ impl LiveSubscription {
         if batch.is_none() {
             let stored = if stored.is_some() { stored } else { self.read_one(shard, lsn).await? };
             let Some(stored) = stored else {
-                self.state().pass_over(shard, lsn);
+                self.pass_over(shard, lsn);
                 return Ok(());
             };
             batch = Unpacked::open_aside(stored).await.ok().map(Arc::new);
@@ -272,14 +276,28 @@ impl LiveSubscription {
             Cut::Part(outgoing) | Cut::Whole(outgoing, _) => {
                 self.state().again(shard, part, outgoing, Instant::now());
             }
-            Cut::Gone | Cut::Never(_) => self.gone(shard, part),
+            Cut::Gone | Cut::Never(_) => self.count_if_removed(shard, part.lsn, self.gone(shard, part)),
         }
         Ok(())
     }
 
-    fn gone(&self, shard: ShardId, part: Part) {
-        self.state().gone(shard, part);
+    fn pass_over(&self, shard: ShardId, lsn: Lsn) {
+        let records = self.state().pass_over(shard, lsn);
+        self.count_if_removed(shard, lsn, records);
+    }
+
+    /// Acknowledges a part, and returns its number of open records.
+    fn gone(&self, shard: ShardId, part: Part) -> u32 {
+        let records = self.state().gone(shard, part);
         self.dirty.notify_one();
+        records
+    }
+
+    /// Counts records that the subscription has given up, if retention or a trim has removed their batch.
+    fn count_if_removed(&self, shard: ShardId, lsn: Lsn, records: u32) {
+        if self.log.trim_point(shard).is_ok_and(|first| first > lsn) {
+            self.stats.count_removed_unread(records.into());
+        }
     }
 
     /// Appends parts of one batch to the dead-letter stream, and then acknowledges them. Returns false if that failed.
@@ -289,23 +307,30 @@ impl LiveSubscription {
         let Some(&DeadPart { part: Part { lsn, .. }, deliveries, .. }) = parts.first() else { return true };
         let (subscription, keys) =
             (&self.definition.id, parts.iter().map(|dead| dead.part).collect::<Vec<_>>());
-        match self.append_dead_letters(shard, lsn, parts).await {
+        let appended = self.append_dead_letters(shard, lsn, parts).await;
+        match &appended {
             Ok(true) => {
+                *self.dead_letter_warning.lock() = None;
                 tracing::warn!(subscription, shard, lsn, deliveries, "records went to the dead-letter stream")
             }
             Ok(false) => {}
             Err(reason) => {
-                tracing::warn!(
-                    subscription,
-                    shard,
-                    lsn,
-                    reason,
-                    "cannot move records to the dead-letter stream; retrying"
-                );
+                let mut warned = self.dead_letter_warning.lock();
+                if warned.is_none_or(|at| at.elapsed() >= DEAD_LETTER_WARNING_INTERVAL) {
+                    *warned = Some(Instant::now());
+                    tracing::warn!(
+                        subscription,
+                        reason,
+                        "cannot move records to the dead-letter stream; they stay unacknowledged, and the server retries"
+                    );
+                }
                 return false;
             }
         }
-        keys.into_iter().for_each(|part| self.gone(shard, part));
+        let records = keys.into_iter().map(|part| self.gone(shard, part)).sum();
+        if appended == Ok(false) {
+            self.count_if_removed(shard, lsn, records);
+        }
         true
     }
 
@@ -316,7 +341,7 @@ impl LiveSubscription {
         lsn: Lsn,
         parts: Vec<DeadPart>,
     ) -> Result<bool, String> {
-        let target = self.dead_letter().ok_or("the stream was deleted")?;
+        let target = self.dead_letter()?;
         let batch = match self.read_one(shard, lsn).await {
             Ok(Some(batch)) => batch,
             Ok(None) | Err(StoreError::ShardNotFound(_)) => return Ok(false),

@@ -3,6 +3,7 @@
 use super::ack_window::AckedAhead;
 use super::definition::{DEFINITIONS, Definition};
 use super::live::LiveSubscription;
+use super::removals::Removals;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::StreamId;
@@ -12,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::Notify;
 
 /// All subscriptions, by name.
 #[derive(Debug, Default)]
@@ -19,6 +21,7 @@ pub(super) struct Entries {
     by_id: BTreeMap<String, Arc<Entry>>,
     /// Number of subscriptions per stream.
     readers: HashMap<StreamId, usize>,
+    changed: Arc<Notify>,
 }
 
 impl Entries {
@@ -35,6 +38,11 @@ impl Entries {
     pub(super) fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = &Arc<Entry>> {
         let from = self.by_id.range(prefix.to_owned()..);
         from.take_while(move |(id, _)| id.starts_with(prefix)).map(|(_, entry)| entry)
+    }
+
+    /// Returns the signal that a definition was written, or that this node may own other subscriptions.
+    pub(super) fn changed(&self) -> Arc<Notify> {
+        self.changed.clone()
     }
 
     pub(super) fn is_read(&self, stream: StreamId) -> bool {
@@ -81,6 +89,7 @@ impl MirrorState for Entries {
                 self.insert(definition);
             }
         }
+        self.changed.notify_one();
         Ok(())
     }
 }
@@ -97,6 +106,7 @@ pub(super) struct Entry {
     served: AtomicBool,
     /// Owned by the entry, so a re-created subscription starts at 0.
     pub(super) stats: Arc<SubscriptionStats>,
+    pub(super) removals: Mutex<Removals>,
 }
 
 /// The state of a subscription on this node.
@@ -117,6 +127,7 @@ impl Entry {
             phase: Mutex::new(Phase::Idle),
             served: AtomicBool::new(false),
             stats: Arc::default(),
+            removals: Mutex::default(),
         })
     }
 

@@ -88,21 +88,23 @@ impl Subscriptions {
         let entry = self.find(id).await?;
         let progress = match entry.live() {
             Some(live) => live.progress(),
-            None => {
-                let definition = entry.definition();
-                let stored = futures::future::try_join3(
-                    read_checkpoints(&definition, &*self.meta),
-                    read_acknowledged(&definition, &*self.meta),
-                    Retries::read(&definition, &*self.meta),
-                );
-                let (checkpoints, acknowledged, retries) = stored.await?;
-                let of_shard = |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard));
-                let shards = progress(&definition, of_shard).into_iter();
-                shards.map(|stored| with_snapshot(stored, retries.get(&stored.shard))).collect()
-            }
+            None => self.stored_progress(&entry.definition()).await?,
         };
         let lags = join_all(progress.iter().map(|progress| self.shard_lag(progress))).await;
         Ok(lags.into_iter().filter_map(if_there).collect::<Result<_, StoreError>>()?)
+    }
+
+    /// Reads the progress of a subscription from the store.
+    pub(super) async fn stored_progress(&self, definition: &Definition) -> Result<Vec<Progress>> {
+        let stored = futures::future::try_join3(
+            read_checkpoints(definition, &*self.meta),
+            read_acknowledged(definition, &*self.meta),
+            Retries::read(definition, &*self.meta),
+        );
+        let (checkpoints, acknowledged, retries) = stored.await?;
+        let of_shard = |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard));
+        let shards = progress(definition, of_shard).into_iter();
+        Ok(shards.map(|stored| with_snapshot(stored, retries.get(&stored.shard))).collect())
     }
 
     /// Returns the lag of every subscription that this node owns or would own, in name order.

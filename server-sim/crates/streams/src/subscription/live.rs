@@ -8,6 +8,7 @@
 use super::ConsumerId;
 use super::ack_window::AckedAhead;
 use super::batch_cache::BatchCache;
+use super::dead_letter_target::{self, Makers};
 use super::definition::Definition;
 use super::delivery;
 use super::outbox::Outbox;
@@ -15,6 +16,7 @@ use super::policy::{DeadLetter, Policy};
 use super::queue_settings::QueueSettings;
 use super::retries::Retries;
 use super::state::{ConsumerSettings, Progress, Rules, Start, State, WallClock};
+use crate::auth::Tokens;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::{Stream, Streams};
@@ -53,6 +55,10 @@ pub(super) struct LiveSubscription {
     state: Mutex<State>,
     /// The dead-letter stream, if there is one.
     dead_letter: Mutex<Option<DeadLetter>>,
+    makers: Mutex<Makers>,
+    tokens: Tokens,
+    /// When a failure to write dead letters was last logged. `None` while they are written.
+    pub(super) dead_letter_warning: Mutex<Option<Instant>>,
     /// Wakes the dispatcher.
     pub(super) wake: Notify,
     /// Signals that a checkpoint may have advanced.
@@ -62,7 +68,7 @@ pub(super) struct LiveSubscription {
     pub(super) stop: CancellationToken,
     /// Notified when all records of a deleted stream are acknowledged.
     finished: Arc<Notify>,
-    stats: Arc<SubscriptionStats>,
+    pub(super) stats: Arc<SubscriptionStats>,
     ownership: Arc<Ownership>,
     claim: Claim,
     /// Serialises checkpoint writes, so that a checkpoint never moves back.
@@ -97,6 +103,7 @@ pub(super) struct LiveContext {
     pub(super) ownership: Arc<Ownership>,
     pub(super) batch_cache: Arc<BatchCache>,
     pub(super) finished: Arc<Notify>,
+    pub(super) tokens: Tokens,
 }
 
 impl LiveSubscription {
@@ -109,14 +116,15 @@ impl LiveSubscription {
         claim: Claim,
         stats: Arc<SubscriptionStats>,
     ) -> Result<Arc<Self>> {
-        let LiveContext { log, meta, streams, ownership, batch_cache, finished } = context;
-        let stored = futures::future::try_join4(
+        let LiveContext { log, meta, streams, ownership, batch_cache, finished, tokens } = context;
+        let stored = futures::future::try_join5(
             read_checkpoints(&definition, &*meta),
             read_acknowledged(&definition, &*meta),
             Retries::read(&definition, &*meta),
             QueueSettings::read(&definition, &*meta),
+            Makers::read(&definition, &*meta),
         );
-        let (checkpoints, mut acknowledged, retries, queue) = stored.await?;
+        let (checkpoints, mut acknowledged, retries, queue, makers) = stored.await?;
         let starts = definition.start.iter().map(|(&shard, &first)| {
             let checkpoint = checkpoints.get(&shard).copied();
             let done = checkpoint.unwrap_or(0).max(first.saturating_sub(1));
@@ -144,6 +152,9 @@ impl LiveSubscription {
             claim,
             state: Mutex::new(state),
             dead_letter: Mutex::new(dead_letter),
+            makers: Mutex::new(makers),
+            tokens,
+            dead_letter_warning: Mutex::new(None),
             wake: Notify::new(),
             dirty: Notify::new(),
             rejected: Notify::new(),
@@ -291,14 +302,16 @@ impl LiveSubscription {
         self.wake.notify_one();
     }
 
-    /// Returns the configured dead-letter stream, or a stream re-created under its name.
-    pub(super) fn dead_letter(&self) -> Option<Arc<Stream>> {
-        let chosen = self.dead_letter.lock().clone()?;
-        let there = self.streams.by_id(chosen.stream).filter(|stream| !stream.archived);
-        there
-            .or_else(|| self.streams.by_name(&chosen.name))
-            // Dead-lettering to the source stream would create a loop.
-            .filter(|stream| stream.id != self.definition.stream)
+    /// Applies a change of the token that configured the dead-letter stream.
+    pub(super) fn set_makers(&self, makers: Makers) {
+        *self.makers.lock() = makers;
+    }
+
+    /// Returns the dead-letter stream, or the reason why it cannot be written.
+    pub(super) fn dead_letter(&self) -> Result<Arc<Stream>, String> {
+        let chosen = self.dead_letter.lock().clone().ok_or("the subscription has none any more")?;
+        let makers = self.makers.lock();
+        dead_letter_target::writable(&chosen, self.definition.stream, &makers, &self.streams, &self.tokens)
     }
 
     /// Returns whether the stream was deleted and, as far as this node knows, is fully acknowledged.

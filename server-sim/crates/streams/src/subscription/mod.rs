@@ -3,15 +3,17 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `registry` | the set of subscriptions, and starting them on this node |
-//! | `create`, `remove` | creation and deletion |
+//! | `create`, `reconfigure`, `remove` | creation, change and deletion |
 //! | `draining` | removal of subscriptions that have drained a deleted stream |
 //! | `serving` | attaching a consumer |
 //! | `entries` | the local mirror of all definitions |
 //! | `definition` | the stored definition and its keys |
 //! | `live` | a running subscription, with its tasks and checkpoints |
 //! | `lag`, `seek` | measuring and changing the position |
+//! | `removals`, `removal_watch` | counting the records that are removed unread |
 //! | `policy` | redelivery and dead-letter settings |
 //! | `queue_settings` | back-off and ordering settings |
+//! | `settings_keys` | the keys of settings that are stored beside a definition |
 //! | `state` | the delivery state machine, without I/O |
 //! | `shard` | read, delivery and acknowledgement positions of one shard |
 //! | `ack_window`, `unacked` | unacknowledged records of one shard |
@@ -27,6 +29,7 @@
 //! | `delivery` | conversion of batches to messages |
 //! | `batch_cache` | the cache of decompressed batches |
 //! | `dead_letter` | batches for the dead-letter stream |
+//! | `dead_letter_target` | whether that stream exists and may be written |
 //! | `redrive` | the return of dead letters to their subscription |
 //! | `fetch` | one consumer's call |
 
@@ -36,6 +39,7 @@ mod attempt;
 mod batch_cache;
 mod create;
 mod dead_letter;
+mod dead_letter_target;
 mod definition;
 mod delivery;
 mod dispatch;
@@ -51,12 +55,16 @@ mod outbox;
 mod policy;
 mod queue_settings;
 mod ready_shards;
+mod reconfigure;
 mod redrive;
 mod registry;
+mod removal_watch;
+mod removals;
 mod remove;
 mod retries;
 mod seek;
 mod serving;
+mod settings_keys;
 mod shard;
 mod state;
 mod unacked;

@@ -1,25 +1,18 @@
 //! The back-off and ordering settings of a subscription.
-//!
-//! They have a metadata key of their own, because nodes of earlier releases drop unknown fields when they rewrite a
-//! definition. The key has the subscription's stream and creation time, so it survives a seek and does not apply to
-//! a re-created subscription.
 
 use super::definition::Definition;
+use super::settings_keys::{self, QUEUE_SETTINGS};
 use crate::error::{Class, Result, ServerError};
 use bytes::Bytes;
-use hstream_store::{Expect, MetaStore, now_ms};
+use hstream_store::MetaStore;
 use hstreamdb_proto::directives::MAX_DELAY_MS;
 use serde::{Deserialize, Serialize};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Duration;
 use tonic::Code;
 
-/// Prefix of all settings.
-pub(super) const QUEUE_SETTINGS: &str = "queue/";
 /// The longest back-off of a subscription that sets only the base.
 const DEFAULT_BACKOFF_MAX_MS: u64 = 600_000;
-/// Age at which settings without a definition are removed. A creation writes the settings first.
-const ORPHAN_AGE_MS: u64 = 3_600_000;
 
 /// The back-off and ordering settings of a subscription. The default matches the upstream server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +56,7 @@ impl QueueSettings {
     }
 
     pub(super) fn key(definition: &Definition) -> String {
-        format!("{QUEUE_SETTINGS}{}/{}/{}", definition.created_ms, definition.stream, definition.id)
+        settings_keys::key(QUEUE_SETTINGS, definition)
     }
 
     pub(super) fn encode(&self) -> Result<Bytes> {
@@ -83,27 +76,6 @@ impl QueueSettings {
     pub(super) async fn read(definition: &Definition, meta: &dyn MetaStore) -> Result<Self> {
         let key = Self::key(definition);
         meta.get(&key).await?.map_or(Ok(Self::default()), |found| Self::decode(&key, &found.value))
-    }
-
-    /// Removes the settings of a subscription that does not exist. A later start removes any that remain.
-    pub(super) async fn forget(definition: &Definition, meta: &dyn MetaStore) {
-        let key = Self::key(definition);
-        let removed = async {
-            match meta.get(&key).await? {
-                Some(_) => meta.delete(&key, Expect::Any).await,
-                None => Ok(()),
-            }
-        };
-        if let Err(error) = removed.await {
-            tracing::warn!(subscription = definition.id, %error, "settings of a deleted subscription remain");
-        }
-    }
-
-    /// Returns whether a stored key belongs to no subscription, and to no creation in progress.
-    pub(super) fn is_orphan(key: &str, in_use: &HashSet<String>) -> bool {
-        let created = key.strip_prefix(QUEUE_SETTINGS).and_then(|rest| rest.split('/').next());
-        let created_ms = created.and_then(|text| text.parse::<u64>().ok());
-        !in_use.contains(key) && created_ms.is_some_and(|ms| now_ms().saturating_sub(ms) > ORPHAN_AGE_MS)
     }
 }
 
@@ -140,14 +112,5 @@ mod tests {
         assert_eq!(waits(100, 300), [0, 100, 200, 300, 300]);
         assert_eq!(waits(100, 0), [0, 100, 200, 400, 600_000]);
         assert_eq!(waits(700_000, 0), [0, 700_000, 700_000, 700_000, 700_000]);
-    }
-
-    #[test]
-    fn only_old_settings_without_a_subscription_are_orphans() {
-        let key = |created_ms: u64, id: &str| format!("{QUEUE_SETTINGS}{created_ms}/7/{id}");
-        let in_use = HashSet::from([key(5, "used")]);
-        assert!(QueueSettings::is_orphan(&key(5, "deleted"), &in_use));
-        assert!(!QueueSettings::is_orphan(&key(5, "used"), &in_use));
-        assert!(!QueueSettings::is_orphan(&key(now_ms(), "being-created"), &in_use));
     }
 }

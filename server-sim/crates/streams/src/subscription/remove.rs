@@ -3,9 +3,9 @@
 use super::definition::Definition;
 use super::entries::{Entry, Phase};
 use super::live::LiveSubscription;
-use super::queue_settings::QueueSettings;
 use super::registry::{Subscriptions, in_task};
 use super::serving::Claiming;
+use super::settings_keys;
 use crate::error::{Class, Result, ServerError};
 use crate::stream::StreamId;
 use hstream_cluster::ownership::Claim;
@@ -58,7 +58,7 @@ impl Subscriptions {
             }
             match self.entries.delete(&key, Expect::Version(found.version)).await {
                 Ok(()) => {
-                    QueueSettings::forget(definition, &*self.meta).await;
+                    settings_keys::forget(&settings_keys::keys(definition), &*self.meta).await;
                     return Ok(());
                 }
                 // Its policy was changed.

@@ -2,6 +2,7 @@
 
 use super::ack_window::{AckWindow, AckedAhead, Part};
 use super::key_order::KeyOrder;
+use super::removals::Reads;
 use super::retries::Retries;
 use hstream_store::{Lsn, StoredBatch};
 use std::collections::VecDeque;
@@ -29,6 +30,8 @@ pub(super) struct Shard {
     pub(super) window: AckWindow,
     /// Where the next read begins.
     pub(super) next: Lsn,
+    /// The reads that led there.
+    pub(super) reads: Reads,
     pub(super) tail: Lsn,
     /// The remainder of a batch that is delivered in parts. It precedes the batches in `ahead`.
     rest: Option<NewRecords>,
@@ -61,6 +64,7 @@ impl Shard {
         Shard {
             window: AckWindow::new(done, now),
             next: done.saturating_add(1),
+            reads: Reads::after(done),
             tail: 0,
             rest: None,
             ahead: VecDeque::new(),
@@ -112,7 +116,9 @@ impl Shard {
         while self.ahead.front().is_some_and(|batch| batch.lsn < lsn) {
             self.take_ahead();
         }
-        self.next = self.next.max(lsn);
+        if lsn > self.next {
+            (self.next, self.reads) = (lsn, Reads::after(lsn - 1));
+        }
         self.window.pass(lsn - 1);
         true
     }
@@ -143,6 +149,7 @@ impl Shard {
     /// Buffers batches until they can be delivered.
     pub(super) fn read_ahead(&mut self, batches: Vec<StoredBatch>) {
         self.ahead_bytes += batches.iter().map(|batch| batch.bytes.len()).sum::<usize>();
+        self.reads.records += batches.iter().map(|batch| u64::from(batch.records)).sum::<u64>();
         self.ahead.extend(batches);
     }
 
@@ -198,6 +205,8 @@ impl Shard {
         if let Some(first) = self.ahead.front() {
             self.next = first.lsn;
         }
+        let dropped = self.ahead.iter().map(|batch| u64::from(batch.records)).sum();
+        self.reads.records = self.reads.records.saturating_sub(dropped);
         self.ahead = VecDeque::new();
         self.ahead_bytes = 0;
     }

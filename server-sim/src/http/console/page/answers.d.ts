@@ -84,6 +84,7 @@ export interface StreamDetail {
   can_manage: boolean
   traffic: Traffic
   subscriptions: string[]
+  dead_letter_users: { named: string[]; hidden: number }
   shards: Page<{
     id: string
     from: number
@@ -135,6 +136,7 @@ export interface SubscriptionDetail extends Subscription {
   max_unacked: number
   max_deliveries: number
   dead_letter_stream: string | null
+  dead_letter_problem: string | null
   missing: string | null
   can_change: boolean
   attached: { name: string; uri: string; user_agent: string }[]

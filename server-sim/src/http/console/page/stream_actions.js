@@ -108,13 +108,27 @@ export function trimStream({ name }) {
 export function deleteStream(stream) {
   const { name, subscriptions } = stream
   const held = about(stream, counted(stream.records, 'record'))
-  const readers = `Delete it although it has ${counted(subscriptions.length, 'subscription')}`
+  const { named, hidden } = stream.dead_letter_users
+  const users = hidden === 0 ? named : [...named, `${hidden} that your token cannot list`]
+  const obstacles = [
+    ...(subscriptions.length === 0 ? [] : [`has ${counted(subscriptions.length, 'subscription')}`]),
+    ...(users.length === 0 ? [] : ['is a dead-letter stream']),
+  ]
   dialog({
     title: ['Delete ', stored(name)],
     content: [
       element('p', {}, `Permanently deletes the stream with ${held}. Queries and connectors that use it stop.`),
+      users.length === 0
+        ? null
+        : element(
+            'p',
+            {},
+            'These subscriptions and queries write their dead letters to it: ',
+            stored(users.join(', ')),
+            '.',
+          ),
       confirmName(name),
-      subscriptions.length === 0 ? null : checkbox('force', readers, true),
+      obstacles.length === 0 ? null : checkbox('force', `Delete it although it ${obstacles.join(' and ')}`, true),
     ],
     verb: 'Delete',
     isDestructive: true,

@@ -135,6 +135,9 @@ function detail(container, seen, history) {
     seen.missing === null
       ? null
       : element('p', { class: 'note' }, 'Statistics are unavailable: ', stored(seen.missing), '.'),
+    seen.dead_letter_problem === null
+      ? null
+      : element('p', { class: 'lead' }, tag('warn', 'dead letters wait'), ' ', stored(seen.dead_letter_problem), '.'),
     facts([
       ['Stream', streamLink(seen.stream)],
       ['Lag', seen.missing === null ? behind : '?'],

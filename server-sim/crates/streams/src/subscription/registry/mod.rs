@@ -4,14 +4,16 @@
 //! own task, so that a cancelled caller cannot leave them half done.
 
 use super::batch_cache::BatchCache;
+use super::dead_letter_target::{self, Makers};
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition, RETRIES};
 use super::entries::{Entries, Entry, Phase};
 use super::fetch::{Caller, Fetch};
 use super::live::{LiveContext, LiveSubscription, read_checkpoints};
-use super::policy::{Policy, PolicyChange};
-use super::queue_settings::{AllQueueSettings, QUEUE_SETTINGS, QueueSettings};
+use super::queue_settings::{AllQueueSettings, QueueSettings};
 use super::retries::Retries;
 use super::serving::{Claiming, NotServed, Serving};
+use super::settings_keys;
+use crate::auth::Tokens;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::{StreamId, Streams};
@@ -20,6 +22,7 @@ use futures::Stream;
 use hstream_cluster::ownership::{Claim, ClaimError, Keeper, Kind, Ownership};
 use hstream_store::{Expect, LogStore, Lsn, MetaMirror, MetaStore, MirrorGuard, ShardId, background};
 use hstreamdb_proto::api::{Consumer, StreamingFetchRequest};
+use parking_lot::RwLock;
 use std::collections::HashSet;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,9 +45,12 @@ pub struct Subscriptions {
     pub(super) ownership: Arc<Ownership>,
     pub(super) entries: Arc<MetaMirror<Entries>>,
     batch_cache: Arc<BatchCache>,
+    tokens: RwLock<Tokens>,
     closed: AtomicBool,
     /// Signals that a subscription of a deleted stream may be drained.
     pub(super) finished: Arc<Notify>,
+    /// See [`Entries::changed`].
+    pub(super) redefined: Arc<Notify>,
 }
 
 impl Subscriptions {
@@ -62,7 +68,7 @@ impl Subscriptions {
         let checkpoints = meta.list(CHECKPOINTS).await?;
         let acknowledged = meta.list(ACKNOWLEDGED).await?;
         let retries = meta.list(RETRIES).await?;
-        let settings = meta.list(QUEUE_SETTINGS).await?;
+        let settings = settings_keys::stored(&*meta).await?;
         let entries = MetaMirror::open(meta.clone(), &[DEFINITIONS], Entries::default()).await?;
         let incarnations: HashSet<u64> =
             entries.read().iter().map(|entry| entry.definition().incarnation).collect();
@@ -73,8 +79,9 @@ impl Subscriptions {
         for (key, _) in acknowledged.iter().chain(&retries).filter(|(key, _)| of_none(key)) {
             meta.delete(key, Expect::Any).await?;
         }
-        let in_use = entries.read().iter().map(|entry| QueueSettings::key(&entry.definition())).collect();
-        for (key, _) in settings.iter().filter(|(key, _)| QueueSettings::is_orphan(key, &in_use)) {
+        let in_use =
+            entries.read().iter().flat_map(|entry| settings_keys::keys(&entry.definition())).collect();
+        for key in settings.iter().filter(|key| settings_keys::is_orphan(key, &in_use)) {
             meta.delete(key, Expect::Any).await?;
         }
         let snapshots = retries.iter().filter_map(|(key, found)| Retries::decode(key, &found.value));
@@ -97,6 +104,7 @@ impl Subscriptions {
                 .collect::<Vec<_>>()
         }));
         log.outgrow(&passed).await?;
+        let redefined = entries.read().changed();
         let subscriptions = Subscriptions {
             log,
             meta,
@@ -104,8 +112,10 @@ impl Subscriptions {
             ownership,
             entries,
             batch_cache: Arc::default(),
+            tokens: RwLock::default(),
             closed: AtomicBool::new(false),
             finished: Arc::default(),
+            redefined,
         };
         subscriptions.withdraw_orphans().await?;
         for stream in subscriptions.streams.archived() {
@@ -155,6 +165,15 @@ impl Subscriptions {
     pub async fn is_read(&self, stream: StreamId) -> Result<bool> {
         self.entries.catch_up().await?;
         Ok(self.read().is_read(stream))
+    }
+
+    /// Waits until this node knows all subscriptions that any node has written before this call.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    #[doc(hidden)]
+    pub async fn catch_up(&self) -> Result<()> {
+        self.entries.catch_up().await
     }
 
     /// True if there is a subscription of this name.
@@ -243,36 +262,30 @@ impl Subscriptions {
         }
     }
 
-    /// Changes a subscription's policy. The change is durable and in effect on return.
+    /// Sets the tokens whose rights dead letters are written with. Call this once, before any consumer attaches.
+    #[doc(hidden)]
+    pub fn use_tokens(&self, tokens: Tokens) {
+        *self.tokens.write() = tokens;
+    }
+
+    /// Returns the subscriptions that have this dead-letter stream, in name order.
+    #[doc(hidden)]
+    pub fn with_dead_letter_stream(&self, name: &str) -> Vec<Arc<Definition>> {
+        let mut definitions = self.with_prefix("");
+        definitions.retain(|one| one.policy.dead_letter.as_ref().is_some_and(|stream| stream.name == name));
+        definitions
+    }
+
+    /// Returns why a subscription cannot write to its dead-letter stream now, with the remedy. Works on any node.
     ///
     /// # Errors
-    /// Returns [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`], [`Class::WrongServer`], an
-    /// error for an invalid [`PolicyChange`], or any store error.
-    pub async fn set_policy(self: &Arc<Self>, id: &str, change: PolicyChange) -> Result<Policy> {
-        let (entry, claim) = self.to_change(id).await?;
-        let this = self.clone();
-        in_task(async move {
-            let _guard = entry.operation_lock.lock().await;
-            let definition = entry.definition();
-            if matches!(*entry.phase(), Phase::Deleting) {
-                return Err(ServerError::new(Class::SubscriptionIsDeleting, definition.id.clone()));
-            }
-            let policy = definition.policy.changed(change, definition.stream, &this.streams)?;
-            entry
-                .redefine(
-                    Definition { policy: policy.clone(), ..(*definition).clone() },
-                    &[],
-                    &*this.meta,
-                    &this.ownership,
-                    &claim,
-                )
-                .await?;
-            if let Some(live) = entry.live() {
-                live.set_policy(&policy);
-            }
-            Ok(policy)
-        })
-        .await
+    /// Returns any store error.
+    #[doc(hidden)]
+    pub async fn dead_letter_problem(&self, definition: &Definition) -> Result<Option<String>> {
+        let Some(chosen) = &definition.policy.dead_letter else { return Ok(None) };
+        let makers = Makers::read(definition, &*self.meta).await?;
+        let tokens = self.tokens.read();
+        Ok(dead_letter_target::writable(chosen, definition.stream, &makers, &self.streams, &tokens).err())
     }
 
     /// Reads the back-off and ordering settings of a subscription from the store.
@@ -289,40 +302,6 @@ impl Subscriptions {
     /// Returns any store error.
     pub async fn all_queue_settings(&self) -> Result<AllQueueSettings> {
         AllQueueSettings::read(&*self.meta).await
-    }
-
-    /// Changes the given back-off settings. A base of 0 also removes the maximum. The change is durable on return.
-    ///
-    /// # Errors
-    /// Those of [`Subscriptions::set_policy`].
-    pub async fn set_backoff(
-        self: &Arc<Self>,
-        id: &str,
-        base_ms: Option<u64>,
-        max_ms: Option<u64>,
-    ) -> Result<QueueSettings> {
-        let (entry, claim) = self.to_change(id).await?;
-        let this = self.clone();
-        in_task(async move {
-            let _guard = entry.operation_lock.lock().await;
-            let definition = entry.definition();
-            if matches!(*entry.phase(), Phase::Deleting) {
-                return Err(ServerError::new(Class::SubscriptionIsDeleting, definition.id.clone()));
-            }
-            this.ownership.settle(&claim).await?;
-            let mut settings = this.queue_settings(&definition).await?;
-            settings.backoff_base_ms = base_ms.unwrap_or(settings.backoff_base_ms);
-            settings.backoff_max_ms =
-                max_ms.or(base_ms.filter(|ms| *ms == 0)).unwrap_or(settings.backoff_max_ms);
-            settings.check()?;
-            let value = (QueueSettings::key(&definition), settings.encode()?);
-            this.ownership.write(&claim, &*this.meta, vec![value]).await?;
-            if let Some(live) = entry.live() {
-                live.state().set_backoff(settings);
-            }
-            Ok(settings)
-        })
-        .await
     }
 
     /// Claims a subscription for a change, and returns its entry with all writes of previous owners applied.
@@ -404,6 +383,7 @@ impl Subscriptions {
             ownership: self.ownership.clone(),
             batch_cache: self.batch_cache.clone(),
             finished: self.finished.clone(),
+            tokens: self.tokens.read().clone(),
         };
         let live = LiveSubscription::start(definition, context, claim, entry.stats.clone()).await?;
         entry.run(live.clone());
@@ -458,6 +438,7 @@ impl Keeper for Subscriptions {
 
     fn look(&self) {
         self.finished.notify_one();
+        self.redefined.notify_one();
     }
 }
 

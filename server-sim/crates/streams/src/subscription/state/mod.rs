@@ -20,6 +20,7 @@ use super::early_acks::EarlyAcks;
 use super::fair_share::FairShares;
 use super::queue_settings::QueueSettings;
 use super::ready_shards::ReadyShards;
+use super::removals::ReadCursor;
 use super::shard::{NewRecords, Shard};
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
@@ -399,6 +400,17 @@ impl State {
     /// The durable checkpoint of every shard, 0 where there is none.
     pub(super) fn checkpoints(&self) -> Vec<(ShardId, Lsn)> {
         self.shards.iter().map(|(id, shard)| (*id, shard.persisted.unwrap_or(0))).collect()
+    }
+
+    /// Returns the read position of every shard.
+    pub(super) fn read_cursors(&self) -> Vec<ReadCursor> {
+        let cursor = |(id, shard): (&ShardId, &Shard)| ReadCursor {
+            shard: *id,
+            position: shard.next.saturating_sub(1),
+            reads: shard.reads,
+            acked: if shard.reads.records == 0 { self.early.records(*id) } else { 0 },
+        };
+        self.shards.iter().map(cursor).collect()
     }
 
     /// Returns the progress of every shard.

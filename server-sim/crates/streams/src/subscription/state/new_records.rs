@@ -7,6 +7,7 @@ use super::{Job, MAX_IN_FLIGHT, NEVER_SENT, READ_RETRY_DELAY, State};
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Delivery;
 use crate::subscription::delivery::{self, Outgoing};
+use crate::subscription::removals::Reads;
 use crate::subscription::shard::NewRecords;
 use hstream_store::{GapKind, Lsn, ReadChunk, ReadLimits, ShardId, StoredBatch};
 use std::ops::Range;
@@ -244,14 +245,18 @@ impl State {
     }
 
     /// Skips the rest of a partly delivered batch that is gone or undeliverable. It counts as acknowledged.
-    pub(in crate::subscription) fn pass_over(&mut self, id: ShardId, lsn: Lsn) {
+    ///
+    /// Returns the number of skipped records.
+    pub(in crate::subscription) fn pass_over(&mut self, id: ShardId, lsn: Lsn) -> u32 {
         if let Some(shard) = self.shards.get_mut(&id)
             && let Some(rest) = shard.upcoming().filter(|rest| rest.lsn == lsn)
         {
             shard.went_up_to(rest.indexes.end);
             self.must_save = true;
             self.note(id);
+            return rest.count();
         }
+        0
     }
 
     /// Takes the result of a [`Job::Read`].
@@ -269,6 +274,9 @@ impl State {
                     to = gap.to,
                     "acknowledged data is lost; the gap counts as acknowledged"
                 );
+                shard.reads = Reads::after(gap.to);
+            } else {
+                shard.reads.gaps += 1;
             }
             shard.window.pass(gap.to);
         }

@@ -106,8 +106,8 @@ impl State {
         self.note(id);
     }
 
-    /// Acknowledges a part that was dead-lettered or can no longer be read.
-    pub(in crate::subscription) fn gone(&mut self, id: ShardId, part: Part) {
+    /// Acknowledges a part that was dead-lettered or can no longer be read. Returns its number of open records.
+    pub(in crate::subscription) fn gone(&mut self, id: ShardId, part: Part) -> u32 {
         if let Some(shard) = self.shards.get_mut(&id)
             && let Some(indexes) = shard.window.indexes(part)
             && let Some((holder, records)) = shard.window.drop_part(part)
@@ -116,7 +116,9 @@ impl State {
             self.shares.give_back(holder, u64::from(records));
             self.in_flight -= 1;
             self.note(id);
+            return records;
         }
+        0
     }
 
     /// Postpones a part that could not be reread. New records can overtake it meanwhile.

@@ -3,12 +3,13 @@
 mod draining;
 mod randomised;
 mod redrive;
+mod removals;
 mod seek;
 mod work_queues;
 
 use super::*;
 use crate::stream::{NewStream, Stream as Shards};
-use crate::subscription::NewSubscription;
+use crate::subscription::{NewSubscription, PolicyChange};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hstream_cluster::NodeId;

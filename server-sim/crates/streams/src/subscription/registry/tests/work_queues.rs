@@ -1,6 +1,8 @@
 //! Tests of the stored settings and snapshots of work queues.
 
 use super::*;
+use crate::subscription::Position;
+use crate::subscription::settings_keys::{DEAD_LETTER_MAKERS, QUEUE_SETTINGS};
 use hstream_records::encoder::Batch;
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use hstreamdb_proto::directives::Directive;
@@ -71,4 +73,31 @@ async fn a_creation_that_loses_a_race_leaves_no_settings() {
     assert_eq!(class(loser.await.unwrap()), Class::SubscriptionExists);
     assert_eq!(b.subscriptions.queue_settings(&winner).await.unwrap(), QueueSettings::default());
     assert!(store.meta().list(QUEUE_SETTINGS).await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn the_maker_of_a_dead_letter_stream_is_stored_beside_the_definition_until_the_deletion() {
+    let Nodes { store, a, b } = &Nodes::open().await;
+    a.create("s").await.unwrap();
+    a.create("dead").await.unwrap();
+    let plain = a.subscribe("sub", "s").await.unwrap();
+    let app = Tokens::new(["secret name=app read write:dead".to_owned()]).accept(Some("secret")).unwrap();
+    let (max_deliveries, dead_letter_stream) = (Some(3), Some("dead".to_owned()));
+    let change = PolicyChange { max_deliveries, dead_letter_stream, ..PolicyChange::default() };
+    let policy = a.subscriptions.set_policy_as(&app, "sub", change).await.unwrap();
+    // An earlier release reads and rewrites the definition.
+    let stored = store.meta().get(&Definition::key("sub")).await.unwrap().unwrap().value;
+    assert_eq!(stored, Definition { policy, ..(*plain).clone() }.encode().unwrap());
+
+    a.subscriptions.seek("sub", Position::Latest, false).await.unwrap();
+    let definition = a.subscriptions.get("sub").unwrap();
+    b.streams.catch_up().await.unwrap();
+    b.subscriptions.use_tokens(Tokens::new(["secret name=app read".to_owned()]));
+    let problem = b.subscriptions.dead_letter_problem(&definition).await.unwrap().unwrap();
+    assert!(problem.contains("app may not write to dead"), "{problem}");
+    b.subscriptions.use_tokens(Tokens::new(["secret name=app write:dead".to_owned()]));
+    assert_eq!(b.subscriptions.dead_letter_problem(&definition).await, Ok(None));
+
+    a.subscriptions.delete("sub", false).await.unwrap();
+    assert!(store.meta().list(DEAD_LETTER_MAKERS).await.unwrap().is_empty());
 }

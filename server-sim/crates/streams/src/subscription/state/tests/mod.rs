@@ -133,11 +133,11 @@ impl Sim {
                 }
                 Job::Redeliver { shard, part, open } => match self.cut(shard, part.lsn, &open) {
                     Some(message) => self.state.again(shard, part, message, self.now),
-                    None => self.state.gone(shard, part),
+                    None => _ = self.state.gone(shard, part),
                 },
                 Job::Part { shard, records, open, .. } => match self.cut(shard, records.lsn, &open) {
                     Some(message) => self.state.cut_out(shard, &records, message, self.now),
-                    None => self.state.pass_over(shard, records.lsn),
+                    None => _ = self.state.pass_over(shard, records.lsn),
                 },
             }
         }

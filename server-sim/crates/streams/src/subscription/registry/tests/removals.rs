@@ -1,0 +1,132 @@
+//! Tests of the count of records that are removed before a subscription has delivered them.
+
+use super::*;
+use crate::subscription::Position;
+use futures::{StreamExt as _, stream};
+use hstream_records::encoder::Batch;
+use hstreamdb_proto::api::{HStreamRecord, RecordId};
+
+/// A node with the subscription `sub`, whose window is ten records.
+struct Watched {
+    store: EmbeddedStore,
+    side: Side,
+    shard: ShardId,
+}
+
+impl Watched {
+    async fn open() -> Watched {
+        let store = open_store().await;
+        let side = Side::open(&store, FailpointStore::over(store.meta())).await;
+        let shard = side.create("s").await.unwrap().shards[0].id;
+        side.subscribe("sub", "s").await.unwrap();
+        let watched = Watched { store, side, shard };
+        assert_eq!(watched.count().await, 0);
+        watched
+    }
+
+    async fn append(&self, records: usize) -> Lsn {
+        let mut batch = Batch::default();
+        (0..records).for_each(|_| batch.push(&HStreamRecord::default()));
+        self.store.log().append(self.shard, batch.finish()).await.unwrap().lsn
+    }
+
+    async fn trim(&self, up_to: Lsn) {
+        self.store.log().trim(self.shard, up_to).await.unwrap();
+    }
+
+    async fn count(&self) -> u64 {
+        self.side.subscriptions.count_removals(true).await;
+        self.side.subscriptions.removed_unread()[0].1
+    }
+
+    async fn attach(&self) -> Fetch {
+        let first = StreamingFetchRequest { subscription_id: "sub".into(), ..Default::default() };
+        self.side.subscriptions.fetch(first, stream::pending(), Caller::default()).await.unwrap()
+    }
+
+    fn ack(&self, ids: &[RecordId]) {
+        self.side.subscriptions.entry("sub").unwrap().live().unwrap().ack(ids, false);
+    }
+}
+
+async fn receive(consumer: &mut Fetch) -> Vec<RecordId> {
+    let message = tokio::time::timeout(Duration::from_secs(20), consumer.next()).await.unwrap();
+    message.unwrap().unwrap().received_records.unwrap().record_ids
+}
+
+#[tokio::test]
+async fn a_removal_counts_once_without_a_consumer_and_not_again_for_a_consumer_or_a_new_node() {
+    let watched = Watched::open().await;
+    let (first, second, kept) = (watched.append(3).await, watched.append(4).await, watched.append(5).await);
+    watched.trim(first).await;
+    assert_eq!((watched.count().await, watched.count().await), (3, 3));
+    watched.trim(second).await;
+    let mut consumer = watched.attach().await;
+    assert_eq!(receive(&mut consumer).await[0].batch_id, kept);
+    assert_eq!((watched.count().await, watched.count().await), (7, 7));
+
+    let next = Side::open(&watched.store, FailpointStore::over(watched.store.meta())).await;
+    for _ in 0..2 {
+        next.subscriptions.count_removals(true).await;
+        assert_eq!(next.subscriptions.removed_unread()[0].1, 0);
+    }
+}
+
+#[tokio::test]
+async fn acknowledged_and_skipped_records_do_not_count() {
+    let watched = Watched::open().await;
+    let mut consumer = watched.attach().await;
+    for _ in 0..3 {
+        let lsn = watched.append(4).await;
+        watched.ack(&receive(&mut consumer).await);
+        watched.trim(lsn).await;
+        assert_eq!(watched.count().await, 0);
+    }
+    watched.side.subscriptions.seek("sub", Position::Latest, true).await.unwrap();
+    let skipped = watched.append(4).await;
+    assert_eq!(watched.count().await, 0);
+    watched.side.subscriptions.seek("sub", Position::Latest, true).await.unwrap();
+    watched.trim(skipped).await;
+    assert_eq!(watched.count().await, 0);
+    watched.trim(watched.append(2).await).await;
+    assert_eq!(watched.count().await, 2);
+}
+
+#[tokio::test]
+async fn the_rest_of_a_partly_delivered_batch_counts() {
+    let watched = Watched::open().await;
+    watched.append(25).await;
+    let mut consumer = watched.attach().await;
+    let mut delivered = Vec::new();
+    while delivered.len() < 10 {
+        delivered.extend(receive(&mut consumer).await);
+    }
+    watched.trim(watched.append(6).await).await;
+    assert_eq!(watched.count().await, 6);
+    let kept = watched.append(1).await;
+    watched.ack(&delivered);
+    assert_eq!(receive(&mut consumer).await[0].batch_id, kept);
+    assert_eq!(watched.count().await, 6 + 15);
+}
+
+#[tokio::test]
+async fn a_delivered_record_counts_if_it_is_gone_when_it_is_due_again() {
+    let watched = Watched::open().await;
+    let change = PolicyChange { redeliver_on_disconnect: Some(true), ..PolicyChange::default() };
+    watched.side.subscriptions.set_policy("sub", change).await.unwrap();
+    let lsn = watched.append(4).await;
+    let mut consumer = watched.attach().await;
+    watched.ack(&receive(&mut consumer).await[..1]);
+    watched.trim(lsn).await;
+    assert_eq!(watched.count().await, 0);
+    drop(consumer);
+    let live = watched.side.subscriptions.entry("sub").unwrap().live().unwrap();
+    let deadline = Duration::from_secs(20);
+    hstream_testkit::eventually("the consumer leaves", deadline, async || {
+        (live.consumer_count() == 0).then_some(())
+    })
+    .await;
+    let _next = watched.attach().await;
+    hstream_testkit::eventually("they count", deadline, async || (watched.count().await == 3).then_some(()))
+        .await;
+}

@@ -1,0 +1,202 @@
+//! Tests of the log lines that destructive and configuring calls leave.
+
+use crate::TIMEOUT;
+use crate::lifecycle::run;
+use crate::with_tokens::{ADMIN, Server, logged};
+use hstream_testkit::{ServerOptions, ServerProcess, eventually};
+use hstreamdb::{Client, DeleteStreamOptions, Offset, Record, StreamOptions, SubscriptionOptions};
+use hstreamdb_proto::api::{AdminCommandRequest, CommandQuery};
+use hstreamdb_proto::extension;
+use serde_json::json;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+const AUDIT: &str = "]audit ";
+
+/// The operation that each RPC is logged as. Those that begin with one of [`READS`] leave no line.
+const CHANGES: [(&str, &str); 24] = [
+    ("CreateStream", "create_stream"),
+    ("DeleteStream", "delete_stream"),
+    ("TrimStream", "trim_stream"),
+    ("TrimShard", "trim_stream"),
+    ("TrimShards", "trim_stream"),
+    ("OpenProducer", "open_producer"),
+    ("CreateShardReader", "create_reader"),
+    ("DeleteShardReader", "delete_reader"),
+    ("CreateSubscription", "create_subscription"),
+    ("DeleteSubscription", "delete_subscription"),
+    ("CreateQuery", "create_query"),
+    ("CreateQueryWithNamespace", "create_query"),
+    ("PauseQuery", "pause_query"),
+    ("ResumeQuery", "resume_query"),
+    ("TerminateQuery", "terminate_query"),
+    ("DeleteQuery", "delete_query"),
+    ("DeleteView", "delete_view"),
+    ("CreateConnector", "create_connector"),
+    ("AlterConnectorConfig", "alter_connector"),
+    ("PauseConnector", "pause_connector"),
+    ("ResumeConnector", "resume_connector"),
+    ("DeleteConnector", "delete_connector"),
+    ("RunConnector", "run_connector"),
+    ("ResetConnectorStream", "reset_connector_stream"),
+];
+/// The beginnings of the RPCs that leave no line for an empty request.
+const READS: &str = "Get List Lookup Read Append StreamingFetch Check Describe Echo PerStream Parse Execute \
+    SendAdminCommand RegisterSchema UnregisterSchema";
+
+async fn call(address: &str, path: &str, message: impl prost::Message + 'static) -> Result<(), Status> {
+    let channel = Channel::from_shared(address.to_owned()).unwrap().connect().await.unwrap();
+    let mut grpc = tonic::client::Grpc::new(channel);
+    grpc.ready().await.unwrap();
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("authorization", format!("Basic {ADMIN}").parse().unwrap());
+    let codec = tonic_prost::ProstCodec::<_, ()>::default();
+    let response = grpc.server_streaming(request, path.parse().unwrap(), codec).await?;
+    assert!(response.metadata().get("x-hstream-audit-logged").is_none());
+    Ok(())
+}
+
+fn path(rpc: &str) -> String {
+    format!("/hstream.server.HStreamApi/{rpc}")
+}
+
+/// Logs a last change and returns the earlier audit lines, without their prefix.
+async fn lines_so_far(address: &str, logged: impl Fn() -> Vec<String>) -> Vec<String> {
+    let last = AdminCommandRequest { command: "server reset-stats".into() };
+    call(address, &path("SendAdminCommand"), last).await.unwrap();
+    let complete = async || {
+        logged().split_last().filter(|(last, _)| last.contains("=reset_stats")).map(|(_, rest)| rest.to_vec())
+    };
+    let lines = eventually("the log is written", TIMEOUT, complete).await;
+    lines.iter().map(|line| line.split_once(AUDIT).unwrap().1.to_owned()).collect()
+}
+
+fn address(server: &Server) -> String {
+    server.url().replace("hstream://", "http://")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_rpc_leaves_one_line_or_is_known_to_leave_none() {
+    let server = Server::start("");
+    let pool = prost_reflect::DescriptorPool::decode(hstreamdb_proto::DESCRIPTORS).unwrap();
+    let service = pool.get_service_by_name("hstream.server.HStreamApi").unwrap();
+    let extensions = [extension::OPEN_PRODUCER, extension::RUN_CONNECTOR, extension::RESET_CONNECTOR_STREAM];
+    let mut expected = Vec::new();
+    for path in service.methods().map(|rpc| path(rpc.name())).chain(extensions.map(str::to_owned)) {
+        let rpc = path.rsplit('/').next().unwrap();
+        match CHANGES.iter().find(|(name, _)| *name == rpc) {
+            Some((_, operation)) => expected.push(format!(r#"token="admin" operation={operation}"#)),
+            None => assert!(READS.split(' ').any(|start| rpc.starts_with(start)), "{rpc} is not classified"),
+        }
+        let _ = tokio::time::timeout(TIMEOUT, call(&address(&server), &path, ())).await.expect(rpc);
+    }
+    assert_eq!(expected.len(), CHANGES.len());
+    let lines = lines_so_far(&address(&server), || server.logged(AUDIT)).await;
+    assert_eq!(Vec::from_iter(lines.iter().map(|line| line.split_once(" resource=").unwrap().0)), expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_entrance_logs_the_token_the_parameters_and_the_outcome() {
+    let server = Server::start("ops-secret name=ops read write manage\nreader-secret name=reader read\n");
+    let (ops, reader) = (server.client("ops-secret").await, server.client("reader-secret").await);
+    ops.create_stream("s", StreamOptions::new().shard_count(2).backlog_duration_secs(600)).await.unwrap();
+    ops.append("s", Record::hrecord_json("{}").unwrap()).await.unwrap();
+    reader.admin_command("server sub create jobs --stream s").await.unwrap();
+    reader.seek_subscription("jobs", Offset::Earliest, false).await.unwrap();
+    reader.admin_command("server sub policy jobs").await.unwrap();
+    run(
+        &ops,
+        &["SHOW STREAMS;", "INSERT INTO s (a) VALUES (1);", "ALTER STREAM s\nSET (RETENTION_BYTES = '1MB');"],
+    )
+    .await;
+    server.post_json("ops-secret", "/v1/streams/s/trim", &json!({"before": "latest"})).await;
+    reader.delete_stream("s", DeleteStreamOptions::new()).await.unwrap_err();
+    server.http("ops-secret", "DELETE /v1/subscriptions/jobs", "").await;
+    server.post_json("ops-secret", "/v1/sql", &json!({"sql": "DROP STREAM s;"})).await;
+    ops.admin_command("server stream delete 'x\n[INFO]audit token=\"admin\"'").await.unwrap_err();
+    let expected = [
+        r#"token="ops" operation=create_stream resource="s" outcome=Ok parameters={shards=2 replication_factor=1 backlog_duration=600}"#,
+        r#"token="reader" operation=create_subscription resource="jobs" outcome=Ok parameters={stream=s ack_timeout=60 max_unacked_records=10000 offset=latest}"#,
+        r#"token="reader" operation=seek_subscription resource="jobs" outcome=Ok parameters={to=earliest force=false}"#,
+        r#"token="ops" operation=alter_stream resource="s" outcome=Ok parameters={sql="ALTER STREAM s\nSET (RETENTION_BYTES = '1MB');"}"#,
+        r#"token="ops" operation=trim_stream resource="s" outcome=Ok parameters={through=latest}"#,
+        r#"token="reader" operation=delete_stream resource="s" outcome=PermissionDenied parameters={force=false}"#,
+        r#"token="ops" operation=delete_subscription resource="jobs" outcome=Ok parameters={force=true}"#,
+        r#"token="ops" operation=delete_stream resource="s" outcome=Ok parameters={sql="DROP STREAM s;"}"#,
+        r#"token="ops" operation=delete_stream resource="x\n[INFO]audit token=\"admin\"" outcome=InvalidArgument parameters={force=false}"#,
+    ];
+    assert_eq!(lines_so_far(&address(&server), || server.logged(AUDIT)).await, expected);
+    assert_eq!(server.logged("-secret"), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_configuration_of_a_connector_is_in_no_line() {
+    let server = Server::start("");
+    let admin = server.client(ADMIN).await;
+    let create = server.create_sink("export", "s");
+    run(&admin, &["CREATE STREAM s;", &create]).await;
+    admin.execute_query(&create).await.unwrap_err();
+    admin.create_query("misplaced", &create).await.unwrap_err();
+    let config = json!({"stream": "s", "config": {"file": server.sink_file("other")}}).to_string();
+    admin.alter_connector_config("export", &config).await.unwrap();
+    let expected = [
+        r#"token="admin" operation=create_connector resource="export" outcome=Ok parameters={type=SINK target=fixture}"#,
+        r#"token="admin" operation=create_connector resource="export" outcome=AlreadyExists parameters={type=SINK target=fixture}"#,
+        r#"token="admin" operation=create_query resource="misplaced" outcome=FailedPrecondition parameters={}"#,
+        r#"token="admin" operation=alter_connector resource="export" outcome=Ok parameters={}"#,
+    ];
+    assert_eq!(lines_so_far(&address(&server), || server.logged(AUDIT)).await[1..], expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_call_is_logged_once_by_the_node_that_runs_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (binary, log) = (env!("CARGO_BIN_EXE_hstream-server").into(), folder.path().join("log"));
+    let flags = vec!["--http-port=none".into(), format!("--token={ADMIN} name=admin all")];
+    let options = ServerOptions::new(folder.path().join("data"));
+    let server =
+        ServerProcess::start(&ServerOptions { binary, flags, nodes: 2, log: Some(log.clone()), ..options })
+            .unwrap();
+    let client = Client::builder().url(server.url()).auth_token(ADMIN).unwrap().connect().await.unwrap();
+    run(&client, &["CREATE STREAM s;"]).await;
+    let create = async || client.execute_query("CREATE STREAM copy AS SELECT * FROM s;").await.ok();
+    eventually("the cluster accepts queries", TIMEOUT, create).await;
+    let addresses = Vec::from_iter(server.ports().iter().map(|port| format!("http://127.0.0.1:{port}")));
+    for address in &addresses {
+        for (sql, succeeds) in [("PAUSE QUERY copy;", true), ("DROP QUERY missing;", false)] {
+            let outcome = call(address, &path("ExecuteQuery"), CommandQuery { stmt_text: sql.into() }).await;
+            assert_eq!(outcome.is_ok(), succeeds, "{sql} {outcome:?}");
+        }
+    }
+    lines_so_far(&addresses[0], || logged(&log, AUDIT)).await;
+    for operation in
+        [r#"pause_query resource="copy" outcome=Ok"#, r#"delete_query resource="missing" outcome=NotFound"#]
+    {
+        let lines = logged(&log, &format!(r#"{AUDIT}token="admin" operation={operation}"#));
+        assert_eq!(lines.len(), 2, "{lines:?}");
+    }
+    let paused = logged(&log, "operation=pause_query");
+    let nodes = Vec::from_iter(paused.iter().map(|line| line.split_once("[node#").unwrap().1));
+    assert_eq!(nodes[0], nodes[1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_a_trim_removes_unread_leave_a_warning() {
+    let server = Server::start("");
+    let admin = server.client(ADMIN).await;
+    run(&admin, &["CREATE STREAM s;"]).await;
+    admin.create_subscription("jobs", "s", SubscriptionOptions::new()).await.unwrap();
+    let is_counted = async || {
+        let metrics = server.http(ADMIN, "GET /metrics", "").await.rest().await;
+        metrics.contains("hstream_subscription_removed_unread_records_total{").then_some(())
+    };
+    eventually("the node counts for the subscription", TIMEOUT, is_counted).await;
+    run(&admin, &["INSERT INTO s (a) VALUES (1), (2), (3);"]).await;
+    server.post_json(ADMIN, "/v1/streams/s/trim", &json!({"before": "latest"})).await;
+    let line =
+        eventually("the warning", TIMEOUT, async || server.logged("before the subscription").pop()).await;
+    assert!(
+        line.starts_with("[WARNING]") && line.ends_with(r#"subscription="jobs" stream="s" records=3"#),
+        "{line}"
+    );
+}
