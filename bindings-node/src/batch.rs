@@ -4,7 +4,10 @@ use std::ops::Range;
 use std::ptr;
 
 use bytes::Bytes;
-use hstreamdb::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId, bindings::RecordLocation};
+use hstreamdb::{
+    PayloadKind, ReceivedBatch, ReceivedRecord, RecordId,
+    bindings::{RecordLocation, delivery_number},
+};
 use napi::bindgen_prelude::{BigInt, Result, ToNapiValue};
 use napi::{check_status, sys};
 use napi_derive::napi;
@@ -43,6 +46,8 @@ pub struct Batch {
     pub publish_time_ms: f64,
     pub is_redelivered: bool,
     pub delivery_count: Option<u32>,
+    /// Identifies this delivery in acknowledgements. It is 0 for a reader.
+    pub delivery: f64,
     pub content: Content,
     /// Start and end offset of every payload.
     pub payloads: Numbers<u32>,
@@ -64,6 +69,7 @@ impl Batch {
         Batch {
             is_redelivered: batch.is_redelivered(),
             delivery_count: batch.delivery_count(),
+            delivery: delivery_number(batch) as f64,
             ..Batch::new(batch.ids(), batch.shard_id(), batch.publish_time_ms(), decoded)
         }
     }
@@ -98,6 +104,7 @@ impl Batch {
             publish_time_ms: publish_time_ms as f64,
             is_redelivered: false,
             delivery_count: None,
+            delivery: 0.0,
             content: Content(parts.bytes),
             payloads: parts.payloads.into(),
             keys: parts.keys.map(Numbers::from),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use std::{io, net::IpAddr};
 
-use hstreamdb::{AuthToken, Error, ErrorKind, FailureAction};
+use hstreamdb::{AuthToken, Error, ErrorKind, FailureAction, HandlerContext, bindings::decide_interruption};
 use napi::bindgen_prelude::{Either, Unknown};
 use napi_derive::napi;
 use serde_json::Value as Json;
@@ -27,7 +27,17 @@ pub struct Question {
 
 /// Receives one result. If it is garbage-collected without one, the request fails.
 #[napi]
-pub struct NativeReply(Option<oneshot::Sender<Result<String, Thrown>>>);
+pub struct NativeReply {
+    sender: Option<oneshot::Sender<Result<String, Thrown>>>,
+    /// Set if the callback is a handler.
+    context: Option<HandlerContext>,
+}
+
+impl NativeReply {
+    pub fn of_handler(self, context: HandlerContext) -> Self {
+        NativeReply { context: Some(context), ..self }
+    }
+}
 
 #[napi]
 impl NativeReply {
@@ -35,6 +45,12 @@ impl NativeReply {
     #[napi]
     pub fn give(&mut self, answer: String) {
         self.send(Ok(answer));
+    }
+
+    /// Returns whether a shutdown has interrupted the handler. Call it when the handler throws.
+    #[napi]
+    pub fn is_interrupted(&self) -> bool {
+        self.context.as_ref().is_some_and(|context| decide_interruption(context, context.is_stopping()))
     }
 
     /// Reports an exception. `action` is an action name, or a retry delay in milliseconds.
@@ -57,7 +73,7 @@ impl NativeReply {
     }
 
     fn send(&mut self, answer: Result<String, Thrown>) {
-        if let Some(sender) = self.0.take() {
+        if let Some(sender) = self.sender.take() {
             // The core may have stopped waiting.
             let _ = sender.send(answer);
         }
@@ -87,7 +103,8 @@ impl Callback {
     ) -> Result<String, Thrown> {
         let (sender, answer) = oneshot::channel();
         self.port.notify(self.to, move || {
-            question(Question { reply: NativeReply(Some(sender)), text: None, batch: None, tries: None })
+            let reply = NativeReply { sender: Some(sender), context: None };
+            question(Question { reply, text: None, batch: None, tries: None })
         });
         answer.await.unwrap_or_else(|_| Err(Thrown::without_exception("the callback returned no result")))
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hstreamdb::bindings::{InvalidRecord, Value, admit_handler};
-use hstreamdb::{Acker, Consumer, ConsumerEvent, FailureAction, HandlerContext, RunOptions};
+use hstreamdb::bindings::{InvalidRecord, Value, acker_for_delivery, admit_handler, handler_delivery_number};
+use hstreamdb::{Acker, Consumer, ConsumerEvent, FailureAction, HandlerContext, RecordId, RunOptions};
 use napi::bindgen_prelude::{BigUint64Array, Env, Result};
 use napi_derive::napi;
 
@@ -27,23 +27,37 @@ pub struct NativeConsumer {
 #[napi]
 pub struct NativeAcker(Acker);
 
+impl NativeAcker {
+    /// Calls `settle` for the ids. `delivery` is that of their batch, or 0 for the latest delivery of each.
+    fn settle(
+        &self,
+        ids: &[u64],
+        delivery: f64,
+        settle: impl FnOnce(Acker, &[RecordId]) -> hstreamdb::Result<()>,
+    ) -> Result<()> {
+        let ids = unflatten(ids)?;
+        settle(acker_for_delivery(self.0.clone(), delivery as u64, &ids), &ids)
+            .map_err(|error| to_napi(&error))
+    }
+}
+
 #[napi]
 impl NativeAcker {
     /// Queues the acks in the core. Never blocks.
     #[napi]
-    pub fn ack(&self, ids: BigUint64Array) -> Result<()> {
-        self.0.ack(&unflatten(&ids)?).map_err(|error| to_napi(&error))
+    pub fn ack(&self, ids: BigUint64Array, delivery: f64) -> Result<()> {
+        self.settle(&ids, delivery, |acker, ids| acker.ack(ids))
     }
 
     #[napi]
-    pub fn nack(&self, ids: BigUint64Array, delay_ms: Option<f64>) -> Result<()> {
+    pub fn nack(&self, ids: BigUint64Array, delivery: f64, delay_ms: Option<f64>) -> Result<()> {
         let delay = delay_ms.map(|ms| milliseconds("delayMs", ms)).transpose()?;
-        self.0.nack(&unflatten(&ids)?, delay).map_err(|error| to_napi(&error))
+        self.settle(&ids, delivery, |acker, ids| acker.nack(ids, delay))
     }
 
     #[napi]
-    pub fn reject(&self, ids: BigUint64Array, reason: String) -> Result<()> {
-        self.0.reject(&unflatten(&ids)?, &reason).map_err(|error| to_napi(&error))
+    pub fn reject(&self, ids: BigUint64Array, delivery: f64, reason: String) -> Result<()> {
+        self.settle(&ids, delivery, |acker, ids| acker.reject(ids, &reason))
     }
 }
 
@@ -206,13 +220,15 @@ impl Handlers {
         if !self.is_watched.swap(true, Ordering::Relaxed) {
             self.watch(&context);
         }
-        let batch = Batch { delivery_count: context.delivery_count(), ..decode() };
+        let delivery = handler_delivery_number(&context) as f64;
+        let batch = Batch { delivery_count: context.delivery_count(), delivery, ..decode() };
         let tries = context.tries();
         // Runs on the JavaScript thread just before the handler. Without a batch, TypeScript replies without calling
         // it.
-        let question = move |question| Question {
+        let question = move |question: Question| Question {
             batch: admit_handler(&context).then_some(batch),
             tries: Some(tries),
+            reply: question.reply.of_handler(context),
             ..question
         };
         match self.asked.ask(question).await {

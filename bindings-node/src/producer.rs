@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hstreamdb::{
     BatchReport, Posted, Producer, ProducerBuilder, RecordBatch,
-    bindings::{Value, drain, post_views, stop_if_named},
+    bindings::{Value, drain, mark_seen, post_views, stop_if_named},
 };
 use napi::bindgen_prelude::{Env, Result};
 use napi_derive::napi;
@@ -98,7 +98,11 @@ impl NativeProducer {
     #[napi]
     pub fn append(&self, to: f64, records: Records, revocable: bool) -> Result<SubmittedAppend> {
         let port = self.port.clone();
-        let done = Box::new(move |outcome| port.notify(to, move || Appended::from(outcome)));
+        let done = Box::new(move |outcome| {
+            // Each failure rejects a promise. Node.js reports a rejection that the program does not handle.
+            mark_seen(&outcome);
+            port.notify(to, move || Appended::from(outcome));
+        });
         let (posted, invalid) = records.show(|records, sequences| match sequences.is_empty() {
             true => post_views(&self.inner, records, done),
             false => self

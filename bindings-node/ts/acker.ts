@@ -3,19 +3,22 @@ import { native } from './errors.js'
 import type { NativeAcker } from './native.js'
 import { refuse } from './values.js'
 
-/** Takes ids as a column. */
+/** The `delivery` that stands for the latest delivery of each record. */
+export const LATEST_DELIVERY = 0
+
+/** Takes ids as a column, and the `delivery` of their batch. */
 export interface Acker {
-  ack(ids: BigUint64Array): void
-  nack(ids: BigUint64Array, delayMs: number | undefined): void
-  reject(ids: BigUint64Array, reason: string): void
+  ack(ids: BigUint64Array, delivery: number): void
+  nack(ids: BigUint64Array, delivery: number, delayMs: number | undefined): void
+  reject(ids: BigUint64Array, delivery: number, reason: string): void
 }
 
 /** @internal */
 export function wrapAcker(inner: NativeAcker): Acker {
   return {
-    ack: (ids) => native(() => inner.ack(ids)),
-    nack: (ids, delayMs) => native(() => inner.nack(ids, delayMs)),
-    reject: (ids, reason) => native(() => inner.reject(ids, reason)),
+    ack: (ids, delivery) => native(() => inner.ack(ids, delivery)),
+    nack: (ids, delivery, delayMs) => native(() => inner.nack(ids, delivery, delayMs)),
+    reject: (ids, delivery, reason) => native(() => inner.reject(ids, delivery, reason)),
   }
 }
 

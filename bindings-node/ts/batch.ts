@@ -71,10 +71,16 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   }
 
   #decode(): ReceivedRecord<T>[] {
-    const { objects, deliveryCount, error } = this.#native
+    const { objects, deliveryCount, delivery, error } = this.#native
     if (error !== undefined) throw fromJson(error)
     const { acker, decode } = this.#source
-    return recordsOf(this.#native, { objects: objects && new BatchObjects(objects), acker, decode, deliveryCount })
+    return recordsOf(this.#native, {
+      objects: objects && new BatchObjects(objects),
+      acker,
+      decode,
+      deliveryCount,
+      delivery,
+    })
   }
 
   [Symbol.iterator](): Iterator<ReceivedRecord<T>> {
@@ -95,18 +101,18 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
     return { shardId: String(shardId), publishTime, isRedelivered, records }
   }
 
-  /** Acknowledges all records of the batch. Throws if it did not come from a consumer. */
+  /** Acknowledges the records that were not nacked or rejected. Throws if the batch did not come from a consumer. */
   ack(): void {
-    ackerOf(this.#source).ack(this.#native.ids)
+    ackerOf(this.#source).ack(this.#native.ids, this.#native.delivery)
   }
 
   /** Like `nack` of a record, for all records of the batch. */
   nack(delayMs?: number): void {
-    ackerOf(this.#source).nack(this.#native.ids, delayMs)
+    ackerOf(this.#source).nack(this.#native.ids, this.#native.delivery, delayMs)
   }
 
   /** Like `reject` of a record, for all records of the batch. */
   reject(reason: string): void {
-    ackerOf(this.#source).reject(this.#native.ids, reason)
+    ackerOf(this.#source).reject(this.#native.ids, this.#native.delivery, reason)
   }
 }

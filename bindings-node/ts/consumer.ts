@@ -1,7 +1,7 @@
 /** Consumers, which receive and acknowledge the batches of a subscription. */
 import type { Readable } from 'node:stream'
 
-import { ackerOf, wrapAcker } from './acker.js'
+import { LATEST_DELIVERY, ackerOf, wrapAcker } from './acker.js'
 import { ReceivedBatch, type Source } from './batch.js'
 import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
@@ -12,7 +12,7 @@ import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
 import type { ConsumerOptions } from './options.js'
 import { ask, listen, onAbort, type KeepAlive } from './port.js'
 import { idColumn, type RecordId } from './record-id.js'
-import type { ReceivedRecord } from './record.js'
+import { BatchRecord, type ReceivedRecord } from './record.js'
 import { onSignal } from './signals.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import type { Tracing } from './tracing.js'
@@ -146,6 +146,8 @@ export class Consumer<T = unknown>
    *
    * The options set the concurrency and the failure policy. By default one handler runs at a time, and a failed batch
    * is logged and redelivered after the ack timeout. Handlers see the `AsyncLocalStorage` context of this call.
+   *
+   * A handler that could never run, such as a generator function, is refused with `InvalidArgumentError`.
    */
   run(handler: (batch: ReceivedBatch<T>, context: HandlerContext) => unknown, options?: RunOptions<T>): Promise<void> {
     return runHandlers(this.#runner(), false, handler, options)
@@ -207,20 +209,20 @@ export class Consumer<T = unknown>
    * Acknowledges records and returns immediately.
    *
    * Acknowledgements are sent in batches, survive reconnects and are flushed by `stop`. Records that are not
-   * acknowledged in time are redelivered.
+   * acknowledged in time are redelivered. Records that were nacked or rejected in this delivery are skipped.
    */
   ack(records: Records): void {
-    ackerOf(this.#source).ack(columnOf(records))
+    for (const [ids, delivery] of columnsOf(records)) ackerOf(this.#source).ack(ids, delivery)
   }
 
   /** Like `record.nack`, for records or their ids. */
   nack(records: Records, delayMs?: number): void {
-    ackerOf(this.#source).nack(columnOf(records), delayMs)
+    for (const [ids, delivery] of columnsOf(records)) ackerOf(this.#source).nack(ids, delivery, delayMs)
   }
 
   /** Like `record.reject`, for records or their ids. */
   reject(records: Records, reason: string): void {
-    ackerOf(this.#source).reject(columnOf(records), reason)
+    for (const [ids, delivery] of columnsOf(records)) ackerOf(this.#source).reject(ids, delivery, reason)
   }
 
   /** Resolves when all earlier acknowledgements have been sent. */
@@ -302,8 +304,17 @@ export class Consumer<T = unknown>
   }
 }
 
-function columnOf(records: Records): BigUint64Array {
+/** Returns the ids as columns, one for each run of records from the same delivery. */
+function columnsOf(records: Records): [ids: BigUint64Array, delivery: number][] {
   const isList = typeof records === 'object' && records !== null && Symbol.iterator in records
   const list = isList ? [...records] : [records]
-  return idColumn(list.map((item) => ('id' in Object(item) ? (item as ReceivedRecord).id : (item as RecordId))))
+  let run: { ids: RecordId[]; delivery: number } = { ids: [], delivery: LATEST_DELIVERY }
+  const runs = [run]
+  for (const item of list) {
+    const delivery = item instanceof BatchRecord ? BatchRecord.deliveryOf(item) : LATEST_DELIVERY
+    if (run.ids.length === 0) run.delivery = delivery
+    else if (run.delivery !== delivery) runs.push((run = { ids: [], delivery }))
+    run.ids.push('id' in Object(item) ? (item as ReceivedRecord).id : (item as RecordId))
+  }
+  return runs.map(({ ids, delivery }) => [idColumn(ids), delivery])
 }

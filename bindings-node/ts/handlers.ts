@@ -1,5 +1,6 @@
 /** Runs a consumer's handlers. The core schedules the work and applies the failure policy. */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
+import { types } from 'node:util'
 
 import { ReceivedBatch, type Source } from './batch.js'
 import { isInvalidRecord } from './codec.js'
@@ -18,8 +19,9 @@ export interface HandlerContext {
   /** The attempt number, starting at 1. */
   readonly tries: number
   /**
-   * Aborted when the consumer begins to stop. A handler can then throw to leave its records to the next consumer.
-   * Otherwise `stop` waits for the handler, up to its timeout.
+   * Aborted when the consumer begins to stop. A handler can then throw to leave its records to the next consumer:
+   * neither `onError` nor `onFailure` applies, and the attempt does not count. Otherwise `stop` waits for the
+   * handler, up to its timeout.
    */
   readonly signal: AbortSignal
 }
@@ -32,10 +34,12 @@ export interface RunOptions<T = unknown> extends HandlerOptions {
    */
   onFailure?: ((failure: HandlerFailure<T>) => FailureAction | void | Promise<FailureAction | void>) | undefined
   /**
-   * Aborting ends the run immediately and leaves the records in progress unacknowledged. The consumer keeps running.
+   * Aborting ends the run immediately and returns the records in progress to the server. The consumer keeps running.
    */
   signal?: AbortSignal | undefined
 }
+
+const NO_GENERATOR = 'cannot be a generator, because a call would not run its code'
 
 /** One call of a handler. */
 class Handling {
@@ -78,7 +82,8 @@ export async function runHandlers<T>(
   handler: (given: never, context: HandlerContext) => unknown,
   { onFailure, signal, ...settings }: RunOptions<T> = {},
 ): Promise<void> {
-  if (typeof handler !== 'function') throw refuse(`a handler is a function, not ${describe(handler)}`)
+  checkFunction('a handler', handler)
+  if (onFailure !== undefined && onFailure !== null) checkFunction('onFailure', onFailure)
   const stopping = new AbortController()
   const left: Promise<unknown>[] = []
   const handle = async ({ reply, batch: received, tries = 1 }: Question) => {
@@ -93,12 +98,21 @@ export async function runHandlers<T>(
       return decoding ? decoding.then(() => handler(record as never, context)) : handler(record as never, context)
     }
     try {
-      await (tracing === undefined ? call() : tracing.process(subscription, batch, !records, call))
-      reply.give('null')
+      let result: unknown
+      if (tracing === undefined) result = await call()
+      else await tracing.process(subscription, batch, !records, async () => (result = await call()))
+      if (!types.isGeneratorObject(result)) return reply.give('null')
+      // A wrapper has hidden a generator function. That is no fault of the records.
+      const error = refuse(`a handler ${NO_GENERATOR}`)
+      report({ error, batch, tries })
+      reply.fail(summaryOf(error), error, 'stop')
     } catch (error) {
       const failure = { error, batch, tries }
+      const isInvalid = isInvalidRecord(error)
+      const isInterrupted = !isInvalid && reply.isInterrupted()
       if (!isAbortBy(stopping.signal, error)) report(failure)
-      reply.fail(summaryOf(error), error, await decide(subscription, failure, onFailure), isInvalidRecord(error))
+      const action = isInterrupted ? undefined : await decide(subscription, failure, onFailure)
+      reply.fail(summaryOf(error), error, action, isInvalid)
     }
   }
   const begin = (question: Question) => {
@@ -124,6 +138,15 @@ export async function runHandlers<T>(
     served.stop()
     stopping.abort()
   }
+}
+
+/** Refuses a value whose call would fail, or would not run its code. */
+function checkFunction(noun: string, given: unknown): void {
+  if (typeof given !== 'function') throw refuse(`${noun} is a function, not ${describe(given)}`)
+  // Unlike `types.isGeneratorFunction`, the tag also identifies a bound generator function.
+  if (Object.prototype.toString.call(given).endsWith('GeneratorFunction]')) throw refuse(`${noun} ${NO_GENERATOR}`)
+  const isClass = /^class\b/.test(Function.prototype.toString.call(given)) && Object.hasOwn(given, 'prototype')
+  if (isClass) throw refuse(`${noun} is a function, not a class`)
 }
 
 /** Whether a handler has only followed its signal. Node's functions give the signal's reason as the cause. */

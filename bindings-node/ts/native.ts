@@ -21,6 +21,8 @@ export interface NativeBatch {
   publishTimeMs: number
   isRedelivered: boolean
   deliveryCount?: number
+  /** Identifies this delivery in acknowledgements. */
+  delivery: number
   content: Buffer
   /** Start and end offset of every payload in `content`. */
   payloads: Uint32Array
@@ -61,6 +63,7 @@ export interface NativeLimits {
 export interface Question {
   reply: {
     give(answer: string): void
+    isInterrupted(): boolean
     fail(message: string, exception: unknown, action?: number | string, isInvalid?: boolean): void
   }
   text?: string
@@ -89,9 +92,9 @@ export interface NativeProducer {
 }
 
 export interface NativeAcker {
-  ack(ids: BigUint64Array): void
-  nack(ids: BigUint64Array, delayMs: number | undefined): void
-  reject(ids: BigUint64Array, reason: string): void
+  ack(ids: BigUint64Array, delivery: number): void
+  nack(ids: BigUint64Array, delivery: number, delayMs: number | undefined): void
+  reject(ids: BigUint64Array, delivery: number, reason: string): void
 }
 
 export interface NativeConsumer {

@@ -1,10 +1,12 @@
 /** Producers. Batching, ordering, retries and flow control are in the core. */
 import type { Writable } from 'node:stream'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 
 import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
 import { TimeoutError, fromNative, native, type HStreamError } from './errors.js'
 import { Emitter, eventOf, type BatchReport, type ProducerEvents } from './events.js'
+import { log } from './logger.js'
 import type { Appended, InvalidRecord, NativeClient, NativeProducer } from './native.js'
 import type { ProducerOptions } from './options.js'
 import {
@@ -25,7 +27,8 @@ import { ask, cancelled, checkTimeout, listen, onAbort, type KeepAlive } from '.
 import type { ReceivedRecord, RecordId } from './record.js'
 import { writableOf, type PayloadSink, type WritableOptions } from './streams.js'
 import type { Tracing } from './tracing.js'
-import { refuse, toText } from './values.js'
+import { countUnresolved } from './unresolved.js'
+import { messageOf, refuse, toText } from './values.js'
 
 /** Maximum delay of a timer, in milliseconds. */
 const MAX_TIMER_MS = 2 ** 31 - 1
@@ -56,6 +59,11 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   #pendingAppends = new PendingAppends()
   #isScheduled = false
   #isFull = false
+  /** Whether an `error` listener has ever stood in for the handler of a promise. */
+  #hasWatched = false
+  /** Number of records that were rejected before they reached the core. */
+  #invalid = 0
+  #lastRefusal: unknown
   #closing: Promise<CloseReport> | undefined
 
   private constructor(stream: string, keepAlive: KeepAlive, tracing: Tracing | undefined) {
@@ -106,7 +114,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     } catch (error) {
       // An invalid record fails alone.
       if (record !== undefined && options?.sequence !== undefined) this.#stopIfNamed(error)
-      return this.#watched(Promise.reject(error))
+      return this.#watched(Promise.reject(this.#refused(error)))
     }
   }
 
@@ -183,12 +191,19 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * Stops accepting records, waits for the appended ones and resolves with a report. Idempotent.
    *
    * After the timeout (default 30 s), unresolved records reject with `ClosedError` or `OutcomeUnknownError`.
+   *
+   * A failed append that has neither a rejection handler nor an `error` listener is an unhandled rejection. Node.js
+   * reports it before the close resolves, and by default ends the process with that error.
    */
   close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<CloseReport> {
     this.#handOver()
-    this.#closing ??= ask(this.#keepAlive, `close stream "${this.stream}"`, undefined, (to) =>
+    this.#closing ??= ask<CloseReport>(this.#keepAlive, `close stream "${this.stream}"`, undefined, (to) =>
       this.#native.close(to, timeoutMs),
-    )
+    ).then(async (report) => {
+      // Node.js reports the unhandled rejections of failed appends first, even if the program exits right after the close.
+      if (report.failed + report.unresolved + this.#invalid > 0) await nextTurn()
+      return { ...report, failed: report.failed + this.#invalid }
+    })
     return this.#closing
   }
 
@@ -217,7 +232,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
       return records
     } catch (error) {
       if (sequences !== undefined) this.#stopIfNamed(error)
-      throw error
+      throw this.#refused(error)
     }
   }
 
@@ -229,8 +244,26 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
 
   /** With an `error` listener, marks the promise as handled. */
   #watched<T>(appended: Promise<T>): Promise<T> {
-    if (this.listenerCount('error') > 0) appended.catch(ignore)
+    if (this.listenerCount('error') > 0) {
+      this.#hasWatched = true
+      appended.catch(ignore)
+    }
     return appended
+  }
+
+  /** Returns the error of a call that was rejected as a whole, and emits it like the failures of other appends. */
+  #refused(error: unknown): unknown {
+    // A refusal passes through several methods of one call.
+    if (error !== this.#lastRefusal) queueMicrotask(() => this.#emitFailure(error))
+    this.#lastRefusal = error
+    return error
+  }
+
+  /** Emits a failure. If its promise may be marked as handled and the listener is gone, logs it instead. */
+  #emitFailure(error: unknown): void {
+    if (this.listenerCount('error') > 0) this.tell('error', fromNative(error) as HStreamError)
+    else if (this.#hasWatched)
+      log('error', `an append failed after the error listener was removed: ${messageOf(error)}`)
   }
 
   /** Adds a record to the outbox, after submitting the outbox if the record cannot join it. */
@@ -243,9 +276,11 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   /** Submits the outbox later, so that the appends of one turn of the event loop share a native call. */
   #schedule(): void {
     this.#isScheduled = true
+    countUnresolved(this.stream, 1)
     void Promise.resolve().then(() => {
       this.#isScheduled = false
       this.#handOver()
+      countUnresolved(this.stream, -1)
     })
   }
 
@@ -276,7 +311,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
         throw refuse(`timeoutMs: ${timeoutMs} is not a valid number of milliseconds`)
     } catch (error) {
       this.#stopIfNamed(error)
-      throw error
+      throw this.#refused(error)
     }
     this.#handOver()
     records.forEach((record) => this.#outbox.push(record))
@@ -310,16 +345,20 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     this.#pendingAppends = new PendingAppends()
     let invalid: InvalidRecord[] = []
     let call: ReturnType<NativeProducer['append']> | undefined
+    countUnresolved(this.stream, 1)
     ask<Appended>(this.#keepAlive, 'append', undefined, (to) => {
       call = this.#native.append(to, records, isRevocable)
       invalid = call.invalid
+      this.#invalid += invalid.length
     }).then(
       (appended) => {
+        countUnresolved(this.stream, -1)
         const outcomes = outcomesOf(appended, invalid)
         crossing.end(outcomes)
         if (appended.errors.length + invalid.length > 0) this.#report(outcomes)
       },
       (error: unknown) => {
+        countUnresolved(this.stream, -1)
         const outcomes = new Array<Outcome>(count).fill(new Failure(error))
         crossing.end(outcomes)
         this.#report(outcomes)
@@ -337,7 +376,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   /** Emits each error once, however many records it covers. */
   #report(outcomes: Outcome[]): void {
     for (const outcome of new Set(outcomes)) {
-      if (outcome instanceof Failure) this.tell('error', fromNative(outcome.error) as HStreamError)
+      if (outcome instanceof Failure) this.#emitFailure(outcome.error)
     }
   }
 

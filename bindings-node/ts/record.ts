@@ -37,7 +37,11 @@ export interface ReceivedRecord<T = unknown> {
    * Throws `CodecError` unless the record is an HRecord or a JSON object.
    */
   row(options?: RowOptions): Row
-  /** Acknowledges the record. Throws if it did not come from a consumer. */
+  /**
+   * Acknowledges the record. Throws if it did not come from a consumer.
+   *
+   * The first `ack`, `nack` or `reject` of a delivery stands, and later ones do nothing.
+   */
   ack(): void
   /**
    * Returns the record for redelivery after `delayMs`, by default after the subscription's back-off. Servers without
@@ -68,6 +72,7 @@ export interface Origin {
   acker: Acker | undefined
   decode: Decoder | undefined
   deliveryCount: number | undefined
+  delivery: number
   /** The decoded values by index. They are kept here, so that a record without a codec needs no field for one. */
   values?: Map<number, unknown>
 }
@@ -122,6 +127,11 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     return value instanceof AsyncValue ? value.promise.then(keep) : keep(value)
   }
 
+  /** Returns the number of the record's delivery. */
+  static deliveryOf(record: BatchRecord<unknown>): number {
+    return record.#origin.delivery
+  }
+
   #decoded(): unknown {
     const { decode } = this.#origin
     if (decode !== undefined) return decode(this)
@@ -137,15 +147,15 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
   }
 
   ack(): void {
-    ackerOf(this.#origin).ack(idColumn([this.id]))
+    ackerOf(this.#origin).ack(idColumn([this.id]), this.#origin.delivery)
   }
 
   nack(delayMs?: number): void {
-    ackerOf(this.#origin).nack(idColumn([this.id]), delayMs)
+    ackerOf(this.#origin).nack(idColumn([this.id]), this.#origin.delivery, delayMs)
   }
 
   reject(reason: string): void {
-    ackerOf(this.#origin).reject(idColumn([this.id]), reason)
+    ackerOf(this.#origin).reject(idColumn([this.id]), this.#origin.delivery, reason)
   }
 }
 

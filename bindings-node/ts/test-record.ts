@@ -1,4 +1,5 @@
 /** Records for the unit tests of handlers. */
+import { LATEST_DELIVERY } from './acker.js'
 import { conversionsOf, type CodecOption } from './codec.js'
 import { native } from './errors.js'
 import { hrecordJson } from './fields.js'
@@ -27,7 +28,7 @@ export type Settlement =
 
 /** A record that comes from no server. */
 export interface TestRecord<T> extends ReceivedRecord<T> {
-  /** The calls of `ack`, `nack` and `reject`, in order. */
+  /** The calls of `ack`, `nack` and `reject`, in order. With a consumer, only the first takes effect. */
   readonly settlements: Settlement[]
 }
 
@@ -47,11 +48,12 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
     objects: { has: () => hrecord, create: () => JSON.parse(json) },
     acker: {
       ack: () => settlements.push({ action: 'ack' }),
-      nack: (_, delayMs) => settlements.push({ action: 'nack', delayMs }),
-      reject: (_, reason) => settlements.push({ action: 'reject', reason }),
+      nack: (_ids, _delivery, delayMs) => settlements.push({ action: 'nack', delayMs }),
+      reject: (_ids, _delivery, reason) => settlements.push({ action: 'reject', reason }),
     },
     decode: () => value,
     deliveryCount,
+    delivery: LATEST_DELIVERY,
   }
   const pairs = [...new Map(attributes as [string, string][])].sort(([one], [other]) => (one < other ? -1 : 1))
   return Object.assign(new BatchRecord<T>(id, key, bytes, withTraceContext(pairs), origin, 0), { settlements })

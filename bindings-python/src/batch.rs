@@ -174,7 +174,7 @@ impl ReceivedBatch {
         self.inner.delivery_count()
     }
 
-    /// Acknowledges every record of the batch. Never blocks: the consumer sends acks in groups.
+    /// Acknowledges the records of the batch that were not nacked or rejected. Never blocks: acks are sent in groups.
     ///
     /// Raises `InvalidArgumentError` if the batch came from a reader, and `ClosedError` if the consumer has stopped.
     fn ack(&self, py: Python<'_>) -> PyResult<()> {

@@ -11,8 +11,8 @@ use hstreamdb::{
 use pyo3::{exceptions::PyRuntimeError, intern, prelude::*, sync::PyOnceLock, types::PyWeakrefReference};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-/// Converts a result to a Python value on the loop's thread. Dropped unused if the future was cancelled.
-type Conversion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
+/// Converts a result to the value of a future, on the loop's thread. Dropped unused if the future was cancelled.
+type Conversion = Box<dyn FnOnce(&Bound<'_, PyAny>) -> PyResult<Py<PyAny>> + Send>;
 /// A callback to run on the loop's thread. Its exceptions propagate to the loop.
 type LoopCallback = Box<dyn FnOnce(Python<'_>) -> PyResult<()> + Send>;
 
@@ -66,7 +66,7 @@ fn settle(py: Python<'_>, future: &Bound<'_, PyAny>, landing: Conversion) -> PyR
     if future.call_method0(intern!(py, "done"))?.is_truthy()? {
         return Ok(());
     }
-    resolve(future, landing(py))
+    resolve(future, landing(future))
 }
 
 fn resolve(future: &Bound<'_, PyAny>, outcome: PyResult<Py<PyAny>>) -> PyResult<()> {
@@ -197,7 +197,15 @@ impl Promise {
     }
 
     /// Resolves the future with the result of `land`, which runs on the loop's thread.
-    pub fn resolve(mut self, land: impl FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send + 'static) {
+    pub fn resolve(self, land: impl FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send + 'static) {
+        self.resolve_with_future(move |future| land(future.py()));
+    }
+
+    /// Like [`resolve`](Self::resolve), but `land` receives the future.
+    pub fn resolve_with_future(
+        mut self,
+        land: impl FnOnce(&Bound<'_, PyAny>) -> PyResult<Py<PyAny>> + Send + 'static,
+    ) {
         self.deliver(Box::new(land));
     }
 
@@ -212,7 +220,7 @@ impl Drop for Promise {
     fn drop(&mut self) {
         if self.0.is_some() {
             let error = Error::new(ErrorKind::Closed, "call").with_message("it was dropped at shutdown");
-            self.deliver(Box::new(move |py| Err(errors::raise(py, &error))));
+            self.deliver(Box::new(move |future| Err(errors::raise(future.py(), &error))));
         }
     }
 }

@@ -107,7 +107,9 @@ impl ConsumerBase {
             })
         };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
-            Some(batch) => ReceivedBatch::new(batch.clone(), Some(acker)).with_codec(codec).into_py_any(py),
+            Some(batch) => ReceivedBatch::new(batch.clone(), Some(acker.for_batch(batch)))
+                .with_codec(codec)
+                .into_py_any(py),
             None => at_end(py),
         })
     }
@@ -249,6 +251,8 @@ impl ConsumerBase {
     }
 
     /// Acknowledges one record id or an iterable of ids. Never blocks.
+    ///
+    /// It skips records that were nacked or rejected, until the program receives them again.
     ///
     /// Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are waiting for
     /// a connection. None of the ids is acknowledged in that case.

@@ -1,14 +1,16 @@
 //! Hooks for interpreter exit and `fork`.
 
-use crate::{gate, logs, runtime};
+use crate::{gate, logs, runtime, unseen};
 use pyo3::prelude::*;
 
 /// Registered with `atexit`. Afterwards, no thread of this extension enters Python.
 #[pyfunction]
 pub fn _at_exit(py: Python<'_>) {
-    logs::stop(py);
     gate::shut(py);
+    // This fails the records that producers have not sent, so their report follows.
     runtime::stop(py);
+    unseen::log_all(py);
+    logs::stop(py);
 }
 
 /// Registered with `os.register_at_fork`.

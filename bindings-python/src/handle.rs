@@ -49,9 +49,9 @@ where
 }
 
 /// Defines `async with` and `await` for the asyncio class, and `with` for the blocking class. `$leave` runs at the end
-/// of the block.
+/// of the block. With `(exception)`, it also receives the arguments of `__exit__`.
 macro_rules! blocks {
-    ($base:ident, $open:ident, $leave:ident: $async_class:ident, $sync_class:ident) => {
+    ($base:ident, $open:ident, $leave:ident $(($exception:ident))?: $async_class:ident, $sync_class:ident) => {
         #[pymethods]
         impl $async_class {
             fn __await__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
@@ -67,7 +67,8 @@ macro_rules! blocks {
                 slf: Bound<'py, Self>,
                 _exception: &Bound<'py, PyTuple>,
             ) -> PyResult<Bound<'py, PyAny>> {
-                slf.as_super().get().$leave(slf.py())
+                $(let $exception = _exception;)?
+                slf.as_super().get().$leave(slf.py() $(, $exception)?)
             }
         }
 
@@ -82,7 +83,8 @@ macro_rules! blocks {
                 slf: Bound<'py, Self>,
                 _exception: &Bound<'py, PyTuple>,
             ) -> PyResult<Bound<'py, PyAny>> {
-                slf.as_super().get().$leave(slf.py())
+                $(let $exception = _exception;)?
+                slf.as_super().get().$leave(slf.py() $(, $exception)?)
             }
         }
     };

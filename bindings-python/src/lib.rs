@@ -57,6 +57,7 @@ mod settlement;
 mod tables;
 mod tracer;
 mod typed_encoder;
+mod unseen;
 mod utf8;
 
 use pyo3::prelude::*;

@@ -5,13 +5,21 @@
 use crate::{gate, listener};
 use hstreamdb::bindings::{LogLevel, LogLine, LogQueue};
 use pyo3::{prelude::*, sync::PyOnceLock};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
+use std::{
+    sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst},
+    time::{Duration, Instant},
+};
 
 /// Maximum number of queued lines. Older lines are dropped and counted.
 const CAPACITY: usize = 1000;
 /// Maximum number of lines forwarded per acquisition of the GIL.
 const MAX_LINES_PER_CALL: usize = 100;
 
+/// How long the exit waits for the forwarding thread.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether the forwarding thread is running.
+static IS_FORWARDING: AtomicBool = AtomicBool::new(false);
 static QUEUE: PyOnceLock<LogQueue> = PyOnceLock::new();
 static INSTALLED: AtomicBool = AtomicBool::new(false);
 /// The process that has the thread.
@@ -27,7 +35,11 @@ pub fn start(py: Python<'_>) {
     let process = std::process::id();
     if PROCESS.swap(process, SeqCst) != process {
         // If the spawn fails, nothing is logged, but everything else works.
-        let _ = std::thread::Builder::new().name("hstreamdb-logs".into()).spawn(move || hand_over(&queue));
+        let spawned = std::thread::Builder::new().name("hstreamdb-logs".into()).spawn(move || {
+            hand_over(&queue);
+            IS_FORWARDING.store(false, SeqCst);
+        });
+        IS_FORWARDING.store(spawned.is_ok(), SeqCst);
     }
 }
 
@@ -45,6 +57,7 @@ fn hand_over(queue: &LogQueue) {
         let new = lost.saturating_sub(dropped);
         dropped = lost;
         if gate::attach(|py| emit(py, &lines, new)).is_none() {
+            lines.into_iter().rev().for_each(|line| queue.put_back(line));
             return;
         }
     }
@@ -83,12 +96,20 @@ fn one(py: Python<'_>, line: &LogLine) -> PyResult<()> {
 pub fn after_fork(py: Python<'_>) {
     if let Some(queue) = QUEUE.get(py) {
         queue.after_fork();
+        IS_FORWARDING.store(false, SeqCst);
     }
 }
 
-/// Stops forwarding.
+/// Stops forwarding once the gate is closed, and logs the queued errors in the exiting thread.
 pub fn stop(py: Python<'_>) {
-    if let Some(queue) = QUEUE.get(py) {
-        queue.close();
-    }
+    let Some(queue) = QUEUE.get(py) else { return };
+    queue.close();
+    gate::detach(py, || {
+        let deadline = Instant::now() + EXIT_TIMEOUT;
+        while IS_FORWARDING.load(SeqCst) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_micros(200));
+        }
+    });
+    let errors = std::iter::from_fn(|| queue.try_next()).filter(|line| line.level == LogLevel::Error);
+    emit(py, &errors.collect::<Vec<_>>(), 0);
 }

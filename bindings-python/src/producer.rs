@@ -15,11 +15,15 @@ use crate::{
     reports,
     sequences::{sequence_of, with_sequences},
     tracer::Append,
+    unseen::Failures,
 };
 use hstreamdb::{
     AppendOutcome, CloseReport, Completion, ErrorKind, Posted, Producer as CoreProducer, ProducerBuilder,
     RecordBatch,
-    bindings::{RecordView, append_now, post_views, stop_if_named, try_append_view},
+    bindings::{
+        CallFailures, RecordView, append_now, close_unlogged, mark_seen, post_batch, post_views,
+        stop_if_named, try_append_view, unseen_failures,
+    },
 };
 use pyo3::{
     IntoPyObjectExt, PyTraverseError, PyVisit,
@@ -27,7 +31,10 @@ use pyo3::{
     types::{PyString, PyTuple},
 };
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -44,14 +51,33 @@ pub struct ProducerBase {
     on_batch: Callback,
     /// Calls `on_batch`. Set when the producer opens.
     listener: OnceLock<Listener>,
+    /// Set on first use.
+    failures: ForkGuard<OnceLock<Arc<Failures>>>,
+    /// Whether the program has called `close`, whose report counts the failures.
+    has_report: AtomicBool,
+}
+
+impl Drop for ProducerBase {
+    fn drop(&mut self) {
+        // The core logs the failures that remain unseen.
+        if let Some(failures) = self.failures.get().filter(|_| self.failures.is_same_process()) {
+            gate::attach(|py| failures.check_futures(py));
+        }
+    }
 }
 
 /// Appends records to one stream. Open it with `async with` or `await`.
+///
+/// The end of the block closes it, and raises the first failure that no awaited append, `flush` or `on_batch` has
+/// reported. If another exception is leaving the block, the failure is logged instead.
 #[pyclass(frozen, extends = ProducerBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Producer;
 
 /// Appends records to one stream. Open it with `with` or `open`.
+///
+/// The end of the block closes it, and raises the first failure that no receipt, `flush` or `on_batch` has reported.
+/// If another exception is leaving the block, the failure is logged instead.
 #[pyclass(frozen, extends = ProducerBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncProducer;
@@ -73,13 +99,17 @@ impl ProducerBase {
             codec,
             on_batch: Callback::new(on_batch),
             listener: OnceLock::new(),
+            failures: ForkGuard::new(OnceLock::new()),
+            has_report: AtomicBool::new(false),
         };
         handle::make(py, base, caller, Producer, SyncProducer)
     }
 
     pub(crate) fn core(&self, py: Python<'_>) -> PyResult<CoreProducer> {
         self.caller.check(py)?;
-        self.slot.get().map_err(|error| errors::raise(py, &error))
+        let producer = self.slot.get().map_err(|error| errors::raise(py, &error))?;
+        self.failures.get_or_init(|| Failures::new(py, unseen_failures(&producer)));
+        Ok(producer)
     }
 
     /// Stops a named producer, because valid records were refused with `error`.
@@ -106,16 +136,22 @@ impl ProducerBase {
         numbered.inspect_err(|error| self.stop_if_named(sequences.py(), error))
     }
 
+    /// Closes the producer. With `logs_unseen`, the core logs the failures that the program can no longer see.
     fn close_with<'py>(
         &self,
         py: Python<'py>,
         timeout: Duration,
+        logs_unseen: bool,
         convert: impl FnOnce(Python<'_>, CloseReport) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> PyResult<Bound<'py, PyAny>> {
         let (slot, listener) = (self.slot.clone(), self.listener.get().cloned());
         let close = async move {
             let Some(producer) = slot.closing() else { return Ok(CloseReport::default()) };
-            let report = producer.close(timeout).await?;
+            let report = if logs_unseen {
+                producer.close(timeout).await?
+            } else {
+                close_unlogged(&producer, timeout).await
+            };
             if let Some(listener) = listener {
                 listener.end();
             }
@@ -126,19 +162,42 @@ impl ProducerBase {
         closed
     }
 
-    /// Closes the producer at the end of a `with` block.
-    fn leave<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        self.close_with(py, CLOSE_TIMEOUT, |py, _| Ok(py.None()))
+    /// Closes the producer at the end of a `with` block, and reports the failures that the program has not seen.
+    fn leave<'py>(&self, py: Python<'py>, exception: &Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        let closed = self.close_with(py, CLOSE_TIMEOUT, false, |py, _| Ok(py.None()))?;
+        let Some(failures) = self.failures.get().cloned() else { return Ok(closed) };
+        let _staying = gate::stay(py);
+        let may_raise = exception.iter().all(|part| part.is_none()) && !self.has_report.load(Relaxed);
+        if self.caller.is_blocking() {
+            return failures.report(py, may_raise).map(|()| closed);
+        }
+        let report = BlockEnd { failures: ForkGuard::new(failures), may_raise };
+        py.import("hstreamdb._leaving")?.call_method1("leave", (closed, report))
     }
 
     /// Returns the caller's awaitable or receipt, and the completion that resolves it through `convert`.
-    fn answer<'py>(&self, py: Python<'py>, convert: Convert) -> PyResult<(Answer<'py>, Completion)> {
+    ///
+    /// `waits` is whether a blocking caller waits for the receipt itself.
+    fn answer<'py>(
+        &self,
+        py: Python<'py>,
+        convert: Convert,
+        waits: bool,
+    ) -> PyResult<(Answer<'py>, Completion)> {
         if self.caller.is_blocking() {
-            let (receipt, done) = receipt(&self.caller, convert);
+            let (receipt, done) = receipt(&self.caller, convert, waits);
             return Ok((Answer::Receipt(receipt), done));
         }
         let (promise, awaitable) = Promise::new(py)?;
-        let done = Box::new(move |outcome| promise.resolve(move |py| convert(py, outcome)));
+        let failures = self.failures.get().cloned();
+        let done = Box::new(move |outcome: AppendOutcome| {
+            promise.resolve_with_future(move |future| {
+                if let Some(failures) = failures.filter(|_| !outcome.errors.is_empty()) {
+                    failures.watch(future, &outcome)?;
+                }
+                convert(future.py(), outcome)
+            });
+        });
         Ok((Answer::Awaitable(awaitable), done))
     }
 
@@ -154,7 +213,7 @@ impl ProducerBase {
             return Ok(gate::detach(py, || records.post(producer, done)));
         }
         let (batch, done) = self.traced(py, records.into_batch(), R::APPEND, done)?;
-        Ok(gate::detach(py, || producer.post(batch, done)))
+        Ok(gate::detach(py, || post_batch(producer, batch, done)))
     }
 
     /// If tracing is on, starts a span that the returned completion ends.
@@ -183,7 +242,7 @@ impl ProducerBase {
         convert: Convert,
     ) -> PyResult<Bound<'py, PyAny>> {
         let producer = self.core(py)?;
-        let (answer, done) = self.answer(py, convert)?;
+        let (answer, done) = self.answer(py, convert, true)?;
         let posted = self.send(py, &producer, records, done)?;
         match answer {
             Answer::Receipt(receipt) => {
@@ -208,7 +267,7 @@ impl ProducerBase {
     /// Submits a batch and blocks for buffer space, but not for the outcome.
     fn submit_with_receipt(&self, py: Python<'_>, records: impl Post, convert: Convert) -> PyResult<Receipt> {
         let producer = self.core(py)?;
-        let (receipt, done) = receipt(&self.caller, convert);
+        let (receipt, done) = receipt(&self.caller, convert, false);
         let posted = self.send(py, &producer, records, done)?;
         if posted.accepted().is_none() {
             let accepted = posted.clone();
@@ -242,7 +301,7 @@ impl Post for RecordBatch {
     }
 
     fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
-        producer.post(self, done)
+        post_batch(producer, self, done)
     }
 }
 
@@ -257,7 +316,7 @@ impl Post for (RecordView<'_>, Option<u64>) {
     fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
         match self {
             (record, None) => post_views(producer, &[record], done),
-            sequenced => producer.post(sequenced.into_batch(), done),
+            sequenced => post_batch(producer, sequenced.into_batch(), done),
         }
     }
 }
@@ -282,6 +341,21 @@ impl TakeBack {
     }
 }
 
+/// Reports the unseen failures at the end of an `async with` block.
+#[pyclass(frozen, module = "hstreamdb._native")]
+struct BlockEnd {
+    failures: ForkGuard<Arc<Failures>>,
+    may_raise: bool,
+}
+
+#[pymethods]
+impl BlockEnd {
+    fn __call__(&self, py: Python<'_>) -> PyResult<()> {
+        let _staying = gate::stay(py);
+        self.failures.report(py, self.may_raise)
+    }
+}
+
 fn take_back_with(future: &Bound<'_, PyAny>, posted: Posted) -> PyResult<()> {
     if posted.accepted().is_none() {
         future.call_method1("add_done_callback", (TakeBack(ForkGuard::new(posted)),))?;
@@ -289,10 +363,17 @@ fn take_back_with(future: &Bound<'_, PyAny>, posted: Posted) -> PyResult<()> {
     Ok(())
 }
 
-fn receipt(caller: &Caller, convert: Convert) -> (Receipt, Completion) {
+/// If the receipt `is_awaited`, its failures count as seen at once: another thread may leave the block first.
+fn receipt(caller: &Caller, convert: Convert, is_awaited: bool) -> (Receipt, Completion) {
     let outcome = Arc::new(ResultSlot::default());
     let receipt = Receipt::new(caller, outcome.clone(), convert);
-    (receipt, Box::new(move |resolved| outcome.put(resolved)))
+    let done = move |resolved| {
+        if is_awaited {
+            mark_seen(&resolved);
+        }
+        outcome.put(resolved);
+    };
+    (receipt, Box::new(done))
 }
 
 #[pymethods]
@@ -366,7 +447,7 @@ impl ProducerBase {
         let batch = arguments::single(self.codec.as_ref(), payload, key, attributes)?;
         let batch = batch.with_sequences(self.sequence(sequence)?);
         let producer = self.core(py)?;
-        let (answer, done) = self.answer(py, only_id)?;
+        let (answer, done) = self.answer(py, only_id, false)?;
         let (batch, done) = self.traced(py, batch, Append::Single, done)?;
         if let Err((error, done)) = gate::detach(py, || append_now(&producer, &batch, done)) {
             if error.kind() == ErrorKind::Overloaded {
@@ -450,13 +531,17 @@ impl ProducerBase {
         let batch = self.numbered(batch, sequences)?.with_tag(tag);
         let producer = self.core(py)?;
         self.caller.check_loop(py)?;
+        let failures = Arc::new(CallFailures::default());
+        let noted = failures.clone();
         // Submit now, so that the order of calls counts and not the order of awaits.
-        let posted = self.send(py, &producer, batch, Box::new(|_| {}))?;
+        let posted = self.send(py, &producer, batch, Box::new(move |outcome| noted.note(&outcome.errors)))?;
         if let Some(accepted) = posted.accepted() {
-            return self.caller.ready_none(py, accepted);
+            return self.caller.ready_none(py, accepted.inspect_err(|_| failures.mark_seen()));
         }
         let waiting = posted.clone();
-        let accepted = self.caller.call_none(py, async move { waiting.wait().await });
+        let accepted = self
+            .caller
+            .call_none(py, async move { waiting.wait().await.inspect_err(|_| failures.mark_seen()) });
         match &accepted {
             Ok(awaitable) if !self.caller.is_blocking() => take_back_with(awaitable, posted)?,
             Ok(_) => {}
@@ -468,9 +553,12 @@ impl ProducerBase {
     /// Stops accepting records and returns a `CloseReport`. Idempotent.
     ///
     /// Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons the rest.
+    /// It does not raise for failed records: the report counts them, and those that the program never sees are logged.
     #[pyo3(signature = (timeout = Some(30.0)))]
     fn close<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
-        self.close_with(py, arguments::time_limit(timeout)?, reports::close)
+        let timeout = arguments::time_limit(timeout)?;
+        self.has_report.store(true, Relaxed);
+        self.close_with(py, timeout, true, reports::close)
     }
 
     /// The number of unresolved records and their payload bytes, as `Pending`.
@@ -538,4 +626,4 @@ impl SyncProducer {
     }
 }
 
-handle::blocks!(ProducerBase, open, leave: Producer, SyncProducer);
+handle::blocks!(ProducerBase, open, leave(exception): Producer, SyncProducer);

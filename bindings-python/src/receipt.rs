@@ -3,7 +3,7 @@
 use crate::{blocking::ResultSlot, caller::Caller, errors, fork_guard::ForkGuard, gate};
 use hstreamdb::{
     AppendOutcome, Receipt as CoreReceipt,
-    bindings::{poll_receipt, receipt_result},
+    bindings::{mark_seen, poll_receipt, receipt_result},
 };
 use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
 use std::{
@@ -87,7 +87,11 @@ impl Receipt {
             }
         }
         let _staying = gate::stay(py);
-        Ok(self.result.get_or_init(py, || (self.convert)(py, self.source.take())))
+        Ok(self.result.get_or_init(py, || {
+            let outcome = self.source.take();
+            mark_seen(&outcome);
+            (self.convert)(py, outcome)
+        }))
     }
 }
 

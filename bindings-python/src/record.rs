@@ -21,7 +21,7 @@ pub enum Settler {
     None,
     /// The consumer that delivered the record. This does not keep it attached.
     Consumer(Acker),
-    /// A constructed record keeps the last decision for `outcome`.
+    /// A constructed record keeps the first decision for `outcome`.
     Test(Arc<Mutex<Option<Settlement>>>),
 }
 
@@ -83,7 +83,7 @@ impl ReceivedRecord {
             Settler::None => settlement.send(py, None, &[]),
             Settler::Consumer(acker) => settlement.send(py, Some(acker), &[self.inner.id]),
             Settler::Test(outcome) => {
-                *lock(outcome) = Some(settlement);
+                lock(outcome).get_or_insert(settlement);
                 Ok(())
             }
         }
@@ -185,6 +185,8 @@ impl ReceivedRecord {
 
     /// Acknowledges this record. Never blocks.
     ///
+    /// The first `ack`, `nack` or `reject` of a delivery stands, and later ones do nothing.
+    ///
     /// Raises `InvalidArgumentError` if the record came from a reader, and `ClosedError` if the consumer has stopped.
     fn ack(&self, py: Python<'_>) -> PyResult<()> {
         self.settle(py, Settlement::Ack)
@@ -207,7 +209,7 @@ impl ReceivedRecord {
         self.settle(py, Settlement::Reject(reason))
     }
 
-    /// For a record that a test constructed, the last of `("ack", None)`, `("nack", seconds)` and `("reject", reason)`.
+    /// For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)` and `("reject", reason)`.
     /// Otherwise `None`.
     #[getter]
     fn outcome(&self, py: Python<'_>) -> PyResult<Option<(&'static str, Py<PyAny>)>> {

@@ -15,8 +15,8 @@ use crate::{
     settlement,
 };
 use hstreamdb::{
-    Acker, Consumer as CoreConsumer, FailureAction, HandlerContext as CoreContext, Result, RunOptions,
-    bindings::{CancelToken, InvalidRecord, admit_handler},
+    Consumer as CoreConsumer, FailureAction, HandlerContext as CoreContext, Result, RunOptions,
+    bindings::{CancelToken, InvalidRecord, admit_handler, decide_interruption},
 };
 use pyo3::{
     IntoPyObjectExt,
@@ -107,7 +107,6 @@ async fn call(
 #[pyclass(frozen, module = "hstreamdb._native")]
 pub struct Run {
     messages: ForkGuard<Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Message>>>>,
-    acker: Acker,
     codec: Option<Codec>,
     cancel: ForkGuard<CancelToken>,
     caller: Caller,
@@ -136,7 +135,6 @@ impl Run {
             });
         let (messages, received) = mpsc::unbounded_channel();
         let cancel = CancelToken::new();
-        let acker = consumer.acker();
         let (at_end, to_python) = (messages.clone(), messages);
         let run = async move {
             if records {
@@ -153,7 +151,7 @@ impl Run {
             });
         });
         let messages = ForkGuard::new(Arc::new(tokio::sync::Mutex::new(received)));
-        Ok(Run { messages, acker, codec, cancel: ForkGuard::new(cancel), caller: caller.clone() })
+        Ok(Run { messages, codec, cancel: ForkGuard::new(cancel), caller: caller.clone() })
     }
 }
 
@@ -169,7 +167,7 @@ impl Drop for Run {
 impl Run {
     /// Returns the next call, an abandoned call, or `None` at the end. Raises the error that ended the run.
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (messages, acker, caller) = (self.messages.clone(), self.acker.clone(), self.caller.clone());
+        let (messages, caller) = (self.messages.clone(), self.caller.clone());
         let (run, codec) = (self.cancel.clone(), self.codec.clone());
         let next = async move { Ok(messages.lock().await.recv().await) };
         self.caller.call(py, next, move |py, message| match message {
@@ -179,6 +177,7 @@ impl Run {
                 HandlerCall { reply: ForkGuard::new(reply), work: None, context: None }.into_py_any(py)
             }
             Some(Message::Call(work, context, reply)) => {
+                let acker = context.acker().clone();
                 let work = match work {
                     Work::Batch(batch) => {
                         ReceivedBatch::new(batch, Some(acker)).with_codec(codec).into_py_any(py)?
@@ -260,6 +259,16 @@ impl HandlerCall {
         self.reply.give(Ok(()));
     }
 
+    /// Returns whether the handler's `exception` is due to a shutdown, which it is if the consumer or the run is
+    /// stopping, or if `is_shutdown` is set. The first answer stands.
+    #[pyo3(signature = (exception, is_shutdown = false))]
+    fn is_interrupted_by(&self, exception: &Bound<'_, PyAny>, is_shutdown: bool) -> bool {
+        self.context.as_ref().map(Py::get).is_some_and(|context| {
+            let is_stopping = is_shutdown || context.is_stopping();
+            decide_interruption(&context.inner, is_stopping && !codec::is_refusal(exception))
+        })
+    }
+
     /// Reports a failure. `action` is the result of `on_failure`.
     #[pyo3(signature = (exception, action = None))]
     fn fail(
@@ -269,6 +278,7 @@ impl HandlerCall {
         action: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
         let action = action.map(failure_action).transpose()?;
+        self.is_interrupted_by(&exception, false);
         self.reply.invalid.store(codec::is_refusal(&exception), Relaxed);
         self.reply.give(Err(Raised::new(py, PyErr::from_value(exception), action)));
         Ok(())
@@ -324,7 +334,8 @@ impl HandlerContext {
 
     /// Whether the consumer is stopping or the run was cancelled, for example by Ctrl-C.
     ///
-    /// A handler can then raise an exception to leave its records to the next consumer.
+    /// A handler can then raise an exception to leave its records to the next consumer. Neither `on_error` nor
+    /// `on_failure` applies to it, and the attempt does not count.
     #[getter]
     fn is_stopping(&self) -> bool {
         self.inner.is_stopping() || self.run.is_cancelled()

@@ -200,7 +200,10 @@ class Conversions(unittest.TestCase):
         record.nack(timedelta(seconds=2))
         self.assertEqual(record.outcome, ("nack", 2.0))
         record.ack()
-        self.assertEqual(record.outcome, ("ack", None))
+        self.assertEqual(record.outcome, ("nack", 2.0))
+        other = ReceivedRecord(Line("fig"))
+        other.ack()
+        self.assertEqual(other.outcome, ("ack", None))
         self.assertIs(ReceivedRecord[Line], ReceivedRecord)
 
 

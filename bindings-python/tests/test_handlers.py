@@ -184,7 +184,7 @@ class Handlers(ServerTestCase):
 
         again = client.consumer(subscription).start()
         client.append(stream, b"one more")
-        with self.assertRaises(hstreamdb.ClosedError) as caught:
+        with self.assertRaises(TypeError) as caught:
             again.run(coroutine, on_error="stop")
         self.assertIn("plain function", str(caught.exception))
         client.close()

@@ -11,7 +11,7 @@ pub use crate::{
     consumer::ConsumerSink,
     field_path::FieldPath,
     options::{OptionKind, OptionScope, OptionSpec, option_table},
-    producer::AppendOptions,
+    producer::{AppendOptions, CallFailures, UnseenFailures},
     push_query::{
         Converted, MAX_PARAMETER_DEPTH, PushQuery, QueryDelivery, decimal_parameter, integer_parameter,
         named_parameters, plain_json, positional_parameters, rows_json, rows_of, typed_rows_of,
@@ -29,23 +29,44 @@ pub use hstreamdb_proto::parse::number::key as number_key;
 
 use crate::{
     client::Client,
-    consumer::{Consumer, HandlerContext},
+    consumer::{Acker, Consumer, HandlerContext},
     error::{Error, ErrorKind, Result},
-    producer::{AppendOutcome, Completion, Posted, Producer, Receipt},
-    record::{RecordBatch, RecordId},
+    producer::{AppendOutcome, CloseReport, Completion, Posted, Producer, Receipt},
+    record::{ReceivedBatch, RecordBatch, RecordId},
 };
 use std::{
     fmt::Display,
     task::{Poll, Waker},
+    time::Duration,
 };
 
 /// Like [`Producer::post`], for records that borrow the application's memory, such as the buffers of another
 /// language.
 ///
 /// The records are encoded directly into the outgoing batches. They are copied a second time only if they must wait
-/// for flow control. They have no [`tag`](RecordBatch::with_tag).
+/// for flow control. They have no [`tag`](RecordBatch::with_tag). Failures stay unseen until [`mark_seen`].
 pub fn post_views(producer: &Producer, records: &[RecordView<'_>], done: Completion) -> Posted {
     producer.post_in_place(records, done)
+}
+
+/// Like [`Producer::post`], but failures stay unseen until [`mark_seen`].
+pub fn post_batch(producer: &Producer, batch: RecordBatch, done: Completion) -> Posted {
+    producer.post_unseen(batch, done)
+}
+
+/// Records that the application has received the errors of an outcome, so that the producer does not report them again.
+pub fn mark_seen(outcome: &AppendOutcome) {
+    outcome.mark_seen();
+}
+
+/// Returns the failed appends that the application has not seen.
+pub fn unseen_failures(producer: &Producer) -> UnseenFailures {
+    producer.unseen_failures().clone()
+}
+
+/// Like [`Producer::close`], for a binding that reports the [`unseen_failures`] itself.
+pub async fn close_unlogged(producer: &Producer, timeout: Duration) -> CloseReport {
+    producer.close_unlogged(timeout).await
 }
 
 /// Stops a named producer because the binding has refused valid records. Other producers are not affected.
@@ -111,6 +132,29 @@ pub async fn append_batch(
 /// After a stop, the records go back to the server as unseen. After a pause, the core repeats the call.
 pub fn admit_handler(context: &HandlerContext) -> bool {
     context.admit()
+}
+
+/// Decides whether a shutdown caused the exception of a handler. Call it when the handler throws, usually with
+/// [`HandlerContext::is_stopping`]. The first decision stands and is returned.
+///
+/// No failure action applies to an interrupted handler. Its records return to the server, and the attempt does not count.
+pub fn decide_interruption(context: &HandlerContext, is_interrupted: bool) -> bool {
+    context.decide_interruption(is_interrupted)
+}
+
+/// Returns the number of this delivery of a batch, for [`acker_for_delivery`]. It is 0 for a reader's batch.
+pub fn delivery_number(batch: &ReceivedBatch) -> u64 {
+    batch.delivery_number()
+}
+
+/// Like [`delivery_number`], for the records of a handler.
+pub fn handler_delivery_number(context: &HandlerContext) -> u64 {
+    context.acker().delivery_number()
+}
+
+/// Like [`Acker::for_batch`], for the delivery `number` of the batch that holds `ids`. 0 means the latest delivery.
+pub fn acker_for_delivery(acker: Acker, number: u64, ids: &[RecordId]) -> Acker {
+    acker.for_delivery(number, ids)
 }
 
 /// Gives back records that a sink received but the application never saw. They do not count as a delivery attempt.

@@ -35,3 +35,4 @@ mod testing;
 mod tls;
 mod trims;
 mod typed;
+mod unseen_failures;

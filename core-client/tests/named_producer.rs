@@ -4,8 +4,8 @@ use crate::node_under_test::{TestNode, soon};
 use futures::FutureExt as _;
 use hstream_testkit::{Fault, RpcProxy};
 use hstreamdb::{
-    AppendOutcome, Client, DeleteStreamOptions, ErrorKind, Offset, Producer, ProducerBuilder, Record,
-    RecordBatch, RecordId, StreamOptions, WhenFull,
+    AppendOutcome, Client, Compression, DeleteStreamOptions, ErrorKind, Offset, Producer, ProducerBuilder,
+    Record, RecordBatch, RecordId, StreamOptions, WhenFull,
 };
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -209,4 +209,30 @@ async fn an_upstream_server_refuses_a_name() {
         refused.kind() == ErrorKind::Unimplemented && refused.message().contains("named producers"),
         "{refused}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_that_is_too_large_after_compression_fails_alone() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    let client = node.client().await;
+    let mut random = vec![0; 1_500_000];
+    rand::fill(&mut random[..]);
+    let payloads: [&[u8]; 6] = [b"a", &random, &random, b"c", &vec![0; 1_500_000], b"e"];
+    for is_named in [true, false] {
+        let builder = if is_named { job(&client) } else { client.producer("s") };
+        let producer = builder.compression(Compression::Zstd).build().await.unwrap();
+        let mut batch = RecordBatch::default();
+        payloads.iter().enumerate().for_each(|(number, payload)| batch.push(&number.to_string(), payload));
+        let outcome = post(&producer, batch.with_sequences((0..6).filter(|_| is_named))).await;
+        let failed: Vec<_> = outcome
+            .errors
+            .iter()
+            .map(|(at, error)| (at.start, error.code(), error.may_have_been_applied()))
+            .collect();
+        assert_eq!(failed, [(1, Some(207), false), (2, Some(207), false)], "{outcome:?}");
+        let report = producer.close(Duration::from_secs(30)).await.unwrap();
+        assert_eq!((report.acknowledged, report.failed), (4, 2));
+    }
+    assert_eq!(stored(&client).await, [0, 0, 3, 3, 4, 4, 5, 5]);
 }

@@ -348,7 +348,7 @@ await(Receipt) -> await(Receipt, infinity).
 
 %% @doc Waits for the ids of records submitted with {@link append_async/2}. Can be called again after `timeout'.
 -spec await(receipt(), timeout()) -> {ok, [#record_id{}]} | {error, error()}.
-await(Receipt, TimeoutMs) -> hstreamdb_reply:await(Receipt, TimeoutMs).
+await(Receipt, TimeoutMs) -> hstreamdb_appending:await(Receipt, TimeoutMs).
 
 %% @doc Returns whether a named producer skipped the record, because an earlier instance had stored it. Only the shard
 %% of such an id is known.
@@ -382,7 +382,8 @@ pending(Producer) -> hstreamdb_nif:pending(handle(Producer)).
 close_producer(Producer) -> close_producer(Producer, ?CLOSE_MS).
 
 %% @doc Sends the buffered records and closes the producer. The report counts `acknowledged', `failed' and
-%% `unresolved' records; `shards' breaks down the unresolved ones.
+%% `unresolved' records; `shards' breaks down the unresolved ones. Failures that no {@link await/1}, flush or callback
+%% has reported are also logged as an error.
 -spec close_producer(producer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
 close_producer(Producer, TimeoutMs) -> hstreamdb_core:close_producer(handle(Producer), TimeoutMs).
 
@@ -415,10 +416,13 @@ run(Client, Subscription, Options, Handling) ->
 set_active(Consumer, Demand) -> hstreamdb_consuming:set_active(Consumer, Demand).
 
 %% @doc Acknowledges records. Never blocks: the consumer keeps acks until they are confirmed.
+%%
+%% The first outcome of a delivery stands: records that were nacked or rejected are skipped until they are delivered
+%% again. Ids refer to the latest delivery, and a batch refers to its own.
 -spec ack(consumer(), [#record_id{}]) -> ok | {error, error()}.
 ack(Consumer, Ids) -> hstreamdb_consuming:ack(Consumer, Ids).
 
-%% @doc Acknowledges all records of a received batch.
+%% @doc Acknowledges the records of a received batch that were not nacked or rejected.
 -spec ack_batch(batch()) -> ok | {error, error()}.
 ack_batch(Batch) -> hstreamdb_consuming:ack_batch(Batch).
 

@@ -3,7 +3,7 @@
 
 -include("hstreamdb.hrl").
 
--export([producer/3, append/3, append_many/3, append_many/4, append_async/3, submit/2]).
+-export([producer/3, append/3, append_many/3, append_many/4, append_async/3, await/2, submit/2]).
 -export_type([producer/0]).
 
 %% The numbers of a named producer's records. The list is empty for other producers.
@@ -65,6 +65,17 @@ append_many(Client, Stream, Records, Options) ->
     {ok, reference()} | {error, hstreamdb:error()}.
 append_async(Producer, Records, Sequences) when is_list(Records) -> send(Producer, Records, Sequences, accepted);
 append_async(Producer, Record, Sequences) -> send(Producer, [Record], Sequences, accepted).
+
+%% @doc Waits for a receipt of {@link append_async/3}. The producer does not log an error that this has returned.
+-spec await(reference(), timeout()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
+await(Receipt, TimeoutMs) ->
+    case hstreamdb_reply:await(Receipt, TimeoutMs) of
+        {error, _} = Error ->
+            _ = hstreamdb_nif:reply_seen(Receipt),
+            Error;
+        Stored ->
+            Stored
+    end.
 
 send(Producer, Records, [], Until) ->
     prepare_and_submit(Producer, Records, [], Until);

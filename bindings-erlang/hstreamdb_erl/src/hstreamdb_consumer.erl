@@ -60,7 +60,8 @@
 }.
 
 %% `ok' acknowledges the records. `nack' and `reject' act like {@link hstreamdb:nack/3} and {@link hstreamdb:reject/3}.
-%% After `error', the handler is called again up to `retries' times, and then `on_error' applies.
+%% After `error', the handler is called again up to `retries' times, and then `on_error' applies. Neither
+%% happens while the consumer is stopping: the records return to the server, and the attempt does not count.
 -type result(State) ::
     {ok, State}
     | {nack, State}

@@ -2,6 +2,7 @@
 %% modules that `hstreamdb' itself calls use them directly.
 -module(hstreamdb_core).
 
+-include_lib("kernel/include/logger.hrl").
 -include("hstreamdb.hrl").
 
 -export([connect/2, close/2, manage/5, append_many/4, close_producer/2, key_reader/4, read/2, close_reader/1]).
@@ -44,7 +45,14 @@ append_many(Client, Stream, Records, Options) ->
 
 -spec close_producer(reference(), non_neg_integer()) -> {ok, map()} | {error, hstreamdb:error()}.
 close_producer(Producer, TimeoutMs) ->
-    hstreamdb_reply:call(hstreamdb_nif:close_producer(Producer, TimeoutMs), TimeoutMs).
+    case hstreamdb_reply:call(hstreamdb_nif:close_producer(Producer, TimeoutMs), TimeoutMs) of
+        {unseen, Report, #{message := Message}} ->
+            %% The caller logs it, because the VM may halt before the core's log lines are forwarded.
+            ?LOG_ERROR("~ts", [Message], #{domain => [hstreamdb]}),
+            {ok, Report};
+        Closed ->
+            Closed
+    end.
 
 -spec key_reader(reference(), hstreamdb:text(), hstreamdb:key(), hstreamdb:options()) ->
     {ok, reference()} | {error, hstreamdb:error()}.

@@ -77,6 +77,7 @@
     typed_encode_small/1,
     parse_native/2,
     stop_waiting/1,
+    reply_seen/1,
     wait_again/1,
     notification_handled/1,
     answer/4,
@@ -155,6 +156,7 @@
     typed_encode_small/1,
     parse_native/2,
     stop_waiting/1,
+    reply_seen/1,
     wait_again/1,
     notification_handled/1,
     answer/4,
@@ -399,6 +401,9 @@ parse_native(_Tag, _Text) -> erlang:nif_error(not_loaded).
 
 -spec stop_waiting(reference()) -> boolean().
 stop_waiting(_Reference) -> erlang:nif_error(not_loaded).
+
+-spec reply_seen(reference()) -> boolean().
+reply_seen(_Reference) -> erlang:nif_error(not_loaded).
 
 -spec wait_again(reference()) -> ok | delivered | failed().
 wait_again(_Reference) -> erlang:nif_error(not_loaded).

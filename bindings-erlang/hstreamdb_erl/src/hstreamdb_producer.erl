@@ -5,7 +5,8 @@
 %% '''
 %%
 %% Then use its name as the producer: `hstreamdb:append(orders, Key, Payload)'. Records do not pass through the process,
-%% so any number of processes can append concurrently. On shutdown, it first sends the buffered records.
+%% so any number of processes can append concurrently. On shutdown, it first sends the buffered records, and logs
+%% the failures that no caller has seen.
 %%
 %% While the client is not connected or the stream does not exist, the process logs the reason and waits, and calls exit
 %% with `noproc'. If the client's process exits, it waits for the restart.

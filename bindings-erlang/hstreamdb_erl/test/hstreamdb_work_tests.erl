@@ -21,6 +21,8 @@ work_test_() ->
         {"a crash or a stop leaves the batch unacknowledged, whatever on_error says", fun abandoned/1},
         {"a reject without a dead-letter stream is a failure", fun no_dead_letters/1},
         {"a process nacks and rejects the records of its messages", fun messages/1},
+        {"the acknowledgement of a batch skips its rejected record", fun first_outcome/1},
+        {"closing a producer logs the failures that were not awaited", fun unchecked_appends/1},
         {"a running handler keeps its record beyond the ack timeout", fun extension/1},
         {"in strict order a nacked record is not overtaken", fun strict_order/1},
         {"a pause takes effect before the next record", fun pausing/1},
@@ -40,6 +42,34 @@ reporting(Function) ->
 calls(Count) -> [await(call) || _ <- lists:seq(1, Count)].
 
 numbers(Count) -> [integer_to_binary(Number) || Number <- lists:seq(1, Count)].
+
+first_outcome(Url) ->
+    #{client := Client, name := Name} = Queue = new(Url, #{}),
+    {ok, Consumer} = hstreamdb:subscribe(Client, Name, #{active => true}),
+    Round = fun(_) ->
+        append(Queue, [<<"good">>, <<"bad">>]),
+        #{records := [_, #{id := Id}]} = Batch = next_batch(Consumer),
+        ok = hstreamdb:reject(Consumer, [Id], "bad"),
+        ok = hstreamdb:ack_batch(Batch)
+    end,
+    lists:foreach(Round, lists:seq(1, 50)),
+    ?assertEqual(lists:duplicate(50, {<<"bad">>, <<"bad">>}), dead_letters(Queue, 50)),
+    finish(Queue).
+
+unchecked_appends(Url) ->
+    #{client := Client, name := Name} = Queue = new(Url, #{}),
+    ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{level => error, config => self()}),
+    {ok, Producer} = hstreamdb:producer(Client, Name, #{}),
+    ok = hstreamdb:delete_stream(Client, Name, #{force => true}),
+    [{ok, Awaited}, {ok, _}, {ok, _}] = [hstreamdb:append_async(Producer, {<<"k">>, <<"a">>}) || _ <- [1, 2, 3]],
+    ?assertMatch({error, _}, hstreamdb:await(Awaited)),
+    ?assertMatch({ok, #{failed := 3}}, hstreamdb:close_producer(Producer)),
+    ok = logger:remove_handler(?MODULE),
+    receive
+        #{level := error, msg := {"~ts", [Message]}} -> ?assertNotEqual(nomatch, string:find(Message, "2 records failed"))
+    after 0 -> error(not_logged)
+    end,
+    finish(Queue).
 
 exception(Url) ->
     Queue = new(Url, #{}),

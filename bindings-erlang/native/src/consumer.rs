@@ -12,7 +12,7 @@ use crate::{
     report::{consumer_event, consumer_stats, fields_term, stop},
 };
 use hstreamdb::{
-    Consumer, ConsumerEvent, Error, ErrorKind, ReceivedBatch, RecordId, Result,
+    Acker, Consumer, ConsumerEvent, Error, ErrorKind, ReceivedBatch, RecordId, Result,
     bindings::{self, CancelToken, ConsumerSink, Value},
 };
 use parking_lot::Mutex;
@@ -73,8 +73,19 @@ impl ConsumerResource {
     }
 }
 
-/// The ids of a received batch, to acknowledge it as a whole.
-pub struct BatchResource(Vec<RecordId>);
+/// One delivery of a batch, to acknowledge it as a whole.
+#[derive(Clone)]
+pub struct BatchResource {
+    ids: Vec<RecordId>,
+    /// The number of the delivery, or 0 for the latest delivery of each record.
+    delivery: u64,
+}
+
+impl BatchResource {
+    fn acker(&self, consumer: &Consumer) -> Acker {
+        bindings::acker_for_delivery(consumer.acker(), self.delivery, &self.ids)
+    }
+}
 
 #[rustler::resource_impl]
 impl Resource for BatchResource {}
@@ -103,8 +114,8 @@ impl Owner {
         batch: &ReceivedBatch,
         part: Range<usize>,
     ) -> Term<'a> {
-        let handle =
-            ResourceArc::new(BatchResource(batch.ids().get(part.clone()).unwrap_or_default().to_vec()));
+        let ids = batch.ids().get(part.clone()).unwrap_or_default().to_vec();
+        let handle = ResourceArc::new(BatchResource { ids, delivery: bindings::delivery_number(batch) });
         let (count, deliveries) = (part.len(), delivery_count(env, batch.delivery_count()));
         let records = match self.codec.as_ref().and_then(|codec| env.binary_to_term(codec)) {
             Some((codec, _)) => part_terms(env, batch, part, &[deliveries, (atoms::codec(), codec)]),
@@ -325,7 +336,7 @@ fn ack_batch<'a>(
     consumer: ResourceArc<ConsumerResource>,
     batch: ResourceArc<BatchResource>,
 ) -> Term<'a> {
-    with_consumer(env, &consumer, |consumer| consumer.ack(&batch.0))
+    with_consumer(env, &consumer, |consumer| batch.acker(consumer).ack(&batch.ids))
 }
 
 /// Like `ack_batch`, on a dirty scheduler.
@@ -335,7 +346,7 @@ fn ack_large_batch<'a>(
     consumer: ResourceArc<ConsumerResource>,
     batch: ResourceArc<BatchResource>,
 ) -> Term<'a> {
-    with_consumer(env, &consumer, |consumer| consumer.ack(&batch.0))
+    with_consumer(env, &consumer, |consumer| batch.acker(consumer).ack(&batch.ids))
 }
 
 /// `records` is a list of ids or the handle of a batch. A `delay_ms` of `nil` selects the subscription's back-off.
@@ -346,8 +357,10 @@ fn nack<'a>(
     records: Term<'a>,
     delay_ms: Option<u64>,
 ) -> NifResult<Term<'a>> {
-    let ids = ids_of(records)?;
-    Ok(with_consumer(env, &consumer, |consumer| consumer.nack(&ids, delay_ms.map(Duration::from_millis))))
+    let batch = batch_of(records)?;
+    Ok(with_consumer(env, &consumer, |consumer| {
+        batch.acker(consumer).nack(&batch.ids, delay_ms.map(Duration::from_millis))
+    }))
 }
 
 /// `records` is a list of ids or the handle of a batch.
@@ -358,12 +371,15 @@ fn reject<'a>(
     records: Term<'a>,
     reason: &str,
 ) -> NifResult<Term<'a>> {
-    let ids = ids_of(records)?;
-    Ok(with_consumer(env, &consumer, |consumer| consumer.reject(&ids, reason)))
+    let batch = batch_of(records)?;
+    Ok(with_consumer(env, &consumer, |consumer| batch.acker(consumer).reject(&batch.ids, reason)))
 }
 
-fn ids_of(records: Term<'_>) -> NifResult<Vec<RecordId>> {
-    records.decode::<ResourceArc<BatchResource>>().map(|batch| batch.0.clone()).or_else(|_| ids_from(records))
+fn batch_of(records: Term<'_>) -> NifResult<BatchResource> {
+    match records.decode::<ResourceArc<BatchResource>>() {
+        Ok(batch) => Ok(BatchResource::clone(&batch)),
+        Err(_) => Ok(BatchResource { ids: ids_from(records)?, delivery: 0 }),
+    }
 }
 
 /// Returns a batch that is still in the owner's mailbox. It does not count as a delivery attempt.
@@ -374,7 +390,7 @@ fn return_unseen<'a>(
     batch: ResourceArc<BatchResource>,
 ) -> Term<'a> {
     with_consumer(env, &consumer, |consumer| {
-        bindings::return_unseen(consumer, &batch.0);
+        bindings::return_unseen(consumer, &batch.ids);
         Ok(())
     })
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 use hstreamdb::{
     AppendOutcome, Completion, Error, ErrorKind, Posted, Producer,
-    bindings::{self, AppendOptions, RecordView, post_views},
+    bindings::{self, AppendOptions, RecordView, post_batch, post_views},
 };
 use rustler::{Encoder, Env, Resource, ResourceArc, Term};
 use std::{
@@ -22,7 +22,7 @@ use std::{
 };
 
 mod atoms {
-    rustler::atoms! { ok, wait, busy, not_plain, undefined, records, bytes }
+    rustler::atoms! { ok, wait, busy, not_plain, undefined, records, bytes, unseen }
 }
 
 /// The number of records that a normal scheduler submits in one call.
@@ -148,7 +148,9 @@ fn append_converted<'a>(
     asks: bool,
 ) -> Term<'a> {
     match batch_from(records).map(|batch| batch.with_sequences(sequences)) {
-        Ok(batch) => producer.post_large(|| post(env, asks, |done| producer.producer.post(batch, done))),
+        Ok(batch) => {
+            producer.post_large(|| post(env, asks, |done| post_batch(&producer.producer, batch, done)))
+        }
         Err(error) => error_term(env, &error),
     }
 }
@@ -156,12 +158,17 @@ fn append_converted<'a>(
 fn post<'a>(env: Env<'a>, asks: bool, post: impl FnOnce(Completion) -> Posted) -> Term<'a> {
     let reply = Reply::kept();
     let tag = reply.tag();
-    let posted = post(answer(reply));
+    let posted = post(answer(reply, !asks));
     match posted.accepted() {
         // The reply has the same error, and the caller does not wait for it.
-        Some(Err(error)) => error_term(env, &error),
+        Some(Err(error)) => {
+            tag.failures.mark_seen();
+            error_term(env, &error)
+        }
         None if asks => {
-            let admitted = start(env, async move { posted.wait().await }, ok);
+            let call = tag.clone();
+            let admitted =
+                start(env, async move { posted.wait().await.inspect_err(|_| call.failures.mark_seen()) }, ok);
             (atoms::wait(), admitted, tag).encode(env)
         }
         _ => {
@@ -171,8 +178,14 @@ fn post<'a>(env: Env<'a>, asks: bool, post: impl FnOnce(Completion) -> Posted) -
     }
 }
 
-fn answer(reply: Reply) -> Completion {
+/// Unless the caller `waits` for the reply, its errors stay unseen until `reply_seen/1`.
+fn answer(reply: Reply, waits: bool) -> Completion {
     Box::new(move |outcome: AppendOutcome| {
+        if waits {
+            bindings::mark_seen(&outcome);
+        } else if !outcome.errors.is_empty() {
+            reply.tag().failures.note(&outcome.errors);
+        }
         reply.answer(|env| outcome_term(env, outcome));
     })
 }
@@ -211,9 +224,9 @@ fn append_batch<'a>(
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_no_reply<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, records: Term<'a>) -> Term<'a> {
     match batch_from(records) {
-        Ok(batch) => {
-            post_no_reply(env, &producer, |done| producer.post_large(|| producer.producer.post(batch, done)))
-        }
+        Ok(batch) => post_no_reply(env, &producer, |done| {
+            producer.post_large(|| post_batch(&producer.producer, batch, done))
+        }),
         Err(error) => error_term(env, &error),
     }
 }
@@ -244,6 +257,7 @@ fn post_no_reply<'a>(
     }
     let done = Box::new(move |outcome: AppendOutcome| {
         if let Some(results) = results {
+            bindings::mark_seen(&outcome);
             results.notify(|env| each_term(env, &outcome));
         }
     });
@@ -304,10 +318,19 @@ fn pending<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>) -> Term<'a
     map.map_put(atoms::bytes(), pending.bytes).unwrap_or(map)
 }
 
+/// The reply is `{ok, Report}`, or `{unseen, Report, Error}` if the application has not seen all failures.
 #[rustler::nif]
 fn close_producer<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, timeout_ms: u64) -> Term<'a> {
     let producer = producer.producer.clone();
-    start(env, async move { producer.close(Duration::from_millis(timeout_ms)).await }, |env, report| {
-        (atoms::ok(), fields_term(env, close(report))).encode(env)
+    let closing = async move {
+        let report = bindings::close_unlogged(&producer, Duration::from_millis(timeout_ms)).await;
+        Ok((report, bindings::unseen_failures(&producer).take()))
+    };
+    start(env, closing, |env, (report, unseen)| {
+        let report = fields_term(env, close(report));
+        match unseen {
+            Some(error) => (atoms::unseen(), report, error_map(env, &error)).encode(env),
+            None => (atoms::ok(), report).encode(env),
+        }
     })
 }

@@ -3,7 +3,7 @@
 use crate::errors::error_term;
 use hstreamdb::{
     Error, Result,
-    bindings::{CancelToken, PendingDelivery, Runtime, RuntimeOptions},
+    bindings::{CallFailures, CancelToken, PendingDelivery, Runtime, RuntimeOptions},
 };
 use parking_lot::Mutex;
 use rustler::{Encoder, Env, LocalPid, OwnedEnv, Resource, ResourceArc, Term};
@@ -56,15 +56,23 @@ enum ReplyState {
 }
 
 /// A pending call. Erlang sees it as the reference that tags the reply.
-pub struct Pending(Mutex<ReplyState>);
+pub struct Pending {
+    state: Mutex<ReplyState>,
+    /// The errors in the reply to an append.
+    pub failures: CallFailures,
+}
 
 #[rustler::resource_impl]
 impl Resource for Pending {}
 
 impl Pending {
+    fn new(state: ReplyState) -> ResourceArc<Self> {
+        ResourceArc::new(Pending { state: Mutex::new(state), failures: CallFailures::default() })
+    }
+
     /// Directs the reply to `process`. A reply that already exists is kept until it is awaited.
     pub fn send_to(&self, process: LocalPid) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if matches!(*state, ReplyState::Kept(None)) {
             *state = ReplyState::Caller(process);
         }
@@ -77,14 +85,14 @@ pub struct Reply(ResourceArc<Pending>);
 impl Reply {
     /// Creates a reply for the calling process, and the reference to return to it.
     pub fn new(env: Env<'_>) -> (Reply, Term<'_>) {
-        let pending = ResourceArc::new(Pending(Mutex::new(ReplyState::Caller(env.pid()))));
+        let pending = Pending::new(ReplyState::Caller(env.pid()));
         let tag = pending.encode(env);
         (Reply(pending), tag)
     }
 
     /// Creates a reply that is kept until [`Pending::send_to`] or `wait_again/1`.
     pub fn kept() -> Reply {
-        Reply(ResourceArc::new(Pending(Mutex::new(ReplyState::Kept(None)))))
+        Reply(Pending::new(ReplyState::Kept(None)))
     }
 
     /// Returns the reference that tags the reply.
@@ -95,7 +103,7 @@ impl Reply {
     /// Sends `{hstreamdb, Tag, Term}`, or keeps it while no process waits. Returns false if the caller has exited.
     pub fn answer(self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a> + Send + 'static) -> bool {
         let to = {
-            let mut state = self.0.0.lock();
+            let mut state = self.0.state.lock();
             match &mut *state {
                 ReplyState::Caller(to) => {
                     let to = *to;
@@ -117,7 +125,7 @@ impl Reply {
     /// Replies with a reader's batches. They count as read only if delivered; otherwise the next call returns them.
     pub fn hand(self, handed: PendingDelivery, encode: for<'a> fn(Env<'a>, &PendingDelivery) -> Term<'a>) {
         let to = {
-            let mut state = self.0.0.lock();
+            let mut state = self.0.state.lock();
             // The caller has stopped waiting, so the batches are left for the next call.
             let ReplyState::Caller(to) = *state else { return };
             *state = ReplyState::Sent(to);
@@ -133,18 +141,28 @@ fn deliver(
     build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>,
 ) -> bool {
     let is_there = send(to, |env| (atoms::hstreamdb(), pending, build(env)).encode(env));
-    *pending.0.lock() = ReplyState::Delivered;
+    *pending.state.lock() = ReplyState::Delivered;
     is_there
 }
 
 /// Stops waiting. True means that no reply will be sent; false means that it has been or is being sent.
 #[rustler::nif]
 fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
-    let mut state = pending.0.lock();
+    let mut state = pending.state.lock();
     if let ReplyState::Caller(_) = *state {
         *state = ReplyState::Kept(None);
     }
     matches!(*state, ReplyState::Kept(_))
+}
+
+/// Records that a process has received the reply, unless it has only stopped waiting for it.
+#[rustler::nif]
+fn reply_seen(pending: ResourceArc<Pending>) -> bool {
+    let is_sent = matches!(*pending.state.lock(), ReplyState::Sent(_) | ReplyState::Delivered);
+    if is_sent {
+        pending.failures.mark_seen();
+    }
+    is_sent
 }
 
 /// Starts or resumes waiting, and sends a kept reply. Returns `delivered` if the reply was already sent.
@@ -152,7 +170,7 @@ fn stop_waiting(pending: ResourceArc<Pending>) -> bool {
 fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>) -> Term<'a> {
     let to = env.pid();
     let kept = {
-        let mut state = pending.0.lock();
+        let mut state = pending.state.lock();
         match std::mem::replace(&mut *state, ReplyState::Caller(to)) {
             ReplyState::Kept(Some(build)) => {
                 *state = ReplyState::Sent(to);

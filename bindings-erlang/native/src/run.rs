@@ -9,7 +9,7 @@ use crate::{
 };
 use hstreamdb::{
     Consumer, Failure, FailureAction, HandlerContext, ReceivedBatch, RunOptions,
-    bindings::{ConsumerSink as _, InvalidRecord, admit_handler},
+    bindings::{ConsumerSink as _, InvalidRecord, admit_handler, decide_interruption},
 };
 use parking_lot::Mutex;
 use rustler::{Binary, Encoder, Env, NifUnitEnum, Resource, ResourceArc, Term};
@@ -69,7 +69,16 @@ impl Task {
     }
 }
 
-// The context is only asked for two flags, which a panic cannot leave half-changed.
+impl Drop for Task {
+    /// The records may have crashed the process, so their attempt counts although its exit stops the consumer.
+    fn drop(&mut self) {
+        if self.waiting.get_mut().is_some() {
+            decide_interruption(&self.context, false);
+        }
+    }
+}
+
+// The context is only asked for flags, which a panic cannot leave half-changed.
 impl std::panic::RefUnwindSafe for Task {}
 
 #[rustler::resource_impl]
@@ -179,6 +188,8 @@ fn handled(env: Env<'_>, task: ResourceArc<Task>) -> Term<'_> {
 /// Completes a task with a short error text.
 #[rustler::nif]
 fn failed(env: Env<'_>, task: ResourceArc<Task>, cause: Cause, text: String) -> Term<'_> {
+    // A crash stops the consumer next. It must count as an attempt, or its record would never be dead-lettered.
+    decide_interruption(&task.context, cause != Cause::Exiting && task.context.is_stopping());
     task.end(Err(HandlerError { cause, text }));
     atoms::ok().encode(env)
 }

@@ -11,8 +11,10 @@ import contextvars
 import functools
 import inspect
 import logging
+import threading
 from typing import Any, Callable, Dict, Generator, Optional
 
+from ._handler_checks import UnusableHandler, check_function, check_result
 from ._native import Consumer, HandlerContext, ReceivedRecord, SyncConsumer
 from .reports import HandlerFailure
 
@@ -62,28 +64,39 @@ class _Handling:
         try:
             try:
                 with self._span(call):
-                    result = self._call_handler(call)
+                    result = check_result("a handler", self._call_handler(call), False)
                     if inspect.isawaitable(result):
                         await result
             except asyncio.CancelledError:
                 # It is an `Exception` in Python 3.7.
                 raise
+            except UnusableHandler as error:
+                self._stop(call, "the handler did not run", error)
             except Exception as error:
                 action = self._report(call, error)
                 call.fail(error, await action if inspect.isawaitable(action) else action)
             else:
                 call.succeed()
-        except asyncio.CancelledError as error:
-            # A stop or a cancelled run is no failure of the handler.
-            if not call.abandoned and not call.context.is_stopping:
-                self._log(call, "the handler was cancelled", error)
-            call.fail(error)
+        except asyncio.CancelledError:
+            # `finish` reports it.
             raise
         except Exception as error:
-            self._stop(call, error)
+            self._stop(call, "on_failure failed", error)
         except BaseException as error:
-            call.fail(error, "stop")
+            self._exit(call, error)
             raise
+
+    def finish(self, call: Any, task: "asyncio.Task[None]") -> None:
+        """Completes the call of a cancelled task. If a shutdown has cancelled all tasks, the run has ended by now."""
+        try:
+            # The core already has any other exception.
+            task.exception()
+        except asyncio.CancelledError as error:
+            if not call.is_interrupted_by(error):
+                self._log(call, "the handler was cancelled", error)
+            # Only a handler that has awaited something cancelled has failed. Before Python 3.11, a task does not tell.
+            has_failed = hasattr(task, "cancelling") and task.cancelling() == 0
+            call.fail(error, None if has_failed else "skip")
 
     def handle_now(self, call: Any) -> None:
         if call.abandoned or not call.admit():
@@ -92,15 +105,17 @@ class _Handling:
         try:
             try:
                 with self._span(call):
-                    _require_plain("a handler", self._call_handler(call))
+                    check_result("a handler", self._call_handler(call), True)
+            except UnusableHandler as error:
+                self._stop(call, "the handler did not run", error)
             except Exception as error:
-                call.fail(error, _require_plain("on_failure", self._report(call, error)))
+                call.fail(error, check_result("on_failure", self._report(call, error), True))
             else:
                 call.succeed()
         except Exception as error:
-            self._stop(call, error)
+            self._stop(call, "on_failure failed", error)
         except BaseException as error:
-            call.fail(error, "stop")
+            self._exit(call, error)
             raise
         finally:
             current_handler.reset(before)
@@ -114,14 +129,21 @@ class _Handling:
 
     def _report(self, call: Any, error: Exception) -> Any:
         """Logs a handler's exception and returns the result of `on_failure`."""
+        is_interrupted = call.is_interrupted_by(error)
         self._log(call, "the handler failed", error)
-        if self._on_failure is None:
+        if is_interrupted or self._on_failure is None:
             return None
         return self._on_failure(HandlerFailure(call.work, error, call.context.tries))
 
-    def _stop(self, call: Any, error: Exception) -> None:
-        """Stops the consumer because `on_failure` raised `error`. Its context is the handler's exception."""
-        self._log(call, "on_failure failed", error)
+    def _stop(self, call: Any, event: str, error: Exception) -> None:
+        """Stops the consumer because of a mistake in the program. The records stay unacknowledged."""
+        self._log(call, event, error)
+        call.fail(error, "stop")
+
+    def _exit(self, call: Any, error: BaseException) -> None:
+        """Completes a call whose exception ends the program. Ctrl-C, which only the main thread gets, is a shutdown."""
+        is_ctrl_c = isinstance(error, KeyboardInterrupt) and threading.current_thread() is threading.main_thread()
+        call.is_interrupted_by(error, is_ctrl_c)
         call.fail(error, "stop")
 
     def _log(self, call: Any, event: str, error: BaseException) -> None:
@@ -132,14 +154,6 @@ class _Handling:
             name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
         text = '%s on %s of subscription "%s" (attempt %d)'
         logger.error(text, event, name, self._subscription, call.context.tries, exc_info=error)
-
-
-def _require_plain(noun: str, result: Any) -> Any:
-    if inspect.isawaitable(result):
-        if inspect.iscoroutine(result):
-            result.close()
-        raise TypeError("%s of hstreamdb.sync has to be a plain function, not a coroutine function" % noun)
-    return result
 
 
 async def _run(run: Any, handling: _Handling) -> None:
@@ -156,10 +170,8 @@ async def _run(run: Any, handling: _Handling) -> None:
                     task.cancel()
                 continue
             task = loop.create_task(handling.handle(call))
-            number = call.number
-            tasks[number] = task
-            # Discards the task's exception, which the core already has.
-            task.add_done_callback(functools.partial(_seen, tasks, number))
+            tasks[call.number] = task
+            task.add_done_callback(functools.partial(_finish, tasks, handling, call))
     finally:
         run.cancel()
         left = list(tasks.values())
@@ -169,10 +181,9 @@ async def _run(run: Any, handling: _Handling) -> None:
             await asyncio.wait(left)
 
 
-def _seen(tasks: "Dict[int, asyncio.Task[None]]", number: int, task: "asyncio.Task[None]") -> None:
-    tasks.pop(number, None)
-    if not task.cancelled():
-        task.exception()
+def _finish(tasks: "Dict[int, asyncio.Task[None]]", handling: _Handling, call: Any, task: "asyncio.Task[None]") -> None:
+    tasks.pop(call.number, None)
+    handling.finish(call, task)
 
 
 def _run_sync(run: Any, handling: _Handling, concurrency: int) -> None:
@@ -215,8 +226,12 @@ seconds or as a `timedelta`, or `None` to apply `retries` and `on_error`. It can
 
 With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in `concurrency` threads.
 
-Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError` caused by the
-handler's exception.
+A handler that is cancelled, or that raises while the consumer stops, has not failed: its records return to the server,
+whatever `on_error` says.
+
+Raises `TypeError` at once for a handler that could never run, such as a generator function or one with other
+parameters. Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError` caused by
+the handler's exception.
 """
 
 
@@ -224,6 +239,15 @@ def _methods(consumer_class: Any, records: bool, blocking: bool) -> None:
     def run(
         self: Any, handler: Handler, *, on_failure: OnFailure = None, with_context: bool = False, **options: Any
     ) -> Any:
+        work = "record" if records else "batch"
+        check_function(
+            "a handler (with_context=%s)" % with_context,
+            handler,
+            (work, "context") if with_context else (work,),
+            blocking,
+        )
+        if on_failure is not None:
+            check_function("on_failure", on_failure, ("failure",), blocking)
         handling = _Handling(self, handler, on_failure, with_context)
         started = self._start_run(records, options)
         if blocking:

@@ -273,6 +273,8 @@ class ReceivedRecord(Generic[_T]):
     def ack(self) -> None:
         """Acknowledges this record. Never blocks.
 
+        The first `ack`, `nack` or `reject` of a delivery stands, and later ones do nothing.
+
         Raises `InvalidArgumentError` if the record came from a reader, and `ClosedError` if the consumer
         has stopped.
         """
@@ -301,7 +303,7 @@ class ReceivedRecord(Generic[_T]):
 
     @property
     def outcome(self) -> Optional[Tuple[str, Union[None, float, str]]]:
-        """For a record that a test constructed, the last of `("ack", None)`, `("nack", seconds)` and
+        """For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)` and
         `("reject", reason)`. Otherwise `None`.
         """
 
@@ -363,7 +365,8 @@ class ReceivedBatch(Generic[_T]):
         """
 
     def ack(self) -> None:
-        """Acknowledges every record of the batch. Never blocks: the consumer sends acks in groups.
+        """Acknowledges the records of the batch that were not nacked or rejected. Never blocks: acks are sent
+        in groups.
 
         Raises `InvalidArgumentError` if the batch came from a reader, and `ClosedError` if the consumer has
         stopped.
@@ -396,7 +399,8 @@ class HandlerContext:
     def is_stopping(self) -> bool:
         """Whether the consumer is stopping or the run was cancelled, for example by Ctrl-C.
 
-        A handler can then raise an exception to leave its records to the next consumer.
+        A handler can then raise an exception to leave its records to the next consumer. Neither `on_error`
+        nor `on_failure` applies to it, and the attempt does not count.
         """
 
     def stopping(self) -> Any:
@@ -818,7 +822,11 @@ class SyncClient(SyncClientCalls):
 
 @final
 class Producer(Generic[_P]):
-    """Appends records to one stream. Open it with `async with` or `await`."""
+    """Appends records to one stream. Open it with `async with` or `await`.
+
+    The end of the block closes it, and raises the first failure that no awaited append, `flush` or
+    `on_batch` has reported. If another exception is leaving the block, the failure is logged instead.
+    """
 
     @property
     def stream(self) -> str:
@@ -950,7 +958,8 @@ class Producer(Generic[_P]):
         """Stops accepting records and returns a `CloseReport`. Idempotent.
 
         Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons
-        the rest.
+        the rest. It does not raise for failed records: the report counts them, and those that the program
+        never sees are logged.
         """
 
     def __await__(self) -> Generator[Any, None, "Producer[_P]"]: ...
@@ -959,7 +968,11 @@ class Producer(Generic[_P]):
 
 @final
 class SyncProducer(Generic[_P]):
-    """Appends records to one stream. Open it with `with` or `open`."""
+    """Appends records to one stream. Open it with `with` or `open`.
+
+    The end of the block closes it, and raises the first failure that no receipt, `flush` or `on_batch`
+    has reported. If another exception is leaving the block, the failure is logged instead.
+    """
 
     @property
     def stream(self) -> str:
@@ -1091,7 +1104,8 @@ class SyncProducer(Generic[_P]):
         """Stops accepting records and returns a `CloseReport`. Idempotent.
 
         Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons
-        the rest.
+        the rest. It does not raise for failed records: the report counts them, and those that the program
+        never sees are logged.
         """
 
     def submit(
@@ -1189,8 +1203,12 @@ class Consumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
-        caused by the handler's exception.
+        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
+        return to the server, whatever `on_error` says.
+
+        Raises `TypeError` at once for a handler that could never run, such as a generator function or one
+        with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
+        that is a `ClosedError` caused by the handler's exception.
         """
 
     async def run_records(
@@ -1218,12 +1236,18 @@ class Consumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
-        caused by the handler's exception.
+        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
+        return to the server, whatever `on_error` says.
+
+        Raises `TypeError` at once for a handler that could never run, such as a generator function or one
+        with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
+        that is a `ClosedError` caused by the handler's exception.
         """
 
     def ack(self, ids: Union[Id, Iterable[Id]]) -> None:
         """Acknowledges one record id or an iterable of ids. Never blocks.
+
+        It skips records that were nacked or rejected, until the program receives them again.
 
         Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are
         waiting for a connection. None of the ids is acknowledged in that case.
@@ -1354,8 +1378,12 @@ class SyncConsumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
-        caused by the handler's exception.
+        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
+        return to the server, whatever `on_error` says.
+
+        Raises `TypeError` at once for a handler that could never run, such as a generator function or one
+        with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
+        that is a `ClosedError` caused by the handler's exception.
         """
 
     def run_records(
@@ -1383,12 +1411,18 @@ class SyncConsumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError`
-        caused by the handler's exception.
+        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
+        return to the server, whatever `on_error` says.
+
+        Raises `TypeError` at once for a handler that could never run, such as a generator function or one
+        with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
+        that is a `ClosedError` caused by the handler's exception.
         """
 
     def ack(self, ids: Union[Id, Iterable[Id]]) -> None:
         """Acknowledges one record id or an iterable of ids. Never blocks.
+
+        It skips records that were nacked or rejected, until the program receives them again.
 
         Raises `ClosedError` if the consumer has stopped, and `OverloadedError` if about 100,000 ranges are
         waiting for a connection. None of the ids is acknowledged in that case.

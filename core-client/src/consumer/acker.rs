@@ -1,5 +1,6 @@
 //! [`Acker`]: a lightweight handle for acknowledging records from any task.
 
+use super::released::DeliveryId;
 use super::shared::{ConsumerShared, closed_for};
 use crate::error::Result;
 use crate::record::{ReceivedBatch, RecordId};
@@ -45,6 +46,8 @@ use std::time::Duration;
 pub struct Acker {
     shared: Weak<ConsumerShared>,
     subscription: Arc<str>,
+    /// The delivery that calls refer to. `None` means the latest delivery of each record.
+    delivery: Option<DeliveryId>,
 }
 
 impl fmt::Debug for Acker {
@@ -55,7 +58,30 @@ impl fmt::Debug for Acker {
 
 impl Acker {
     pub(super) fn new(shared: &Arc<ConsumerShared>) -> Self {
-        Acker { shared: Arc::downgrade(shared), subscription: Arc::clone(&shared.subscription) }
+        Acker {
+            shared: Arc::downgrade(shared),
+            subscription: Arc::clone(&shared.subscription),
+            delivery: None,
+        }
+    }
+
+    /// Returns an acker whose calls for the records of `batch` refer to this delivery of them.
+    ///
+    /// Other calls with ids refer to the latest delivery. With this acker, a late `ack` of a nacked record does
+    /// not acknowledge its redelivery.
+    #[must_use]
+    pub fn for_batch(&self, batch: &ReceivedBatch) -> Acker {
+        self.clone().for_delivery(batch.delivery_number(), batch.ids())
+    }
+
+    /// Like [`for_batch`](Self::for_batch), for the delivery `number` of the batch that holds `ids`.
+    pub(crate) fn for_delivery(self, number: u64, ids: &[RecordId]) -> Acker {
+        Acker { delivery: DeliveryId::new(number, ids), ..self }
+    }
+
+    /// Returns the number of the delivery that calls refer to, or 0.
+    pub(crate) fn delivery_number(&self) -> u64 {
+        self.delivery.map_or(0, |delivery| delivery.number)
     }
 
     /// Acknowledges records, like [`Consumer::ack`](super::Consumer::ack).
@@ -63,7 +89,7 @@ impl Acker {
     /// # Errors
     /// As for [`Consumer::ack`](super::Consumer::ack).
     pub fn ack(&self, ids: &[RecordId]) -> Result<()> {
-        self.call("ack", ids, |shared| shared.ack(ids))
+        self.call("ack", ids, |shared| shared.ack(ids, self.delivery))
     }
 
     /// Asks for a redelivery, like [`Consumer::nack`](super::Consumer::nack).
@@ -71,7 +97,7 @@ impl Acker {
     /// # Errors
     /// As for [`Consumer::nack`](super::Consumer::nack).
     pub fn nack(&self, ids: &[RecordId], delay: Option<Duration>) -> Result<()> {
-        self.call("nack", ids, |shared| shared.nack(ids, delay, ""))
+        self.call("nack", ids, |shared| shared.nack(ids, self.delivery, delay, ""))
     }
 
     /// Moves records to the dead-letter stream, like [`Consumer::reject`](super::Consumer::reject).
@@ -79,7 +105,7 @@ impl Acker {
     /// # Errors
     /// As for [`Consumer::reject`](super::Consumer::reject).
     pub fn reject(&self, ids: &[RecordId], reason: &str) -> Result<()> {
-        self.call("reject", ids, |shared| shared.reject(ids, reason))
+        self.call("reject", ids, |shared| shared.reject(ids, self.delivery, reason))
     }
 
     pub(super) fn subscription(&self) -> &str {
@@ -99,11 +125,11 @@ impl Acker {
         }
     }
 
-    /// Acknowledges all records of a batch.
+    /// Acknowledges a batch, like [`Consumer::ack_batch`](super::Consumer::ack_batch).
     ///
     /// # Errors
     /// As for [`Consumer::ack`](super::Consumer::ack).
     pub fn ack_batch(&self, batch: &ReceivedBatch) -> Result<()> {
-        self.ack(batch.ids())
+        self.call("ack", batch.ids(), |shared| shared.ack(batch.ids(), DeliveryId::of(batch)))
     }
 }

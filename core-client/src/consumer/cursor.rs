@@ -20,7 +20,7 @@ pub(super) struct Cursor {
     finished: AtomicUsize,
     /// How long the ack deadline of running records is extended.
     max_extension: Duration,
-    /// The running records that the application has nacked or rejected.
+    /// The running records that the application has nacked or rejected. They are not extended, retried or returned.
     released: Mutex<HashSet<RecordId>>,
     has_released: AtomicBool,
 }
@@ -39,7 +39,7 @@ impl Cursor {
     }
 
     /// Returns the records that a handler is working on.
-    fn running(&self) -> &[RecordId] {
+    pub fn running(&self) -> &[RecordId] {
         let range = self.finished.load(Ordering::Relaxed)..self.handed.load(Ordering::Relaxed);
         self.batch.ids().get(range).unwrap_or_default()
     }

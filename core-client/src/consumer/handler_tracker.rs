@@ -51,9 +51,10 @@ impl HandlerTracker {
     }
 
     /// Begins a run, which lasts until the guard is dropped.
-    pub fn begin_run(&self) -> impl Drop + '_ {
-        self.runs.send_modify(|runs| *runs += 1);
-        Guard(|| self.runs.send_modify(|runs| *runs -= 1))
+    pub fn begin_run(&self) -> impl Drop + Send + Sync + use<> {
+        let runs = self.runs.clone();
+        runs.send_modify(|runs| *runs += 1);
+        Guard(move || runs.send_modify(|runs| *runs -= 1))
     }
 
     /// Counts a call that a handler of this consumer has made, until the guard is dropped.

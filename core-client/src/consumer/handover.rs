@@ -1,11 +1,12 @@
 //! Passes a batch to the application, whole or record by record, and reports the progress to the server.
 
 use super::cursor::Cursor;
+use super::released::DeliveryId;
 use super::shared::ConsumerShared;
 use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::directives::Directive;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// A batch on its way from the buffer to the application. Dropping it returns the undelivered records to the
@@ -19,6 +20,8 @@ pub(crate) struct Handover {
     alone: bool,
     /// Whether the start of its records must be reported in advance.
     announces: bool,
+    /// Whether the running records go back to the server without counting as an attempt.
+    is_withdrawn: AtomicBool,
 }
 
 impl Handover {
@@ -27,7 +30,14 @@ impl Handover {
         let announces = batch.warning().is_some();
         let cursor = Arc::new(Cursor::new(batch, max_extension));
         shared.reports.open(&cursor);
-        Handover { shared: Arc::clone(shared), handed: 0, cursor, alone: false, announces }
+        Handover {
+            shared: Arc::clone(shared),
+            handed: 0,
+            cursor,
+            alone: false,
+            announces,
+            is_withdrawn: false.into(),
+        }
     }
 
     /// Wraps a pulled batch. If it is a suspect, the server has already counted the attempt.
@@ -44,6 +54,10 @@ impl Handover {
 
     pub(super) fn batch(&self) -> &ReceivedBatch {
         &self.cursor.batch
+    }
+
+    pub(super) fn delivery(&self) -> Option<DeliveryId> {
+        DeliveryId::of(self.batch())
     }
 
     /// Starts the attempt of the next `count` records. Returns false if the consumer is stopping or the
@@ -77,9 +91,9 @@ impl Handover {
         self.cursor.unreleased(ids)
     }
 
-    /// Marks the last `count` records as undelivered and ends the handover.
-    pub(super) fn withdraw(mut self, count: usize) {
-        self.handed = self.handed.saturating_sub(count);
+    /// Marks the running records as undelivered. The handover must end after this.
+    pub(super) fn withdraw(&self) {
+        self.is_withdrawn.store(true, Ordering::Relaxed);
     }
 
     fn is_over(&self) -> bool {
@@ -94,9 +108,15 @@ impl Handover {
 impl Drop for Handover {
     fn drop(&mut self) {
         self.shared.reports.close(&self.cursor);
+        let mut returned = Vec::new();
+        if *self.is_withdrawn.get_mut() {
+            let running = self.cursor.running();
+            returned = self.unreleased(running).unwrap_or_else(|| running.to_vec());
+        }
         // The server has taken back the revoked records that had not started.
-        let ids = self.batch().ids();
-        let end = if self.is_revoked() { self.cursor.handed.load(Ordering::Relaxed) } else { ids.len() };
-        self.shared.reports.add(Directive::Returned, ids.get(self.handed..end).unwrap_or_default());
+        if !self.is_revoked() {
+            returned.extend(self.batch().ids().get(self.handed..).unwrap_or_default());
+        }
+        self.shared.reports.add(Directive::Returned, &returned);
     }
 }

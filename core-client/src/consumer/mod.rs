@@ -27,6 +27,7 @@ pub(crate) mod prefetch;
 mod pull;
 mod ranges;
 mod redelivery;
+mod released;
 mod reports;
 mod session;
 mod settings;
@@ -50,6 +51,7 @@ use crate::runtime::spawn_on;
 use demand::{Credits, pump};
 use futures::future::{BoxFuture, FutureExt as _};
 use hstreamdb_proto::directives::Directive;
+use released::DeliveryId;
 use settings::Settings;
 use shared::{ConsumerShared, Deadlines};
 use std::fmt;
@@ -229,6 +231,9 @@ impl Consumer {
 
     /// Acknowledges records, in any order. Acknowledging a record twice is harmless.
     ///
+    /// The first outcome of a delivery stands: a record that was nacked or rejected is skipped until the
+    /// application receives it again.
+    ///
     /// Never blocks. The consumer sends acknowledgements in the background and resends them after a
     /// reconnect.
     ///
@@ -236,15 +241,15 @@ impl Consumer {
     /// `Closed` if the consumer has stopped. `Overloaded` if about 100,000 id ranges are waiting for a
     /// connection; none of `ids` is accepted then.
     pub fn ack(&self, ids: &[RecordId]) -> Result<()> {
-        self.0.shared.ack(ids)
+        self.0.shared.ack(ids, None)
     }
 
-    /// Acknowledges all records of a batch.
+    /// Acknowledges the records of a batch, except those that were nacked or rejected in this delivery.
     ///
     /// # Errors
     /// As for [`ack`](Self::ack).
     pub fn ack_batch(&self, batch: &ReceivedBatch) -> Result<()> {
-        self.ack(batch.ids())
+        self.0.shared.ack(batch.ids(), DeliveryId::of(batch))
     }
 
     /// Waits until all earlier acknowledgements have been written to the connection.

@@ -7,6 +7,7 @@ use super::identity::Identity;
 use super::pending_acks::{PendingAcks, PendingAcksFull};
 use super::prefetch::Prefetch;
 use super::redelivery::{OpenRecords, RedeliveryTracker};
+use super::released::{DeliveryId, ReleasedRecords};
 use super::reports::Reports;
 use super::settings::Settings;
 use super::suspects::Suspects;
@@ -102,6 +103,7 @@ pub(super) struct ConsumerShared {
 #[derive(Debug)]
 pub(super) struct AckState {
     pub pending_acks: PendingAcks,
+    pub released: ReleasedRecords,
     /// The last observed identity of the subscription.
     pub identity: Identity,
     /// Batches delivered in any session.
@@ -173,6 +175,7 @@ impl ConsumerShared {
             name: Mutex::new(name),
             ack_state: Mutex::new(AckState {
                 pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
+                released: ReleasedRecords::default(),
                 identity: Identity::default(),
                 seen: RedeliveryTracker::default(),
                 session: RedeliveryTracker::default(),
@@ -329,7 +332,10 @@ impl ConsumerShared {
             match self.prefetch.next_of(&free, &reach).await? {
                 None => return Ok(None),
                 Some(next) if self.is_done(&next.batch) || self.is_overdue(&next) => {}
-                Some(next) => return Ok(Some(next.batch)),
+                Some(QueuedBatch { batch, .. }) => {
+                    batch.set_delivery_number(self.ack_state().released.deliver(batch.ids()));
+                    return Ok(Some(batch));
+                }
             }
         }
     }
@@ -367,8 +373,9 @@ impl ConsumerShared {
         batch.is_redelivered() && self.ack_state().pending_acks.has_all(batch.ids())
     }
 
-    /// Adds acknowledgements to the pending-ack store.
-    pub fn ack(&self, ids: &[RecordId]) -> Result<()> {
+    /// Adds acknowledgements to the pending-ack store, except for records whose delivery has another outcome.
+    /// Without `delivery`, that is the latest one.
+    pub fn ack(&self, ids: &[RecordId], delivery: Option<DeliveryId>) -> Result<()> {
         if ids.is_empty() {
             return Ok(());
         }
@@ -378,11 +385,16 @@ impl ConsumerShared {
             return Err(closed_for("ack", &self.subscription));
         }
         let before = ack_state.pending_acks.unsent();
-        let result = if ack_state.replaced {
-            let of_this: Vec<RecordId> = ids.iter().filter(|id| ack_state.is_current(id)).copied().collect();
+        let result = if ack_state.replaced || ack_state.released.concerns(ids) {
+            let applies =
+                |id: &&RecordId| ack_state.is_current(id) && ack_state.released.may_ack(id, delivery);
+            let of_this: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
             let result = if of_this.is_empty() { Ok(()) } else { ack_state.pending_acks.ack(&of_this) };
-            if let (Ok(()), Some(open)) = (result, &mut ack_state.open) {
-                open.remove(&of_this);
+            if result.is_ok() {
+                ack_state.released.remove(&of_this);
+                if let Some(open) = &mut ack_state.open {
+                    open.remove(&of_this);
+                }
             }
             result
         } else {

@@ -4,8 +4,10 @@ mod advice;
 mod kind;
 mod status;
 mod transport;
+mod unseen;
 
 pub use kind::ErrorKind;
+pub(crate) use unseen::UnseenRecords;
 
 use serde_json::Value;
 use std::{borrow::Cow, error::Error as StdError, fmt, sync::Arc, time::Duration};
@@ -47,6 +49,8 @@ struct Inner {
     tries: u32,
     elapsed: Duration,
     source: Option<Arc<dyn StdError + Send + Sync>>,
+    /// For a failed append: its counter, and the number of records that this error stands for.
+    unseen: Option<(UnseenRecords, u64)>,
 }
 
 impl Error {
@@ -68,6 +72,7 @@ impl Error {
             tries: 1,
             elapsed: Duration::ZERO,
             source: None,
+            unseen: None,
         }))
     }
 
@@ -170,6 +175,20 @@ impl Error {
     pub fn with_code(mut self, code: i32) -> Self {
         self.inner_mut().code = Some(code);
         self
+    }
+
+    /// Makes [`mark_seen`](Self::mark_seen) subtract `records` from `counter`.
+    #[must_use]
+    pub(crate) fn counted_in(mut self, counter: UnseenRecords, records: u64) -> Self {
+        self.inner_mut().unseen = Some((counter, records));
+        self
+    }
+
+    /// Records that the application has received this error of an append.
+    pub(crate) fn mark_seen(&self) {
+        if let Some((counter, records)) = &self.0.unseen {
+            counter.subtract(*records);
+        }
     }
 
     /// Returns the category of the error.

@@ -4,6 +4,7 @@ use super::{
     flow::Permit,
     observer::{BatchReport, Observer},
     outcome::Waiters,
+    unseen::UnseenFailures,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -31,6 +32,7 @@ pub(super) struct Batch {
     pub waiters: Waiters,
     pub permit: Permit,
     observer: Option<Observer>,
+    unseen: UnseenFailures,
     generation: Arc<Generation>,
     resolved: bool,
 }
@@ -44,6 +46,7 @@ impl Batch {
         permit: Permit,
         generation: Arc<Generation>,
         observer: Option<Observer>,
+        unseen: UnseenFailures,
     ) -> Self {
         Batch {
             shard_id,
@@ -55,6 +58,7 @@ impl Batch {
             waiters,
             permit,
             observer,
+            unseen,
             generation,
             resolved: false,
         }
@@ -80,7 +84,8 @@ impl Batch {
         let parts = self.observer.as_ref().map(|_| self.waiters.parts()).unwrap_or_default();
         // Release first, so that a waiter that appends again finds the capacity free.
         self.permit.release();
-        self.waiters.resolve(result);
+        // `on_batch` shows every failed batch to the application.
+        self.waiters.resolve(result, self.observer.is_none().then_some((&self.unseen, self.shard_id)));
         if let Some(observer) = &self.observer {
             observer.notify(&BatchReport {
                 stream: observer.stream(),

@@ -1,6 +1,6 @@
 //! Deprecated append methods, kept for compatibility.
 
-use super::{Completion, Producer, posted::Posted};
+use super::{Completion, Producer, outcome::seeing, posted::Posted};
 use crate::{
     error::{Error, Result},
     record::{RecordBatch, RecordView},
@@ -20,7 +20,7 @@ impl Producer {
         batch: RecordBatch,
         done: Completion,
     ) -> Result<(), (Error, RecordBatch, Completion)> {
-        self.append_now(&batch, done).map_err(|(error, done)| (error, batch, done))
+        self.append_now(&batch, seeing(done)).map_err(|(error, done)| (error, batch, done))
     }
 
     /// Waits until there is capacity for `records` and `bytes`. The capacity is not reserved.
@@ -37,7 +37,7 @@ impl Producer {
     #[doc(hidden)]
     #[deprecated(note = "use `post`, or `bindings::post_views` for other languages")]
     pub fn post_views(&self, records: &[RecordView<'_>], done: Completion) -> Posted {
-        self.post_in_place(records, done)
+        self.post_in_place(records, seeing(done))
     }
 
     /// Waits until no previously [posted](Self::post) record is waiting for capacity.

@@ -189,7 +189,15 @@ impl DirectProducers {
             }
             kept.slot(&target)
         };
-        let built = slot.get_or_try_init(|| options.builder(cluster, stream).build()).await.cloned();
+        let build = || async {
+            // A caller that stops waiting, for example after a timeout, knows that its records may fail.
+            options
+                .builder(cluster, stream)
+                .build()
+                .await
+                .inspect(|producer| producer.unseen_failures().disable())
+        };
+        let built = slot.get_or_try_init(build).await.cloned();
         if built.is_err() {
             let mut kept = self.0.lock();
             // Names of missing streams must not evict producers.

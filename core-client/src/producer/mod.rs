@@ -26,6 +26,7 @@ mod sequencing;
 mod settings;
 mod shared;
 mod transport;
+mod unseen;
 mod waiting_post;
 
 pub use builder::ProducerBuilder;
@@ -38,6 +39,7 @@ pub use posted::Posted;
 pub use receipt::Receipt;
 pub use report::{CloseReport, UnresolvedShard};
 pub use settings::{Compression, WhenFull};
+pub use unseen::{CallFailures, UnseenFailures};
 
 use crate::{
     cluster::with_timers,
@@ -46,6 +48,7 @@ use crate::{
     runtime::{CallLimit, SideEffects},
     telemetry::{SendSpan, Tracing},
 };
+use batch::FlushWait;
 use batcher::Intake;
 use flow::{Permit, QueueSlot};
 use futures::poll;
@@ -73,7 +76,8 @@ pub struct Pending {
 /// `OutcomeUnknown` and is not resent unless `allow_duplicates` is set.
 ///
 /// When the last clone is dropped, accepted records are still sent in the background. Call
-/// [`close`](Self::close) to wait for them.
+/// [`close`](Self::close) to wait for them. In both cases, the producer logs the failures that no receipt, callback or
+/// flush has reported.
 ///
 /// # Examples
 /// ```
@@ -267,9 +271,14 @@ impl Producer {
         let everything = async {
             self.wait_for_posts().await;
             let everything = self.shared().intake().flush();
-            everything.wait().await
+            self.flushed(everything, None).await
         };
         CallLimit::keep(everything, || self.pending_timeout_error("flush")).await
+    }
+
+    /// Waits for a flush of one shard or of all shards. Its error stands for all their failures.
+    async fn flushed(&self, wait: FlushWait, shard_id: Option<u64>) -> Result<()> {
+        wait.wait().await.inspect_err(|_| self.shared().unseen.flushed(shard_id))
     }
 
     /// Waits until no previously posted record is waiting for capacity.
@@ -304,8 +313,11 @@ impl Producer {
     /// The first error among the shard's records since its last flush; `Routing` if no shard covers the key.
     pub async fn flush_key(&self, key: &str) -> Result<()> {
         self.wait_for_posts().await;
-        let before = self.shared().intake().flush_key(key);
-        before?.wait().await
+        let (before, shard_id) = {
+            let mut intake = self.shared().intake();
+            (intake.flush_key(key)?, intake.shard_of(key))
+        };
+        self.flushed(before, shard_id).await
     }
 
     /// Like [`flush_key`](Self::flush_key), but selects the shard by id.
@@ -315,7 +327,7 @@ impl Producer {
     pub async fn flush_shard(&self, shard_id: u64) -> Result<()> {
         self.wait_for_posts().await;
         let before = self.shared().intake().flush_shard(shard_id);
-        before.map_err(|error| self.named(error))?.wait().await
+        self.flushed(before.map_err(|error| self.named(error))?, Some(shard_id)).await
     }
 
     /// Rejects new records, sends all accepted and posted records, and resolves every receipt.
@@ -324,10 +336,25 @@ impl Producer {
     /// `Closed` otherwise. The report lists their shards, how many may be stored, and the cause. Calling
     /// `close` again is safe.
     ///
+    /// Failures whose receipts were dropped unawaited, and that no flush or callback has reported, are logged as a
+    /// `tracing` error, or to stderr if the program has no subscriber. Call [`flush`](Self::flush) first to get an
+    /// error for them instead.
+    ///
     /// # Errors
     /// Currently never fails. Record failures are reported by their receipts and counted in the report.
     pub async fn close(&self, timeout: Duration) -> Result<CloseReport> {
-        Ok(self.shared().clone().close(timeout).await)
+        let report = self.close_unlogged(timeout).await;
+        self.shared().unseen.log_unreachable();
+        Ok(report)
+    }
+
+    /// Like [`close`](Self::close), but leaves the unseen failures to the caller.
+    pub(crate) async fn close_unlogged(&self, timeout: Duration) -> CloseReport {
+        self.shared().clone().close(timeout).await
+    }
+
+    pub(crate) fn unseen_failures(&self) -> &UnseenFailures {
+        &self.shared().unseen
     }
 
     /// Returns the number and size of the accepted or posted records that are not yet resolved.
@@ -468,6 +495,7 @@ impl Producer {
         pipeline::start(self.shared(), queue_indexes);
         if let Some(telling) = telling {
             let producer = self.shared().clone();
+            producer.count_refused(refused.len());
             // Completions run on the runtime, never inside the call that passed them in.
             background::run(&self.shared().runtime, async move {
                 if refused.is_empty() {

@@ -4,6 +4,7 @@ pub(super) use super::receipt::closed;
 use super::{
     observer::BatchPart,
     receipt::{Receipt, ReceiptGroup},
+    unseen::UnseenFailures,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -35,6 +36,11 @@ pub struct AppendOutcome {
 impl AppendOutcome {
     pub(crate) fn first_error(&self) -> Option<&Error> {
         self.errors.first().map(|(_, error)| error)
+    }
+
+    /// Records that the application has received the errors.
+    pub(crate) fn mark_seen(&self) {
+        self.errors.iter().for_each(|(_, error)| error.mark_seen());
     }
 
     /// Returns all ids, or the first error.
@@ -72,7 +78,7 @@ impl Future for ManyReceipt {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let outcome = ready!(Pin::new(&mut self.receiver).poll(context));
-        Poll::Ready(outcome.unwrap_or_else(|_| AppendOutcome {
+        Poll::Ready(outcome.inspect(AppendOutcome::mark_seen).unwrap_or_else(|_| AppendOutcome {
             ids: vec![None; self.records],
             errors: vec![(0..self.records, closed())],
         }))
@@ -95,6 +101,14 @@ pub(super) fn ending(span: Option<SendSpan>, done: Completion) -> Completion {
     let Some(span) = span else { return done };
     Box::new(move |outcome: AppendOutcome| {
         span.end_batch(outcome.first_error());
+        done(outcome);
+    })
+}
+
+/// Wraps a completion of the application, whose call shows the failures to it.
+pub(super) fn seeing(done: Completion) -> Completion {
+    Box::new(move |outcome: AppendOutcome| {
+        outcome.mark_seen();
         done(outcome);
     })
 }
@@ -354,22 +368,29 @@ impl Waiters {
     }
 
     /// Notifies all waiters. The caller has checked that `result` holds one id per record.
-    pub fn resolve(&mut self, result: Result<&[RecordId], &Error>) {
+    ///
+    /// A failure is registered in `unseen` under the shard id that comes with it.
+    pub fn resolve(&mut self, result: Result<&[RecordId], &Error>, unseen: Option<(&UnseenFailures, u64)>) {
         // Prefetch the calls together instead of taking one cache miss after another.
         black_box(self.0.iter().map(Waiter::tag).fold(0, u64::wrapping_add));
         let mut rest = result;
         for waiter in self.0.drain(..) {
-            let count = match &waiter {
-                Waiter::Singles(group) => group.records(),
-                Waiter::Many(_, positions) => positions.len(),
+            let (count, per_receipt) = match &waiter {
+                Waiter::Singles(group) => (group.records(), 1),
+                Waiter::Many(_, positions) => (positions.len(), positions.len()),
             };
+            let registered;
             let mine = match rest {
                 Ok(ids) => {
                     let (mine, others) = ids.split_at(count.min(ids.len()));
                     rest = Ok(others);
                     Ok(mine)
                 }
-                Err(error) => Err(error),
+                Err(error) => {
+                    registered =
+                        unseen.map(|(unseen, shard)| unseen.add(error, Some(shard), count, per_receipt));
+                    Err(registered.as_ref().unwrap_or(error))
+                }
             };
             match waiter {
                 Waiter::Singles(group) => group.resolve(mine),
@@ -398,8 +419,8 @@ mod tests {
                 .push_many(&call, position, || call.clone());
         }
         drop(call);
-        second.resolve(Err(&closed()));
-        first.resolve(Ok(&[id(0), id(1), id(2)]));
+        second.resolve(Err(&closed()), None);
+        first.resolve(Ok(&[id(0), id(1), id(2)]), None);
         let outcome = receipt.await;
         assert_eq!(outcome.ids, [Some(id(0)), None, Some(id(1)), None, Some(id(2)), None]);
         let failed: Vec<_> = outcome.errors.iter().map(|(range, _)| range.clone()).collect();
@@ -418,7 +439,7 @@ mod tests {
         waiters.push_many(&call, 2, || call.clone());
         let parts: Vec<_> = waiters.parts().into_iter().map(|part| (part.tag, part.positions)).collect();
         assert_eq!(parts, [(7, 0..1), (0, 0..1), (7, 1..3)]);
-        waiters.resolve(Ok(&[id(0), id(1), id(2), id(3)]));
+        waiters.resolve(Ok(&[id(0), id(1), id(2), id(3)]), None);
         assert_eq!(one.await.unwrap(), id(1));
         assert_eq!(many.await.into_result().unwrap(), [id(0), id(2), id(3)]);
     }

@@ -13,13 +13,14 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind},
-    record::RecordId,
+    record::{RecordId, codec::MAX_BATCH_BYTES},
 };
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use hstreamdb_proto::{
-    api::{AppendRequest, BatchedRecord},
+    api::{AppendRequest, BatchedRecord, ErrorCode},
     metadata::producer_error,
 };
+use prost::Message as _;
 use std::{
     collections::VecDeque,
     sync::{
@@ -172,6 +173,7 @@ impl Pipeline {
         let was_idle = self.in_flight_batches.is_empty();
         while self.in_flight_batches.len() < self.in_flight_limit()
             && !self.in_flight_batches.iter().any(failed)
+            && !self.awaits_size_verdict()
         {
             if let Some(ready_batch) = self.to_resend.pop_front() {
                 self.launch(ready_batch);
@@ -197,6 +199,25 @@ impl Pipeline {
             }
         }
         Next::Idle
+    }
+
+    /// Whether a named producer has just sent a record that the server may refuse for its size. Only the server knows
+    /// its limit. The next batch takes over the stamp of a refused record, so it must not be in flight yet.
+    fn awaits_size_verdict(&self) -> bool {
+        self.shared.instance.is_some()
+            && self.in_flight_batches.back().is_some_and(|last| {
+                let encoded = &last.ready_batch.encoded;
+                encoded.batch_size == 1 && encoded.encoded_len() > MAX_BATCH_BYTES
+            })
+    }
+
+    /// Whether a named producer can continue after `error`: the server has refused a single record for its size, and
+    /// no later batch has a stamp.
+    fn fails_alone(&self, batch: &Batch, error: &Error) -> bool {
+        self.shared.instance.is_some()
+            && batch.records == 1
+            && error.code() == Some(ErrorCode::StreamInvalidRecordSize as i32)
+            && self.in_flight_batches.is_empty()
     }
 
     /// Resolves a batch of a named producer that is a duplicate or follows a failure. Returns any other batch.
@@ -310,6 +331,12 @@ impl Pipeline {
                     } else {
                         self.fail(ready_batch.batch, error);
                     }
+                }
+                Delivered::Failed(error)
+                    if !batch_progress.is_unclear() && self.fails_alone(&ready_batch.batch, &error) =>
+                {
+                    self.next_sequence = self.next_sequence.saturating_sub(1);
+                    self.resolve_as_failed(ready_batch.batch, mark_not_applied(error));
                 }
                 Delivered::Failed(error) => {
                     let unclear = batch_progress.is_unclear();
@@ -425,6 +452,10 @@ impl Pipeline {
             }
             self.stopped = Some(instance.stop(&error));
         }
+        self.resolve_as_failed(batch, error);
+    }
+
+    fn resolve_as_failed(&self, batch: Batch, error: Error) {
         self.shared.count_failed(batch.records);
         batch.resolve(Err(&self.shared.describe(error, self.shard_id)));
     }

@@ -2,7 +2,7 @@
 
 use super::{
     Completion, Producer, WhenFull, background,
-    outcome::{Call, closed, ending},
+    outcome::{Call, closed, ending, seeing},
     post_worker::PostWorker,
     posted::Posted,
     sequencing,
@@ -28,7 +28,12 @@ impl Producer {
     /// Up to 1,000,000 records and 256 MiB can queue in addition to the flow-control limits. Further posts
     /// fail with `Overloaded`. To avoid that, periodically await the appends or [`Posted::wait`]. A call that
     /// exceeds the flow-control limits is split into parts.
-    pub fn post(&self, mut batch: RecordBatch, done: Completion) -> Posted {
+    pub fn post(&self, batch: RecordBatch, done: Completion) -> Posted {
+        self.post_unseen(batch, seeing(done))
+    }
+
+    /// Like [`post`](Self::post), but the call of `done` does not count as showing failures to the application.
+    pub(crate) fn post_unseen(&self, mut batch: RecordBatch, done: Completion) -> Posted {
         let done = ending(self.tracing().send_batch(self.stream(), &mut batch), done);
         match self.append_now(&batch, done) {
             Ok(()) => Posted::known(Ok(())),

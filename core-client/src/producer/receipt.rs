@@ -122,7 +122,7 @@ impl Future for Receipt {
     type Output = Result<RecordId>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        self.poll_result(context.waker())
+        self.poll_result(context.waker()).map(|result| result.inspect_err(Error::mark_seen))
     }
 }
 

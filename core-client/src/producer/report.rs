@@ -3,7 +3,8 @@
 use crate::error::Error;
 use std::{collections::BTreeMap, fmt};
 
-/// The totals over a producer's lifetime. Records that an append call rejected directly are not counted.
+/// The totals over a producer's lifetime. It counts every record that has a receipt or a completion, but not
+/// those for which an append call returned an error instead, nor those that came after the close began.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct CloseReport {

@@ -13,6 +13,7 @@ use super::{
     sequencing::{self, NamedInstance},
     settings::ProducerSettings,
     transport::Transport,
+    unseen::UnseenFailures,
     waiting_post::{Part, Refusal, Ticket},
 };
 use crate::{
@@ -70,6 +71,7 @@ pub(super) struct ProducerShared {
     pub lookup: Arc<ShardLookup>,
     pub flow: Arc<FlowControl>,
     pub totals: Totals,
+    pub unseen: UnseenFailures,
     pub last_failure: LastFailure,
     /// Aborts all pipelines.
     pub abort: CancellationToken,
@@ -103,6 +105,7 @@ impl ProducerShared {
     ) -> Arc<Self> {
         let settings = Arc::new(settings);
         let intake = Intake::new(settings.clone(), settings.observer(&stream), map);
+        let unseen = intake.unseen.clone();
         Arc::new_cyclic(|me| ProducerShared {
             producer_id: identity.producer_id,
             stamps: identity.stamps,
@@ -111,6 +114,7 @@ impl ProducerShared {
             transport,
             flow: FlowControl::new(settings.flow_control_bytes, settings.flow_control_records),
             totals: Totals::default(),
+            unseen,
             last_failure: LastFailure::default(),
             abort: CancellationToken::new(),
             runtime,
@@ -183,8 +187,9 @@ impl ProducerShared {
             .with_message("the producer was closed while the record waited for flow-control capacity");
         self.stop_if_named(&error);
         let telling = self.intake().telling();
-        let refused = self.flow.take_back(0..u64::MAX, &self.named(error));
-        for Refusal { part, .. } in &refused {
+        let mut refused = self.flow.take_back(0..u64::MAX, &self.named(error));
+        for Refusal { part, is_unresolved, .. } in &mut refused {
+            *is_unresolved = true;
             let by_shard = self.intake().shards_of(&part.batch);
             for (shard_id, records) in by_shard {
                 self.count_unresolved(shard_id, records, false, None);
@@ -195,11 +200,18 @@ impl ProducerShared {
 
     /// Fails rejected records. Must run on a runtime thread. Flushes wait for `telling`.
     pub fn refuse(&self, refused: Vec<Refusal>, telling: &Generation) {
-        for Refusal { part: Part { batch, offset, call }, error, is_rest } in refused {
+        for Refusal { part: Part { batch, offset, call }, mut error, is_rest, is_unresolved } in refused {
             let positions = offset..offset + batch.len();
             if is_rest && !positions.is_empty() {
                 telling.fail(&error);
                 self.report_refused(call.tag(), positions.clone(), &error);
+            }
+            if !is_unresolved && error.kind() != ErrorKind::Closed {
+                self.count_refused(positions.len());
+            }
+            let is_observed = is_rest && self.intake().observes(call.tag());
+            if !is_observed {
+                error = self.unseen.add(&error, None, positions.len(), positions.len());
             }
             call.fail(positions, error);
         }
@@ -334,6 +346,11 @@ impl ProducerShared {
         self.transport.metrics().append_failures.add(1);
     }
 
+    /// Counts failed records that never entered a batch.
+    pub fn count_refused(&self, records: usize) {
+        self.totals.failed.fetch_add(records as u64, Ordering::AcqRel);
+    }
+
     /// Counts records abandoned when the producer closed, with their shard's last error.
     pub fn count_unresolved(&self, shard_id: u64, records: usize, unclear: bool, cause: Option<Error>) {
         self.totals.unresolved.lock().add(shard_id, records as u64, unclear, cause);
@@ -349,7 +366,8 @@ impl Closable for ProducerShared {
             let stream = shared.stream.clone();
             // Exclude the records that an earlier close reported.
             let before = shared.totals.unresolved.lock().records();
-            let report = shared.close(limit).await;
+            let report = shared.clone().close(limit).await;
+            shared.unseen.log_unreachable();
             if report.unresolved > before {
                 let earlier = if before == 0 { String::new() } else { format!(", {before} of them earlier") };
                 return Err(Error::new(ErrorKind::Timeout, "close producer")

@@ -41,11 +41,13 @@ pub(super) struct Refusal {
     /// Whether other records of the call were accepted. If so, `on_batch` and the next flush must report
     /// these records as failed.
     pub is_rest: bool,
+    /// Whether a close has abandoned these records, and has counted them as unresolved instead of failed.
+    pub is_unresolved: bool,
 }
 
 impl Refusal {
     pub fn new(part: Part, error: &Error) -> Self {
-        Refusal { part, error: error.clone(), is_rest: false }
+        Refusal { part, error: error.clone(), is_rest: false, is_unresolved: false }
     }
 }
 
@@ -81,7 +83,7 @@ impl Ticket {
     /// Rejects a part that was removed from the queue.
     pub fn refuse(&self, part: Part, error: &Error) -> Refusal {
         self.notify(Err(error.clone()));
-        Refusal { part, error: error.clone(), is_rest: self.has_begun() }
+        Refusal { is_rest: self.has_begun(), ..Refusal::new(part, error) }
     }
 
     fn has_begun(&self) -> bool {

@@ -8,7 +8,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
 use std::{
     fmt,
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 /// A batch of records from a consumer or a reader.
@@ -49,6 +52,7 @@ struct Inner {
     limit: usize,
     redelivered: bool,
     delivery_count: Option<u32>,
+    delivery_number: AtomicU64,
     warning: Option<Directive>,
     watch: Option<Weak<dyn DecodeWatch>>,
     content: OnceLock<Result<BatchContent>>,
@@ -187,6 +191,7 @@ impl ReceivedBatch {
             limit,
             redelivered: false,
             delivery_count: None,
+            delivery_number: AtomicU64::new(0),
             warning: None,
             watch: None,
             content: OnceLock::new(),
@@ -209,6 +214,7 @@ impl ReceivedBatch {
             limit: 0,
             redelivered: false,
             delivery_count: None,
+            delivery_number: AtomicU64::new(0),
             warning: None,
             watch: None,
             content: OnceLock::new(),
@@ -233,6 +239,15 @@ impl ReceivedBatch {
             inner.watch = Some(watch);
         }
         self
+    }
+
+    /// Distinguishes this delivery from other deliveries of the same records. It is 0 for a reader's batch.
+    pub(crate) fn delivery_number(&self) -> u64 {
+        self.0.delivery_number.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_delivery_number(&self, number: u64) {
+        self.0.delivery_number.store(number, Ordering::Relaxed);
     }
 
     /// `Suspect` or `LastAttempt` if the server reports that these records may have crashed an earlier consumer.

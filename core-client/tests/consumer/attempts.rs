@@ -147,7 +147,7 @@ async fn a_paused_consumer_loses_nothing_when_the_server_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_that_is_dropped_returns_the_rest_of_its_batch() {
+async fn a_run_that_is_dropped_returns_the_running_record_and_the_rest_of_its_batch() {
     let mut queue = Queue::new(1, SubscriptionOptions::new().dead_letter("dead", 1)).await;
     let ids = queue.append(1, 5).await;
     let consumer = queue.consumer(0).await;
@@ -160,7 +160,7 @@ async fn a_run_that_is_dropped_returns_the_rest_of_its_batch() {
         result = run => panic!("it ended: {result:?}"),
         _ = begins.recv() => {}
     }
-    assert_eq!(receive(&consumer, 4).await, ids[1..]);
+    assert_eq!(receive(&consumer, 5).await, ids);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

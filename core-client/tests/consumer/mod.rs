@@ -3,7 +3,9 @@
 mod attempts;
 mod extension;
 mod failures;
+mod first_outcome;
 mod from_handlers;
+mod interruptions;
 mod many_consumers;
 mod nacks;
 mod pausing;

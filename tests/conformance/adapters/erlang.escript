@@ -259,6 +259,9 @@ step(<<"nack">>, _, _) -> {nack, 100};
 step(<<"reject">>, _, _) -> {reject, "not wanted"};
 step(<<"slow">>, _, _) -> timer:sleep(2500);
 step(<<"stop">>, Consumer, _) -> stop(Consumer);
+step(<<"stop_fail">>, Consumer, Log) ->
+    ok = stop(Consumer),
+    step(<<"fail">>, Consumer, Log);
 step(<<"pause_fail">>, Consumer, Log) ->
     ok = step(<<"pause">>, Consumer, Log),
     step(<<"fail">>, Consumer, Log);

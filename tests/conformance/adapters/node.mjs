@@ -135,6 +135,7 @@ const commands = {
       pause,
       pause_fail: () => fail(pause()),
       stop: () => void consumer.stop(),
+      stop_fail: () => fail(consumer.stop()),
     }
     consumer.on('failure', () => undefined)
     await consumer.runRecords((record) => {

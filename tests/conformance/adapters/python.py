@@ -230,12 +230,12 @@ class Adapter:
                 record.reject("not wanted")
             elif action == "slow":
                 await asyncio.sleep(2.5)
-            elif action == "stop":
+            elif action in ("stop", "stop_fail"):
                 consumer.stop()
             elif action in ("pause", "pause_fail"):
                 consumer.pause()
                 asyncio.get_running_loop().call_later(0.3, resume)
-            if action in ("fail", "pause_fail"):
+            if action in ("fail", "pause_fail", "stop_fail"):
                 raise ValueError("bad record")
 
         async with self.client.consumer(subscription) as consumer:

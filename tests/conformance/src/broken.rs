@@ -78,6 +78,12 @@ pub const BROKEN: &[(Fault, &str)] = &[
     ),
     (Fault::DropReports, "a nacked record comes again after its delay, with a higher delivery count"),
     (Fault::DropReports, "a rejected record goes to the dead-letter stream at once"),
+    (Fault::DropReports, "the first outcome of a delivery stands, and a redelivery has its own"),
+    (
+        Fault::DropReports,
+        "a handler that fails during a stop returns its record, whatever the error policy says",
+    ),
+    (Fault::Hang, "the report of a closed producer counts a record that is too large"),
     (Fault::DropPolicies, "a record that its handler nacks or rejects is not acknowledged"),
     (Fault::DropPolicies, "the error policy rejects or nacks a record after the last retry"),
     (

@@ -3,9 +3,10 @@
 use super::context::HandlerContext;
 use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
-use super::scope::HandlerScope;
+use super::scope::{CallState, HandlerScope};
 use crate::consumer::acker::Acker;
 use crate::consumer::handover::Handover;
+use crate::consumer::released::DeliveryId;
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, ReceivedRecord, RecordId};
@@ -13,7 +14,7 @@ use futures::FutureExt as _;
 use std::error::Error as StdError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -29,8 +30,8 @@ pub(super) enum Outcome {
     Acknowledge,
     /// Leave it unacknowledged.
     Leave,
-    /// The consumer was stopped before the application's handler began.
-    Unseen,
+    /// Return it to the server without counting the attempt: a shutdown came before the handler or interrupted it.
+    Return,
     /// Stop the consumer.
     Stop(Error),
 }
@@ -56,14 +57,12 @@ impl Attempts {
     {
         let batch = handover.batch().clone();
         if !handover.begin(batch.len()).await {
-            return Outcome::Unseen;
+            return Outcome::Return;
         }
         let outcome = self.tries(&handover, batch.ids(), |context| handler(batch.clone(), context)).await;
         match outcome {
-            Outcome::Acknowledge => {
-                self.acknowledge(handover.unreleased(batch.ids()).as_deref().unwrap_or(batch.ids())).await;
-            }
-            Outcome::Unseen => handover.withdraw(batch.len()),
+            Outcome::Acknowledge => self.acknowledge(batch.ids(), handover.delivery()).await,
+            Outcome::Return => handover.withdraw(),
             Outcome::Leave | Outcome::Stop(_) => {}
         }
         outcome
@@ -76,21 +75,22 @@ impl Attempts {
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let batch = handover.batch().clone();
+        let (batch, delivery) = (handover.batch().clone(), handover.delivery());
         let records = match batch.decoded() {
             Ok(records) => records,
             Err(error) => {
                 if !handover.begin(batch.len()).await {
-                    return Outcome::Unseen;
+                    return Outcome::Return;
                 }
-                let outcome = self.give_up_on(Failure::unreadable(&self.shared, batch.ids(), error)).await;
+                let outcome =
+                    self.give_up_on(Failure::unreadable(&self.shared, batch.ids(), error), delivery).await;
                 if matches!(outcome, Outcome::Acknowledge) {
-                    self.acknowledge(batch.ids()).await;
+                    self.acknowledge(batch.ids(), delivery).await;
                 }
                 return outcome;
             }
         };
-        let mut done = UnackedRecords::default();
+        let mut done = UnackedRecords { shared: &self.shared, delivery, ids: Vec::new(), taken: None };
         for record in records {
             if self.shared.handlers.stopping.is_cancelled() {
                 break;
@@ -102,7 +102,11 @@ impl Attempts {
                 }
                 Some(match self.options.expect {
                     Some(kind) if kind != record.kind => {
-                        self.give_up_on(Failure::unexpected(&self.shared, record.id, kind, record.kind)).await
+                        self.give_up_on(
+                            Failure::unexpected(&self.shared, record.id, kind, record.kind),
+                            delivery,
+                        )
+                        .await
                     }
                     _ => {
                         self.tries(&handover, &[record.id], |context| handler(record.clone(), context)).await
@@ -111,28 +115,32 @@ impl Attempts {
             };
             let Some(outcome) = self.with_timely_acks(&mut done, handled).await else { break };
             match outcome {
-                Outcome::Acknowledge if !is_released(&handover, &[record.id]) => done.ids.push(record.id),
-                Outcome::Acknowledge | Outcome::Leave => {}
-                Outcome::Unseen => {
-                    handover.withdraw(1);
+                Outcome::Acknowledge => done.ids.push(record.id),
+                Outcome::Leave => {}
+                Outcome::Return => {
+                    handover.withdraw();
                     break;
                 }
                 Outcome::Stop(error) => {
-                    self.acknowledge(&done.take()).await;
+                    self.acknowledge(&done.take(), delivery).await;
                     return Outcome::Stop(error);
                 }
             }
             // A suspect may crash the process, so send earlier acknowledgements with its start report.
             if done.is_due() || batch.warning().is_some() {
-                self.acknowledge(&done.take()).await;
+                self.acknowledge(&done.take(), delivery).await;
             }
         }
-        self.acknowledge(&done.take()).await;
+        self.acknowledge(&done.take(), delivery).await;
         Outcome::Leave
     }
 
     /// Awaits `handled`, and acknowledges earlier records when they become due in the meantime.
-    async fn with_timely_acks<T>(&self, done: &mut UnackedRecords, handled: impl Future<Output = T>) -> T {
+    async fn with_timely_acks<T>(
+        &self,
+        done: &mut UnackedRecords<'_>,
+        handled: impl Future<Output = T>,
+    ) -> T {
         tokio::pin!(handled);
         while let Some(due) = done.due() {
             tokio::select! {
@@ -141,7 +149,7 @@ impl Attempts {
                 () = tokio::time::sleep_until(due) => {}
             }
             // Do not block the handler if the pending-ack store is full.
-            match self.shared.ack(&done.ids) {
+            match self.shared.ack(&done.ids, done.delivery) {
                 Err(error) if error.kind() == ErrorKind::Overloaded => done.taken = Some(Instant::now()),
                 Ok(()) | Err(_) => drop(done.take()),
             }
@@ -164,12 +172,13 @@ impl Attempts {
         let mut tries = 1u32;
         loop {
             if !self.shared.resumed().await || self.shared.handlers.is_stop_requested() {
-                return if tries == 1 { Outcome::Unseen } else { Outcome::Leave };
+                return if tries == 1 { Outcome::Return } else { Outcome::Leave };
             }
-            let at_work = Arc::new(AtomicBool::new(false));
-            let scope = HandlerScope::new(&self.shared, &at_work);
+            let mut running =
+                RunningCall { shared: &self.shared, handover, state: Arc::default(), has_ended: false };
+            let scope = HandlerScope::new(&self.shared, &running.state);
             let context = HandlerContext {
-                acker: Acker::new(&self.shared),
+                acker: Acker::new(&self.shared).for_delivery(handover.batch().delivery_number(), ids),
                 stopping: self.shared.handlers.stopping.clone(),
                 tries,
                 delivery_count: handover.batch().delivery_count(),
@@ -180,8 +189,11 @@ impl Attempts {
                 // Call inside the future: the handler may panic before it returns one.
                 AssertUnwindSafe(scope.run(async { call(context).await })).catch_unwind().await
             };
-            let is_declined = at_work.load(Ordering::Acquire);
-            drop(at_work);
+            let is_declined = running.state.is_declined.load(Ordering::Acquire);
+            let is_interrupted = matches!(result, Ok(Err(_)))
+                && scope.decide_interruption(self.shared.handlers.stopping.is_cancelled());
+            running.has_ended = true;
+            drop(running);
             if is_declined {
                 // The consumer was paused or stopped while the call waited for another language's thread.
                 continue;
@@ -194,6 +206,11 @@ impl Attempts {
             if handover.batch().is_known_unreadable() {
                 failure.reason = FailureReason::Unreadable;
             }
+            if is_interrupted && failure.reason == FailureReason::Error {
+                // The shutdown may not be the cause, so the error is still reported.
+                self.report(&failure, FailureAction::Skip);
+                return Outcome::Return;
+            }
             // The handler's own nack or rejection takes precedence over the options.
             let unreleased = handover.unreleased(ids);
             let unreleased = unreleased.as_deref().unwrap_or(ids);
@@ -202,7 +219,7 @@ impl Attempts {
             } else {
                 self.decide(&failure, || backoff.next())
             };
-            if let Some(outcome) = self.follow(failure, action, unreleased).await {
+            if let Some(outcome) = self.follow(failure, action, unreleased, handover.delivery()).await {
                 return outcome;
             }
             tries = tries.saturating_add(1);
@@ -210,10 +227,10 @@ impl Attempts {
     }
 
     /// Handles a permanent failure. It is retried only if the configured action says so.
-    async fn give_up_on(&self, failure: Failure) -> Outcome {
+    async fn give_up_on(&self, failure: Failure, delivery: Option<DeliveryId>) -> Outcome {
         loop {
             let action = self.decide(&failure, || None);
-            if let Some(outcome) = self.follow(failure.clone(), action, &failure.ids).await {
+            if let Some(outcome) = self.follow(failure.clone(), action, &failure.ids, delivery).await {
                 return outcome;
             }
         }
@@ -234,8 +251,6 @@ impl Attempts {
     }
 
     fn report(&self, failure: &Failure, action: FailureAction) {
-        self.shared.metrics.consumer_handler_failures.add(1);
-        self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
         let report = self.options.report_failures.as_ref();
         if report.is_none_or(|report| catch_unwind(AssertUnwindSafe(|| report(failure, action))).is_err()) {
             failure.log(action);
@@ -243,7 +258,15 @@ impl Attempts {
     }
 
     /// Reports a failure and applies its action to `ids`. Returns `None` to retry.
-    async fn follow(&self, failure: Failure, action: FailureAction, ids: &[RecordId]) -> Option<Outcome> {
+    async fn follow(
+        &self,
+        failure: Failure,
+        action: FailureAction,
+        ids: &[RecordId],
+        delivery: Option<DeliveryId>,
+    ) -> Option<Outcome> {
+        self.shared.metrics.consumer_handler_failures.add(1);
+        self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
         self.report(&failure, action);
         let applied = match action {
             FailureAction::Retry(delay) => {
@@ -258,8 +281,8 @@ impl Attempts {
             FailureAction::Acknowledge => return Some(Outcome::Acknowledge),
             FailureAction::Stop => return Some(Outcome::Stop(failure.error)),
             FailureAction::Skip | FailureAction::Default => Ok(()),
-            FailureAction::Nack(delay) => self.shared.nack(ids, delay, &failure.cause()),
-            FailureAction::Reject => self.shared.reject(ids, &failure.cause()),
+            FailureAction::Nack(delay) => self.shared.nack(ids, delivery, delay, &failure.cause()),
+            FailureAction::Reject => self.shared.reject(ids, delivery, &failure.cause()),
         };
         if let Err(refusal) = applied {
             failure.log_refusal(&refusal);
@@ -269,8 +292,8 @@ impl Attempts {
 
     /// Acknowledges `ids`, waiting while the pending-ack store is full. If the consumer has ended, the server
     /// redelivers the records.
-    async fn acknowledge(&self, ids: &[RecordId]) {
-        while let Err(error) = self.shared.ack(ids) {
+    async fn acknowledge(&self, ids: &[RecordId], delivery: Option<DeliveryId>) {
+        while let Err(error) = self.shared.ack(ids, delivery) {
             if error.kind() != ErrorKind::Overloaded {
                 tracing::debug!(subscription = %self.shared.subscription, %error, "cannot acknowledge handled records");
                 return;
@@ -280,20 +303,43 @@ impl Attempts {
     }
 }
 
-/// Whether the handler has nacked or rejected all `ids`.
-fn is_released(handover: &Handover, ids: &[RecordId]) -> bool {
-    handover.unreleased(ids).is_some_and(|ids| ids.is_empty())
+/// A handler call in progress. If it is dropped with its run, its records return to the server.
+struct RunningCall<'a> {
+    shared: &'a ConsumerShared,
+    handover: &'a Handover,
+    state: Arc<CallState>,
+    has_ended: bool,
+}
+
+impl Drop for RunningCall<'_> {
+    fn drop(&mut self) {
+        // A handler that outlasts the timeout of a stop may hang on its record, so its attempt counts.
+        if !self.has_ended
+            && !self.shared.handlers.given_up.is_cancelled()
+            && *self.state.is_interrupted.get_or_init(|| true)
+        {
+            self.handover.withdraw();
+        }
+    }
 }
 
 /// Records that are handled but not yet acknowledged.
-#[derive(Default)]
-struct UnackedRecords {
+struct UnackedRecords<'a> {
+    shared: &'a ConsumerShared,
+    delivery: Option<DeliveryId>,
     ids: Vec<RecordId>,
     /// When records were last acknowledged.
     taken: Option<Instant>,
 }
 
-impl UnackedRecords {
+impl Drop for UnackedRecords<'_> {
+    fn drop(&mut self) {
+        // Some remain only if the run was dropped. If this fails, the server redelivers them.
+        let _ = self.shared.ack(&self.ids, self.delivery);
+    }
+}
+
+impl UnackedRecords<'_> {
     /// Returns when the records are due to be acknowledged, if there are any.
     fn due(&self) -> Option<Instant> {
         let due = || self.taken.map_or_else(Instant::now, |taken| taken + MIN_ACK_INTERVAL);

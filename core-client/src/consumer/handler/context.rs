@@ -52,8 +52,8 @@ pub struct HandlerContext {
 impl HandlerContext {
     /// Waits until the consumer is asked to stop.
     ///
-    /// A handler should then return an error, which leaves its work to the next consumer. A handler that
-    /// keeps running is dropped when the stop times out.
+    /// A handler should then return an error, which leaves its work to the next consumer: no failure action
+    /// applies, and the attempt does not count. A handler that keeps running is dropped when the stop times out.
     pub async fn stopping(&self) {
         self.stopping.cancelled().await;
     }
@@ -71,7 +71,8 @@ impl HandlerContext {
     /// Returns a handle for acknowledging records before the handler returns, for example in a large batch.
     /// Acknowledging a record twice is harmless.
     ///
-    /// Records that the handler nacks or rejects with it are not acknowledged when the handler returns.
+    /// Records that the handler nacks or rejects are not acknowledged when the handler returns. The handle
+    /// refers to this delivery of the handler's records; see [`Acker::for_batch`].
     pub fn acker(&self) -> &Acker {
         &self.acker
     }
@@ -96,6 +97,11 @@ impl HandlerContext {
     /// See [`admit_handler`](crate::bindings::admit_handler).
     pub(crate) fn admit(&self) -> bool {
         self.scope.admit()
+    }
+
+    /// See [`decide_interruption`](crate::bindings::decide_interruption).
+    pub(crate) fn decide_interruption(&self, is_interrupted: bool) -> bool {
+        self.scope.decide_interruption(is_interrupted)
     }
 
     /// Runs `calls` as part of this handler, even in another task.

@@ -26,7 +26,7 @@ pub(super) async fn run(
     options: &RunOptions,
     job: &Job,
 ) -> Result<Option<Error>> {
-    let _run = shared.handlers.begin_run();
+    let run = Arc::new(shared.handlers.begin_run());
     // Shards with a running handler. Empty if `ordered` is off.
     let mut busy: HashSet<u64> = HashSet::new();
     let mut tasks: JoinSet<(u64, Outcome)> = JoinSet::new();
@@ -38,8 +38,14 @@ pub(super) async fn run(
     // No batch is taken before this instant, because a last attempt is waiting or running.
     let mut isolated_until: Option<Instant> = None;
     let start = |tasks: &mut JoinSet<(u64, Outcome)>, handover: Handover| {
-        let (shard, work) = (handover.batch().shard_id(), job(handover));
-        tasks.spawn(async move { (shard, work.await) });
+        let shard = handover.batch().shard_id();
+        // If the run is dropped, its tasks end later, and return their records then. A stop must wait for that, so
+        // each task keeps the run open until its work is dropped.
+        let task = (job(handover), Arc::clone(&run));
+        tasks.spawn(async move {
+            let mut task = task;
+            (shard, task.0.as_mut().await)
+        });
     };
     loop {
         if tasks.is_empty() {

@@ -38,8 +38,9 @@ impl Consumer {
     /// handler runs; see [`RunOptions::max_ack_extension`].
     ///
     /// Stopping the consumer waits for running handlers; see [`stop`](Self::stop) for the time limit. They
-    /// can observe the stop through [`HandlerContext::stopping`]. Dropping this future aborts them at their
-    /// current await point and leaves their batches unacknowledged.
+    /// can observe the stop through [`HandlerContext::stopping`]. An error after that is no failure: the records
+    /// return to the server, whatever the options say, and the attempt does not count. Dropping this future aborts
+    /// the handlers at their current await point and returns their records in the same way.
     ///
     /// A handler may call [`stop`](Self::stop) or [`Client::close`](crate::Client::close). Both return
     /// immediately, no further handler starts, and the consumer detaches once the handler has returned. From

@@ -7,7 +7,7 @@ use crate::consumer::shared::ConsumerShared;
 use crate::runtime::spawn_on;
 use futures::future::BoxFuture;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::runtime::Handle;
 
 tokio::task_local! {
@@ -15,17 +15,27 @@ tokio::task_local! {
     static HANDLER: HandlerScope;
 }
 
+/// The state of one handler call. It is dropped when the call ends.
+#[derive(Debug, Default)]
+pub(super) struct CallState {
+    /// Whether [`HandlerScope::admit`] has declined the call.
+    pub is_declined: AtomicBool,
+    /// Whether a shutdown caused the handler's error. A binding sets it when the handler throws, because the
+    /// error reaches the core later.
+    pub is_interrupted: OnceLock<bool>,
+}
+
 /// One call of a handler.
 #[derive(Debug, Clone)]
 pub(super) struct HandlerScope {
     consumer: Weak<ConsumerShared>,
-    /// Alive while the handler runs. Set to true if [`HandlerScope::admit`] declines the call.
-    running: Weak<AtomicBool>,
+    /// Alive while the handler runs.
+    running: Weak<CallState>,
 }
 
 impl HandlerScope {
     /// Creates the scope of a handler call that lasts until `running` is dropped.
-    pub fn new(consumer: &Arc<ConsumerShared>, running: &Arc<AtomicBool>) -> Self {
+    pub fn new(consumer: &Arc<ConsumerShared>, running: &Arc<CallState>) -> Self {
         HandlerScope { consumer: Arc::downgrade(consumer), running: Arc::downgrade(running) }
     }
 
@@ -35,10 +45,16 @@ impl HandlerScope {
         let may_start =
             |shared: Arc<ConsumerShared>| !shared.handlers.is_stop_requested() && !shared.is_paused();
         let is_admitted = self.consumer.upgrade().is_some_and(may_start);
-        if !is_admitted && let Some(declined) = self.running.upgrade() {
-            declined.store(true, Ordering::Release);
+        if !is_admitted && let Some(call) = self.running.upgrade() {
+            call.is_declined.store(true, Ordering::Release);
         }
         is_admitted
+    }
+
+    /// Records whether a shutdown has interrupted the handler, and returns the first such decision. A call that
+    /// was dropped counts as interrupted.
+    pub fn decide_interruption(&self, is_interrupted: bool) -> bool {
+        self.running.upgrade().is_none_or(|call| *call.is_interrupted.get_or_init(|| is_interrupted))
     }
 
     /// Runs calls as part of the handler.

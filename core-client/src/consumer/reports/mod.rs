@@ -201,8 +201,8 @@ impl Reports {
         }
     }
 
-    /// Queues a nack or a rejection if the server understands it. In any case, the records are not
-    /// acknowledged when their handler returns.
+    /// Queues a nack or a rejection if the server understands it. In any case, the ack deadline of the
+    /// records is no longer extended.
     pub fn release(&self, directive: Directive, ids: &[RecordId], reason: &str) -> Result<(), ReportsFull> {
         let mut result = Ok(());
         self.change(|pending| {

@@ -11,6 +11,7 @@ use super::{
     receipt::Receipt,
     sequencing::{self, NamedInstance},
     settings::{Compression, ProducerSettings},
+    unseen::UnseenFailures,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -70,6 +71,7 @@ pub(super) enum Next {
 pub(super) struct Intake {
     settings: Arc<ProducerSettings>,
     observer: Option<Observer>,
+    pub unseen: UnseenFailures,
     shards: Fetched,
     queues: Vec<ShardQueue>,
     index: HashMap<u64, usize>,
@@ -111,6 +113,7 @@ impl Intake {
         let mut intake = Intake {
             settings,
             observer,
+            unseen: UnseenFailures::default(),
             shards: shards.clone(),
             queues: Vec::new(),
             index: HashMap::new(),
@@ -202,6 +205,7 @@ impl Intake {
         if let Err(error) = self.check_sequences(sequences) {
             let error = error.with_resource(format!("stream {stream:?}"));
             self.gone.current().fail(&error);
+            let error = self.refused(call, &error, None, records.count());
             return (offset..offset + records.count()).map(|position| (position, error.clone())).collect();
         }
         let mut refused = Vec::new();
@@ -237,10 +241,29 @@ impl Intake {
                     .map_or(&mut self.gone, |queue_index| &mut queue_index.generations)
                     .current()
                     .fail(&error);
-                refused.push((position, error));
+                refused.push((position, self.refused(call, &error, self.shard_of(view.key), 1)));
             }
         }
         refused
+    }
+
+    /// Returns the error for the completion of refused records, and registers them unless `on_batch` reports them.
+    fn refused(&self, call: &Call, error: &Error, shard_id: Option<u64>, records: usize) -> Error {
+        if self.observes(call.tag()) {
+            error.clone()
+        } else {
+            self.unseen.add(error, shard_id, records, records)
+        }
+    }
+
+    /// Whether `on_batch` reports records with this tag that never enter a batch.
+    pub fn observes(&self, tag: u64) -> bool {
+        tag != 0 && self.observer.is_some()
+    }
+
+    /// Returns the id of the key's shard, if it has one.
+    pub fn shard_of(&self, key: &str) -> Option<u64> {
+        self.queues.get(self.shards.map.index_for_key(key)?).map(|queue| queue.shard_id)
     }
 
     /// Returns a guard that blocks flushes while the failure of unbatched records is being reported.
@@ -251,12 +274,8 @@ impl Intake {
     /// Counts the records per shard, skipping keys that have no shard.
     pub fn shards_of(&self, records: &RecordBatch) -> BTreeMap<u64, usize> {
         let mut counts = BTreeMap::new();
-        for view in records.views() {
-            if let Some(queue_index) =
-                self.queue_of(view.key).ok().and_then(|queue_index| self.queues.get(queue_index))
-            {
-                *counts.entry(queue_index.shard_id).or_default() += 1;
-            }
+        for shard_id in records.views().filter_map(|view| self.shard_of(view.key)) {
+            *counts.entry(shard_id).or_default() += 1;
         }
         counts
     }
@@ -322,6 +341,7 @@ impl Intake {
                     permit.split(0, 0),
                     generation,
                     observer,
+                    self.unseen.clone(),
                 ))
             }
         };

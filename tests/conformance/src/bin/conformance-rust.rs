@@ -374,7 +374,7 @@ async fn handle(client: &Client, command: &Value) -> Result<Value, Error> {
                 "nack" => context.acker().nack(&[record.id], Some(Duration::from_millis(100)))?,
                 "reject" => context.acker().reject(&[record.id], "not wanted")?,
                 "slow" => tokio::time::sleep(Duration::from_millis(2500)).await,
-                "stop" => drop(consumer.stop(HANDLER_TIMEOUT)),
+                "stop" | "stop_fail" => drop(consumer.stop(HANDLER_TIMEOUT)),
                 "pause" | "pause_fail" => {
                     consumer.pause();
                     tokio::spawn(async move {
@@ -386,7 +386,7 @@ async fn handle(client: &Client, command: &Value) -> Result<Value, Error> {
                 _ => {}
             }
             match &*action {
-                "fail" | "pause_fail" => Err("bad record".into()),
+                "fail" | "pause_fail" | "stop_fail" => Err("bad record".into()),
                 _ => Ok::<_, Box<dyn std::error::Error + Send + Sync>>(()),
             }
         }

@@ -1,0 +1,162 @@
+"""Tests that no outcome is lost: of a delivery, of an unchecked append, and of a handler that did not finish."""
+
+import asyncio
+import contextlib
+import functools
+import subprocess
+import sys
+
+import hstreamdb
+from server_process import TEST_SECONDS, run
+from subscription_case import SubscriptionCase
+
+TOO_LARGE = b"x" * 2_000_000
+
+
+class FirstOutcome(SubscriptionCase):
+    def test_the_acknowledgement_of_a_batch_skips_its_rejected_and_nacked_records(self):
+        name = self.subscribe(max_deliveries=5)
+        with self.client.consumer(name) as consumer:
+            for _ in range(50):
+                self.client.append_many(name, [b"good", b"bad", b"later"])
+                batch = consumer.next_batch(30)
+                batch.records[1].reject("bad")
+                batch.records[2].nack(0)
+                batch.ack()
+                again = consumer.next_batch(30)
+                self.assertEqual((again.payloads, again.delivery_count), ([b"later"], 2))
+                again.ack()
+        self.assertEqual([record.payload for record in self.read(name + "_dead", 50)], [b"bad"] * 50)
+
+    def test_a_late_acknowledgement_does_not_settle_the_redelivery(self):
+        name = self.subscribe([b"a"], max_deliveries=5)
+        with self.client.consumer(name) as consumer:
+            first = consumer.next_batch(30)
+            first.nack(0)
+            second = consumer.next_batch(30)
+            first.ack()
+            second.reject("second")
+        [dead] = self.read(name + "_dead", 1)
+        self.assertEqual(dict(dead.attributes)["dead-letter-reason"], "second")
+
+
+class UncheckedAppends(SubscriptionCase):
+    def test_the_end_of_the_block_raises_a_failure_that_was_not_checked(self):
+        name = self.subscribe()
+        with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "1 record failed"):
+            with self.client.producer(name) as producer:
+                for payload in (b"a", TOO_LARGE, b"c"):
+                    producer.submit(payload)
+        self.assertEqual([record.payload for record in self.read(name, 2)], [b"a", b"c"])
+
+    def test_the_end_of_the_block_raises_for_a_deleted_stream_and_a_replaced_name(self):
+        name = self.subscribe()
+        with self.assertRaisesRegex(hstreamdb.FailedPreconditionError, "1 record failed"):
+            with self.client.producer(name, name="import") as first, self.client.producer(name, name="import"):
+                first.submit(b"a", sequence=1)
+        with self.assertRaisesRegex(hstreamdb.HStreamError, "100 records failed"):
+            with self.client.producer(name) as producer:
+                self.client.delete_stream(name, force=True)
+                for _ in range(100):
+                    producer.submit(b"a")
+
+    def test_a_checked_failure_is_not_raised_again(self):
+        name = self.subscribe()
+        with self.client.producer(name) as producer:
+            self.assertRaises(hstreamdb.InvalidArgumentError, producer.append, TOO_LARGE)
+            self.assertRaises(hstreamdb.InvalidArgumentError, producer.submit(TOO_LARGE).result)
+            producer.submit(TOO_LARGE)
+            self.assertRaises(hstreamdb.InvalidArgumentError, producer.flush)
+
+    def test_another_exception_leaves_the_block_and_the_failure_is_logged(self):
+        name = self.subscribe()
+        with self.assertLogs("hstreamdb", "ERROR") as logs, self.assertRaises(KeyError):
+            with self.client.producer(name) as producer:
+                producer.submit(TOO_LARGE)
+                raise KeyError("x")
+        self.assertIn("1 record failed", logs.output[0])
+
+    def test_asyncio_raises_only_what_no_task_has_awaited(self):
+        name = self.subscribe()
+
+        async def checked(producer):
+            with self.assertRaises(hstreamdb.InvalidArgumentError):
+                await producer.append(TOO_LARGE)
+
+        async def main():
+            async with hstreamdb.connect(self.url) as client:
+                async with client.producer(name) as producer:
+                    await asyncio.gather(checked(producer), checked(producer))
+                with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "1 record failed"):
+                    async with client.producer(name) as producer:
+                        kept = producer.append(TOO_LARGE)
+                self.assertIsInstance(kept.exception(), hstreamdb.InvalidArgumentError)
+
+        run(main())
+
+    def test_a_program_that_never_closes_its_producer_prints_the_failure(self):
+        program = (
+            "import sys, hstreamdb.sync\n"
+            "producer = hstreamdb.sync.connect(sys.argv[1]).producer(sys.argv[2]).open()\n"
+            "producer.submit(b'x' * 2_000_000)\n"
+        )
+        command = [sys.executable, "-c", program, self.url, self.subscribe()]
+        ended = subprocess.run(command, stderr=subprocess.PIPE, timeout=TEST_SECONDS)
+        self.assertIn(b"1 record failed and its result was not checked", ended.stderr)
+
+
+class UnfinishedHandlers(SubscriptionCase):
+    def assert_returned(self, name, count=1):
+        with self.client.consumer(name) as consumer:
+            batch = consumer.next_batch(30)
+        self.assertEqual((batch.payloads, batch.delivery_count), ([b"a"], count))
+
+    def test_a_shutdown_that_cancels_all_tasks_returns_the_record(self):
+        async def main(name, action):
+            started = asyncio.Event()
+
+            async def handle(record):
+                started.set()
+                await asyncio.sleep(TEST_SECONDS)
+
+            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+                before = asyncio.all_tasks()
+                running = asyncio.ensure_future(consumer.run_records(handle, on_error=action))
+                await started.wait()
+                for task in asyncio.all_tasks() - before:
+                    task.cancel()
+                with contextlib.suppress(asyncio.CancelledError):
+                    await running
+
+        for action in ("reject", "acknowledge") * 5:
+            name = self.subscribe([b"a"], max_deliveries=1)
+            run(main(name, action))
+            self.assert_returned(name)
+
+    def test_a_handler_that_can_never_run_is_refused_before_it_gets_a_record(self):
+        def generator(record):
+            yield record
+
+        async def async_generator(record):
+            yield record
+
+        async def coroutine(record):
+            pass
+
+        name = self.subscribe([b"a"], max_deliveries=1)
+        handlers = [generator, async_generator, coroutine, functools.partial(coroutine), lambda record, context: 0, 7]
+        with self.client.consumer(name) as consumer:
+            for handler in handlers:
+                self.assertRaises(TypeError, consumer.run_records, handler, on_error="reject")
+            self.assertRaises(TypeError, consumer.run_records, lambda record: 0, with_context=True)
+        self.assert_returned(name)
+
+    def test_a_wrapped_generator_stops_the_consumer_and_keeps_the_record(self):
+        def generator(record):
+            yield record
+
+        name = self.subscribe([b"a"], max_deliveries=5)
+        with self.client.consumer(name) as consumer, self.assertLogs("hstreamdb.handler"):
+            with self.assertRaisesRegex(hstreamdb.ClosedError, "generator"):
+                consumer.run_records(lambda record: generator(record), on_error="acknowledge")
+        self.assert_returned(name, 2)
