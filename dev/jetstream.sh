@@ -20,6 +20,7 @@ Not run again over JetStream:
   connections, hostile, listeners, gossip     sockets, memory of requests, membership; no store matters
   jetstream, meta_store, shared_store         they start NATS by themselves, always
   cluster_end, command_line::*                threads and files of a process; flags
+  configurations::*                           each configuration names its store
 LEFT
 
 join() (
@@ -28,4 +29,4 @@ join() (
 )
 chosen="(binary(node) & test(/^($(join "${modules[@]}"))::/)) | binary(/^($(join "${programs[@]}"))\$/)"
 HSTREAM_TEST_STORE=nats exec dev/rust-tests.sh jetstream \
-    -E "package(hstream-server) & ($chosen) - test(/(^|::)(embedded|command_line)::/)"
+    -E "package(hstream-server) & ($chosen) - test(/(^|::)(embedded|command_line|configurations)::/)"

@@ -11,6 +11,10 @@ dev/build.sh -q -p hstreamdb-surface
 # The bindings are loaded by their languages and tested from there; as Rust test targets they would be empty.
 cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -p workspace-hack -- -D warnings
 
+# Arguments of log macros must have no side effects, in Rust and in Erlang.
+python3 -B -m doctest dev/log_arguments.py
+python3 -B dev/log_arguments.py
+
 # Python.
 .setup/py/bin/ruff format -q --check bindings-python deploy dev examples server-sim tests
 .setup/py/bin/ruff check -q bindings-python deploy dev examples server-sim tests

@@ -1,6 +1,7 @@
 //! Tests of the real binary: start-up, error messages, signals, and durability after SIGKILL.
 #![cfg(unix)]
 
+mod configurations;
 mod http_manual;
 mod machine;
 mod support;

@@ -71,7 +71,9 @@ class Pod:
         security = {**self.spec.get("securityContext", {}), **container.get("securityContext", {})}
         user = security.get("runAsUser", 0)
         assert user or not security.get("runAsNonRoot"), "the kubelet refuses root where runAsNonRoot is set"
-        environment = self._environment(container)
+        # As if something had switched enableServiceLinks on again: that must do no harm.
+        links = self._machine.links
+        environment = {**links, **environment_of(container, self._pod["metadata"], self.address, self._find)}
         words = container["command"] + container.get("args", [])
         return Container(
             ContainerSpec(
@@ -91,27 +93,6 @@ class Pod:
             ),
             self._folder.parent,
         )
-
-    def _environment(self, container: Object) -> Dict[str, str]:
-        # As if something had switched enableServiceLinks on again: that must do no harm.
-        environment: Dict[str, str] = dict(self._machine.links)
-        for variable in container.get("env", []):
-            source = variable.get("valueFrom", {})
-            if "fieldRef" in source:
-                value = self._field(source["fieldRef"]["fieldPath"])
-            elif "secretKeyRef" in source:
-                secret = self._find("Secret", source["secretKeyRef"]["name"])
-                value = b64decode(secret["data"][source["secretKeyRef"]["key"]]).decode()
-            else:
-                value = expand(variable.get("value", ""), environment)
-            environment[variable["name"]] = value
-        return environment
-
-    def _field(self, path: str) -> str:
-        if path == "status.podIP":
-            return self.address
-        label = re.fullmatch(r"metadata\.labels\['(.+)'\]", path)
-        return self.labels[label[1]] if label else self._pod["metadata"][path.split(".")[1]]
 
     def _mount(self, mount: Object) -> Mount:
         source = self._volumes[mount["name"]]
@@ -149,6 +130,29 @@ def _fill(folder: Path, contents: Dict[str, bytes], items: Any, mode: int, group
         file.write_bytes(contents[item["key"]])
         shutil.chown(file, 0, group)
         file.chmod(mode | (0o440 if group else 0))
+
+
+def environment_of(container: Object, metadata: Object, address: str, find: Find) -> Dict[str, str]:
+    """Returns the variables of a container in the pod with this metadata and IP address."""
+    environment: Dict[str, str] = {}
+    for variable in container.get("env", []):
+        source = variable.get("valueFrom", {})
+        if "fieldRef" in source:
+            value = _field(source["fieldRef"]["fieldPath"], metadata, address)
+        elif "secretKeyRef" in source:
+            secret = find("Secret", source["secretKeyRef"]["name"])
+            value = b64decode(secret["data"][source["secretKeyRef"]["key"]]).decode()
+        else:
+            value = expand(variable.get("value", ""), environment)
+        environment[variable["name"]] = value
+    return environment
+
+
+def _field(path: str, metadata: Object, address: str) -> str:
+    if path == "status.podIP":
+        return address
+    label = re.fullmatch(r"metadata\.labels\['(.+)'\]", path)
+    return metadata["labels"][label[1]] if label else metadata[path.split(".")[1]]
 
 
 def expand(text: str, environment: Dict[str, str]) -> str:

@@ -1,4 +1,4 @@
-"""Tests `helm upgrade` from the last released chart: old values work, and immutable fields do not change."""
+"""Tests `helm upgrade` from the last two released charts: old values work, and immutable fields do not change."""
 
 from __future__ import annotations
 
@@ -16,17 +16,14 @@ from release import CHART, Release
 
 Object = Dict[str, Any]
 REPOSITORY = CHART.parents[2]
-#: Names of the value files that the release came with.
-EXAMPLES = ["connectors", "external-nats", "monitored", "node-ports", "outside", "secured", "single-node"]
+#: The released commits, oldest first.
+RELEASES = re.findall(r"^releases=\((.+)\)$", (REPOSITORY / "dev" / "releases.sh").read_text("utf-8"), re.M)[0].split()
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
+@pytest.fixture(scope="module", params=RELEASES[-2:])
+def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The chart and its examples as they were released."""
-    script = (REPOSITORY / "dev" / "releases.sh").read_text(encoding="utf-8")
-    releases = re.search(r"^releases=\((.+)\)$", script, re.MULTILINE)
-    assert releases, "dev/releases.sh names the released commits"
-    git = ["git", "-C", str(REPOSITORY), "archive", releases[1].split()[-1], "deploy/helm"]
+    git = ["git", "-C", str(REPOSITORY), "archive", request.param, "deploy/helm"]
     archive = subprocess.run(git, capture_output=True)
     if archive.returncode != 0:
         pytest.skip(f"the released chart is not in this clone: {archive.stderr.decode()}")
@@ -38,6 +35,13 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def values(of: Path) -> Object:
     return yaml.safe_load(of.read_text(encoding="utf-8"))
+
+
+def examples(released: Path) -> List[Object]:
+    """No values, and the values of each example that the release came with."""
+    found = [values(path) for path in sorted((released / "examples").glob("*.yaml"))]
+    assert found
+    return [{}, *found]
 
 
 def fixed(release: Release) -> Object:
@@ -67,12 +71,9 @@ def compare(before: Release, after: Release) -> None:
         assert ports.items() <= {port["name"]: port["port"] for port in now}.items()
 
 
-@pytest.mark.parametrize("example", ["", *EXAMPLES])
-def test_an_upgrade_takes_the_released_values_and_leaves_what_cannot_change(released: Path, example: str) -> None:
-    assert EXAMPLES == sorted(path.stem for path in (released / "examples").glob("*.yaml"))
-    given = values(released / "examples" / f"{example}.yaml") if example else {}
-    before = Release(given, chart=released / "hstream")
-    compare(before, Release(given))
+def test_an_upgrade_takes_the_released_values_and_leaves_what_cannot_change(released: Path) -> None:
+    for given in examples(released):
+        compare(Release(given, chart=released / "hstream"), Release(given))
 
 
 def test_every_released_value_is_still_taken(released: Path) -> None:
@@ -80,14 +81,13 @@ def test_every_released_value_is_still_taken(released: Path) -> None:
     compare(Release(chart=released / "hstream"), Release(everything))
 
 
-@pytest.mark.parametrize("example", ["", *EXAMPLES])
-def test_an_upgrade_with_reuse_values_works(released: Path, tmp_path: Path, example: str) -> None:
+def test_an_upgrade_with_reuse_values_works(released: Path, tmp_path: Path) -> None:
     """With --reuse-values, Helm gives the new chart the old chart's defaults."""
     chart = tmp_path / "hstream"
     shutil.copytree(CHART, chart)
     shutil.copy(released / "hstream" / "values.yaml", chart / "values.yaml")
-    given = values(released / "examples" / f"{example}.yaml") if example else {}
-    reused, anew = Release(given, chart=chart), Release(given)
-    # Each installation makes passwords of its own.
-    objects = [[each for each in release.objects if each["kind"] != "Secret"] for release in (reused, anew)]
-    assert objects[0] == objects[1], "new values have the same meaning when they are absent"
+    for given in examples(released):
+        reused, anew = Release(given, chart=chart), Release(given)
+        # Each installation makes passwords of its own.
+        objects = [[each for each in release.objects if each["kind"] != "Secret"] for release in (reused, anew)]
+        assert objects[0] == objects[1], "new values have the same meaning when they are absent"

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 from typing import Any, Dict
 
 import yaml
+from certificate import self_signed
 from container import Mount
 from kubernetes import Kubernetes, secret
 from records import Records
@@ -36,27 +36,9 @@ def test_clients_need_the_token_and_trust_the_certificate(kubernetes: Kubernetes
         "outside": {"domain": "example.com"},
     }
     release = Release({**ALONE, **access})
-    key, certificate = tmp_path / "key.pem", tmp_path / "certificate.pem"
     # Simulates cert-manager.
     wanted = release.find("Certificate", "hstream")["spec"]
-    names = "subjectAltName=" + ",".join(f"DNS:{name}" for name in wanted["dnsNames"])
-    subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
-        + [
-            "-subj",
-            "/CN=hstream",
-            "-addext",
-            names,
-            "-addext",
-            "basicConstraints=critical,CA:FALSE",
-            "-keyout",
-            str(key),
-            "-out",
-            str(certificate),
-        ],
-        check=True,
-        capture_output=True,
-    )
+    key, certificate = self_signed(tmp_path, [f"DNS:{name}" for name in wanted["dnsNames"]])
     pem = certificate.read_bytes()
     kubernetes.apply(release.objects)
     kubernetes.apply([secret("tokens", one=b"first", two=b"second")])

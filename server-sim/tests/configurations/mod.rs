@@ -1,0 +1,9 @@
+//! Starts the real program with each flag and each documented configuration, appends and reads a record, and stops it
+//! with SIGTERM. `deploy/helm/tests/test_configurations.py` does the same for the Helm chart.
+
+mod configuration;
+mod credentials;
+mod deployment;
+mod documented;
+mod flags;
+mod sandbox;
