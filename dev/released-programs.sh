@@ -58,6 +58,13 @@ erlc -o "$scratch" "$released"/bindings-erlang/hstreamdb_erl/test/hstreamdb_{ser
 check "Erlang: pages" erl -noshell -pa "$ebin" "$scratch" -eval 'halt(case eunit:test(hstreamdb_documentation_tests) of ok -> 0; _ -> 1 end).'
 check "Erlang: program" env ERL_FLAGS="-pa $ebin" escript "$released/dev/release/programs/program.escript" "$HSTREAM_URL" from-erlang
 
+# The example programs of the three bindings. The release's script finds the packages in its own folder.
+if [ -x "$released/examples/test.sh" ]; then
+    mkdir -p "$released/.setup"
+    for part in .setup/python bindings-erlang/_build; do ln -sfn "$root/$part" "$released/$part"; done
+    check "Examples of Python, Node and Erlang" "$released/examples/test.sh" python node erlang
+fi
+
 # Rust: one package with all programs. It uses this workspace's versions and profiles to reuse the built dependencies.
 crate=$released/../programs
 rm -rf "$crate"

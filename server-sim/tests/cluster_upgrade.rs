@@ -11,8 +11,12 @@ mod attempts;
 mod moving;
 #[path = "upgrade/named_producers.rs"]
 mod named_producers;
+#[path = "upgrade/release.rs"]
+mod release;
 #[path = "upgrade/retention.rs"]
 mod retention;
+#[path = "upgrade/stored_state.rs"]
+mod stored_state;
 #[path = "upgrade/views.rs"]
 mod views;
 #[path = "upgrade/work_queues.rs"]
@@ -27,8 +31,9 @@ use hstreamdb_proto::api::{
     AppendRequest, CheckSubscriptionExistRequest, ListShardsRequest, LookupSubscriptionRequest, NodeState,
     RecordId, Stream,
 };
+use release::old_server;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -42,15 +47,6 @@ use tonic::transport::Channel;
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Minimum number of records appended under each mix of releases.
 const MIN_RECORDS: usize = 20;
-
-/// Returns the path of the older server binary, if configured.
-fn old_server() -> Option<PathBuf> {
-    let named = std::env::var_os("HSTREAM_OLD_SERVER").map(PathBuf::from);
-    if named.is_none() {
-        println!("passed over: HSTREAM_OLD_SERVER names no older server; dev/upgrade.sh builds one");
-    }
-    named
-}
 
 /// A node that keeps its ports across releases.
 struct NodeSlot {

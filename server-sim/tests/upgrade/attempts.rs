@@ -1,7 +1,8 @@
 //! Tests of delivery reports through a relaying node of the earlier release.
 
+use crate::release::old_server;
 use crate::support::{connect, poll};
-use crate::{DEADLINE, old_server, seats};
+use crate::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{RpcProxy, server_binary};
 use hstreamdb::{Client, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};

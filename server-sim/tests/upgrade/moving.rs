@@ -1,6 +1,6 @@
 //! Tests a move to NATS that begins with a data directory of an earlier release.
 
-use crate::old_server;
+use crate::release::old_server;
 use crate::support::{append, connect, create, payloads, read_all};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};

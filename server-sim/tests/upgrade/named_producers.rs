@@ -1,6 +1,6 @@
-//! Tests of named producers with nodes of the earlier release.
+//! Tests of named producers with nodes of a release that lacks them.
 
-use crate::queries::old_server_where_sql_is;
+use crate::release::{Feature, old_server_that};
 use crate::seats;
 use crate::support::{append, connect, create, payloads, poll, read_all};
 use hstream_testkit::nats::{Nats, NatsOptions};
@@ -20,7 +20,7 @@ async fn run(url: &str, end: u64) -> hstreamdb::Result<Vec<bool>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sequence_numbers_survive_a_rollback_of_the_data_directory() {
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::NamedProducers]).await else { return };
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions { store: Store::Embedded, ..ServerOptions::new(dir.path()) };
     let mut start = async |binary| {
@@ -50,7 +50,7 @@ async fn sequence_numbers_survive_a_rollback_of_the_data_directory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn names_are_refused_until_the_last_node_is_upgraded() {
-    let Some(old) = crate::old_server() else { return };
+    let Some(old) = old_server_that(&[], &[Feature::NamedProducers]).await else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

@@ -1,7 +1,8 @@
 //! Tests of queries, views and push queries across an upgrade.
 
+use crate::release::{Feature, old_server_that, old_server_with};
 use crate::support::{connect, poll};
-use crate::{DEADLINE, NodeSlot, old_server, seats};
+use crate::{DEADLINE, NodeSlot, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
 use hstreamdb::{Client, ErrorKind, Offset, Record, RecordBatch, Row, Rows, plain_row};
@@ -9,26 +10,13 @@ use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest, ListStreamsRequest,
 use prost_types::value::Kind;
 use serde_json::{Value, json};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
-
-/// Returns the older server binary, if it is configured and its SQL support matches `wanted`.
-pub(crate) async fn old_server_where_sql_is(wanted: bool) -> Option<PathBuf> {
-    let (old, dir) = (old_server()?, tempfile::tempdir().unwrap());
-    let options =
-        ServerOptions { binary: old.clone(), store: Store::Embedded, ..ServerOptions::new(dir.path()) };
-    let server = ServerProcess::start(&options).unwrap();
-    let has_sql = connect(server.port()).await.list_queries(ListQueriesRequest {}).await.is_ok();
-    if has_sql != wanted {
-        println!("passed over: the test is for releases {} SQL", if wanted { "with" } else { "without" });
-    }
-    (has_sql == wanted).then_some(old)
-}
 
 /// Nodes of a release without queries would let clients trim a query's persisted state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_are_created_once_all_nodes_have_them() {
-    let Some(old) = old_server_where_sql_is(false).await else { return };
+    let Some(old) = old_server_that(&[], &[Feature::Sql]).await else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -125,7 +113,7 @@ async fn expect_rows(rows: &mut Rows, numbers: Range<u64>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_directory() {
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
     let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let flags = ["--token", "admin-token", "--token", "board-token name=board read:rides"]
         .map(str::to_owned)
@@ -143,9 +131,10 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     let with_token =
         async |token| Client::builder().url(server.url()).auth_token(token).unwrap().connect().await.unwrap();
     let (admin, reader) = (with_token("admin-token").await, with_token("board-token").await);
+    // The first release with SQL let a reader create a view.
+    let owner = if Feature::StandardSql.is_in(&old).await { &admin } else { &reader };
     for sql in STATEMENTS {
-        // Earlier releases let a reader create a view.
-        let creator = if sql.starts_with("CREATE VIEW lines") { &reader } else { &admin };
+        let creator = if sql.starts_with("CREATE VIEW lines") { owner } else { &admin };
         creator.execute_query(sql).await.unwrap();
     }
     admin.execute_query("CREATE STREAM later AS SELECT n FROM rides;").await.unwrap();
@@ -171,7 +160,7 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     poll("the paused query catches up", async || numbers_in(&admin, "later").await.into_iter().eq(0..50))
         .await;
 
-    // Downgrade while the data directory contains a push query, which the earlier release does not support.
+    // Downgrade while the data directory contains a push query, which the earlier release may not support.
     let _hidden = reader.query("SELECT n FROM rides").await.unwrap();
     let listed = admin.list_queries().await.unwrap().len();
     server.stop().unwrap();
@@ -181,7 +170,7 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     assert_eq!(admin.list_queries().await.unwrap().len(), listed);
 }
 
-async fn until_all_run(seats: &[NodeSlot]) {
+pub(crate) async fn until_all_run(seats: &[NodeSlot]) {
     for seat in seats {
         let mut node = connect(seat.options.port).await;
         poll("every node sees three that run", async || {
@@ -196,7 +185,7 @@ async fn until_all_run(seats: &[NodeSlot]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by_one() {
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
@@ -206,6 +195,7 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
     for sql in STATEMENTS {
         client.execute_query(sql).await.unwrap();
     }
+    let has_push_queries = Feature::PushQueries.is_in(&old).await;
     let mut throughout = client.query("SELECT n FROM rides").await.unwrap();
     let mut count = 0;
     for (at, release, all_are_new) in [
@@ -218,12 +208,12 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
         tokio::task::block_in_place(|| seats[at].replace(&release));
         until_all_run(&seats).await;
 
-        // The client creates a stream for a push query while any node runs the earlier release.
+        // The client creates a stream for a push query while any node runs a release without them.
         let mut rows = client.query("SELECT n FROM rides").await.unwrap();
         poll("the streams are those of the push queries", async || {
             let streams = client.list_streams().await.unwrap();
-            streams.iter().filter(|stream| stream.name.starts_with("cli_")).count()
-                == if all_are_new { 1 } else { 2 }
+            let expected = if has_push_queries { 0 } else { 1 + usize::from(!all_are_new) };
+            streams.iter().filter(|stream| stream.name.starts_with("cli_")).count() == expected
         })
         .await;
         append_rides(&client, count + 10..count + 20).await;
@@ -281,7 +271,7 @@ async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, at_ms: u64, view
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
@@ -348,7 +338,7 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
 async fn an_earlier_release_aborts_a_query_in_the_middle_of_a_batch_instead_of_counting_twice() {
     // The first results are written together with the second journal entry, so the batch must need several entries.
     const KEYS: usize = 600;
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };
     let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let options =
         ServerOptions { store: Store::Embedded, port: port.number(), ..ServerOptions::new(dir.path()) };

@@ -1,8 +1,9 @@
 //! Tests of changed retention with nodes of an earlier release.
 
+use crate::release::{Feature, old_server, old_server_with};
+use crate::seats;
 use crate::support::worker::table;
 use crate::support::{append, connect, create, payloads, poll, read_all};
-use crate::{old_server, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb_proto::api::{AdminCommandRequest, GetStreamRequest};
@@ -10,7 +11,7 @@ use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
-    let Some(old) = crate::queries::old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     options.store = Store::Embedded;
@@ -34,7 +35,7 @@ async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_the_earlier_release_serves_a_changed_stream_and_prevents_a_longer_retention() {
+async fn a_node_of_the_earlier_release_serves_a_changed_stream_and_prevents_a_longer_retention_if_it_must() {
     let Some(old) = old_server() else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
@@ -60,9 +61,11 @@ async fn a_node_of_the_earlier_release_serves_a_changed_stream_and_prevents_a_lo
     assert_eq!(table(&mut client, "server stream storage s").await[0][2], "2");
 
     let longer = AdminCommandRequest { command: "server stream alter s -b 6000".into() };
-    let status = client.send_admin_command(longer.clone()).await.unwrap_err();
-    assert!(status.code() == Code::Unimplemented && status.message().contains("node 1"), "{status}");
-    seats[0].replace(&new);
+    if !Feature::RetentionChanges.is_in(&old).await {
+        let status = client.send_admin_command(longer.clone()).await.unwrap_err();
+        assert!(status.code() == Code::Unimplemented && status.message().contains("node 1"), "{status}");
+        seats[0].replace(&new);
+    }
     poll("the retention is extended", async || client.send_admin_command(longer.clone()).await.is_ok()).await;
 
     seats[0].replace(&old);

@@ -1,6 +1,6 @@
 //! Tests of view reads while the cluster has nodes of an earlier release.
 
-use crate::queries::old_server_where_sql_is;
+use crate::release::{Feature, old_server_that, old_server_with};
 use crate::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
@@ -11,7 +11,7 @@ const WITH_PARAMETER: &str = "SELECT * FROM v0 WHERE k = $1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn query_reads_a_view_through_either_release_whichever_owns_it() {
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -54,13 +54,18 @@ async fn query_reads_a_view_through_either_release_whichever_owns_it() {
         }
     }
     assert_eq!(unseen, [false; 0]);
-    let refused = clients[0].query_with(WITH_PARAMETER, &Parameters::positional(["a"])).await.unwrap_err();
-    assert!(refused.to_string().contains("which run an earlier release: 2"), "{refused}");
+    let bound = clients[0].query_with(WITH_PARAMETER, &Parameters::positional(["a"])).await;
+    if Feature::StandardSql.is_in(&old).await {
+        assert_eq!(json!(bound.unwrap().next_batch().await.unwrap()), json!([{"k": "a", "n": 1}]));
+    } else {
+        let refused = bound.unwrap_err();
+        assert!(refused.to_string().contains("which run an earlier release: 2"), "{refused}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn query_reads_a_view_of_the_earlier_release_but_binds_no_parameters() {
-    let Some(binary) = old_server_where_sql_is(true).await else { return };
+    let Some(binary) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };
     let folder = tempfile::tempdir().unwrap();
     let options = ServerOptions { binary, store: Store::Embedded, ..ServerOptions::new(folder.path()) };
     let server = ServerProcess::start(&options).unwrap();

@@ -1,6 +1,6 @@
-//! Tests of work queues with nodes of the earlier release.
+//! Tests of work queues with nodes of a release that lacks them.
 
-use crate::queries::old_server_where_sql_is;
+use crate::release::{Feature, old_server_that};
 use crate::seats;
 use crate::support::fetch::subscription;
 use crate::support::worker::{Worker, create_with, table};
@@ -14,7 +14,7 @@ use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_earlier_release_rewrites_a_subscription_and_its_queue_settings_remain() {
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::WorkQueues]).await else { return };
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     options.store = Store::Embedded;
@@ -46,7 +46,7 @@ async fn the_earlier_release_rewrites_a_subscription_and_its_queue_settings_rema
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_the_earlier_release_relays_nacks_and_prevents_strict_order() {
-    let Some(old) = old_server_where_sql_is(true).await else { return };
+    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::WorkQueues]).await else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

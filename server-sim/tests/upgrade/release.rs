@@ -1,0 +1,93 @@
+//! The server of the earlier release, and its features.
+
+use crate::support::connect;
+use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
+use hstreamdb_proto::api::ListQueriesRequest;
+use hstreamdb_proto::metadata;
+use std::path::{Path, PathBuf};
+
+/// A feature that not every release has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Feature {
+    Sql,
+    /// Dialect 2, with joins and parameters.
+    StandardSql,
+    PushQueries,
+    NamedProducers,
+    WorkQueues,
+    RetentionChanges,
+    /// Restoring the backup of a data directory to NATS.
+    Imports,
+}
+
+impl Feature {
+    const ALL: [Feature; 7] = [
+        Feature::Sql,
+        Feature::StandardSql,
+        Feature::PushQueries,
+        Feature::NamedProducers,
+        Feature::WorkQueues,
+        Feature::RetentionChanges,
+        Feature::Imports,
+    ];
+
+    /// Starts a server and asks it whether it has this feature.
+    pub(crate) async fn is_in(self, binary: &Path) -> bool {
+        let folder = tempfile::tempdir().unwrap();
+        let options = ServerOptions {
+            binary: binary.into(),
+            store: Store::Embedded,
+            ..ServerOptions::new(folder.path())
+        };
+        let server = ServerProcess::start(&options).unwrap();
+        let mut client = connect(server.port()).await;
+        let capability = match self {
+            Feature::Sql => return client.list_queries(ListQueriesRequest {}).await.is_ok(),
+            Feature::PushQueries => metadata::CAPABILITY_PUSH_QUERY,
+            Feature::NamedProducers => metadata::CAPABILITY_NAMED_PRODUCERS,
+            Feature::WorkQueues => metadata::CAPABILITY_WORK_QUEUES,
+            // These have no capability of their own. They came with the same release as this one.
+            Feature::StandardSql | Feature::RetentionChanges | Feature::Imports => {
+                metadata::CAPABILITY_SELECT
+            }
+        };
+        let described = client.describe_cluster(()).await.unwrap();
+        let announced = described.metadata().get(metadata::CAPABILITIES);
+        announced.is_some_and(|list| list.to_str().unwrap().split(',').any(|name| name.trim() == capability))
+    }
+}
+
+/// Returns the path of the older server binary, if configured.
+pub(crate) fn old_server() -> Option<PathBuf> {
+    let named = std::env::var_os("HSTREAM_OLD_SERVER").map(PathBuf::from);
+    if named.is_none() {
+        println!("passed over: HSTREAM_OLD_SERVER names no older server; dev/upgrade.sh builds one");
+    }
+    named
+}
+
+/// Returns the older server binary, if it has the features `with` and lacks the features `without`.
+pub(crate) async fn old_server_that(with: &[Feature], without: &[Feature]) -> Option<PathBuf> {
+    let old = old_server()?;
+    for (features, wanted, word) in [(with, true, "with"), (without, false, "without")] {
+        for feature in features {
+            if feature.is_in(&old).await != wanted {
+                println!("passed over: the test is for releases {word} {feature:?}");
+                return None;
+            }
+        }
+    }
+    Some(old)
+}
+
+pub(crate) async fn old_server_with(features: &[Feature]) -> Option<PathBuf> {
+    old_server_that(features, &[]).await
+}
+
+/// A feature that goes undetected would silently skip its tests.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_feature_is_detected_in_this_release() {
+    for feature in Feature::ALL {
+        assert!(feature.is_in(&server_binary()).await, "{feature:?}");
+    }
+}
