@@ -38,6 +38,10 @@ enum Work {
 }
 
 /// A message from the core to Python. The handler concurrency bounds their number.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly every message is a call, so a box would only add an allocation"
+)]
 enum Message {
     Call(Work, CoreContext, Arc<Reply>),
     /// The core no longer waits for this call.
