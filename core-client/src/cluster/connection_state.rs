@@ -5,6 +5,7 @@ use super::{
     address::NodeAddress,
     event::{ClientEvent, EventSender},
     last_heard::LastHeard,
+    round_trips::RoundTrips,
 };
 use crate::lock::Mutex;
 use std::{
@@ -13,7 +14,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
     time::Duration,
@@ -86,12 +87,8 @@ pub(crate) struct ConnectionState {
     trusted: AtomicBool,
     last_heard: LastHeard,
     node: Arc<LastHeard>,
-    /// Fastest response time in microseconds: an upper bound for the round-trip time.
-    fastest: AtomicU64,
+    round_trips: RoundTrips,
 }
-
-/// The value of `fastest` before the first measurement.
-const UNKNOWN_ROUND_TRIP: u64 = u64::MAX;
 
 impl ConnectionState {
     /// With `tls`, received data counts as a response only after [`ConnectionState::trust`].
@@ -99,7 +96,7 @@ impl ConnectionState {
         Arc::new(ConnectionState {
             last_heard: LastHeard::new(),
             node: tracker.last_heard_of(&address),
-            fastest: AtomicU64::new(UNKNOWN_ROUND_TRIP),
+            round_trips: RoundTrips::default(),
             address,
             tracker,
             open: AtomicUsize::new(0),
@@ -123,18 +120,9 @@ impl ConnectionState {
         &self.node
     }
 
-    /// Records the duration of a connection attempt or a call.
-    pub(crate) fn record_round_trip(&self, time: Duration) {
-        self.fastest
-            .fetch_min(u64::try_from(time.as_micros()).unwrap_or(UNKNOWN_ROUND_TRIP), Ordering::Relaxed);
-    }
-
-    /// Returns an upper bound for the round-trip time, or zero if it is unknown.
-    pub(crate) fn round_trip(&self) -> Duration {
-        match self.fastest.load(Ordering::Relaxed) {
-            UNKNOWN_ROUND_TRIP => Duration::ZERO,
-            micros => Duration::from_micros(micros),
-        }
+    /// Returns the measurements of the round-trip time.
+    pub(crate) fn round_trips(&self) -> &RoundTrips {
+        &self.round_trips
     }
 
     /// Whether the socket has closed and no new one is open.

@@ -122,7 +122,7 @@ impl Dialer {
         let error = match result {
             Ok(Ok(channel)) => {
                 state.trust();
-                state.record_round_trip(started.elapsed());
+                state.round_trips().record_connecting(started.elapsed());
                 self.metrics.connects.add(1);
                 return Ok(Connection { channel, state, made: Instant::now() });
             }

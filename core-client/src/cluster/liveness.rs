@@ -75,7 +75,7 @@ impl Cluster {
             tokio::select! {
                 biased;
                 answer = &mut call => {
-                    node_client.state.record_round_trip(started.elapsed());
+                    node_client.state.round_trips().record_call(started.elapsed());
                     return Ok(answer);
                 }
                 () = self.wait_for_silence(node_client, since, limit) => {}
@@ -180,11 +180,17 @@ impl Cluster {
     }
 
     /// Sends a probe. Its response counts as activity for all calls on the connection.
+    ///
+    /// It also measures the round trip. Otherwise a distant node behind a nearby proxy would look silent whenever it
+    /// holds a call.
     fn send_probe(&self, node_client: &NodeClient) {
         self.metrics().line_checks.add(1);
         let (mut client, limit) = (node_client.client.clone(), self.request_timeout());
+        let (state, started) = (node_client.state.clone(), Instant::now());
         self.0.background.spawn(async move {
-            let _ = timeout(limit, client.echo(EchoRequest { msg: String::new() })).await;
+            if let Ok(Ok(_)) = timeout(limit, client.echo(EchoRequest { msg: String::new() })).await {
+                state.round_trips().record_probe(started.elapsed());
+            }
         });
     }
 
@@ -290,6 +296,6 @@ fn silence_error(node: &NodeAddress, limit: Duration) -> Error {
 impl ConnectionState {
     /// Returns `limit`, raised for a connection with a long round-trip time.
     fn adjusted_limit(&self, limit: Duration) -> Duration {
-        limit.max(self.round_trip().saturating_mul(MIN_ROUND_TRIPS))
+        limit.max(self.round_trips().estimate().saturating_mul(MIN_ROUND_TRIPS))
     }
 }

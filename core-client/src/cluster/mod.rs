@@ -22,6 +22,7 @@ mod outage_log;
 mod owners;
 mod pool;
 mod probe;
+mod round_trips;
 mod route;
 mod settings;
 mod tls;
