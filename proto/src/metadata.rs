@@ -111,6 +111,9 @@ pub const EXACT_START: &str = "x-hstream-exact-start";
 /// No batch has that many records. The value is not `u32::MAX`, which programs use for the end of a batch.
 pub const START_WAS_READ: u32 = 0xF000_0001;
 
+/// The beginning of the message with which a server refuses such a read.
+pub const STORE_WAS_REPLACED: &str = "the store was restored or replaced";
+
 /// Like [`START_WAS_READ`], for the batch id before that of the offset.
 pub const START_FOLLOWS_TAIL: u32 = 0xF000_0002;
 

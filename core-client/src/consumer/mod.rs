@@ -32,6 +32,7 @@ mod reports;
 mod session;
 mod settings;
 mod shared;
+mod store_check;
 mod suspects;
 mod worker;
 

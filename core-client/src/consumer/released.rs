@@ -51,13 +51,17 @@ struct Release {
 
 /// The records that the application has nacked or rejected, and has not acknowledged in a later delivery.
 #[derive(Debug, Default)]
-pub(super) struct ReleasedRecords(BTreeMap<RecordId, Release>);
+pub(super) struct ReleasedRecords {
+    records: BTreeMap<RecordId, Release>,
+    /// The deliveries up to this number can have no outcome any more.
+    ended: u64,
+}
 
 impl ReleasedRecords {
     /// Starts a new delivery of `ids`, which are the records of one batch. Returns its number.
     pub fn deliver(&mut self, ids: &[RecordId]) -> u64 {
         if let Some(first) = ids.first() {
-            for (id, release) in self.0.range_mut(whole_batch(first)) {
+            for (id, release) in self.records.range_mut(whole_batch(first)) {
                 if ids.binary_search(id).is_ok() {
                     release.stage = Stage::Redelivered;
                 }
@@ -68,8 +72,8 @@ impl ReleasedRecords {
 
     /// Whether a batch of `ids` has released records. Costs one look-up per batch, and none while the map is empty.
     pub fn concerns(&self, ids: &[RecordId]) -> bool {
-        let has_released = |id: &RecordId| self.0.range(whole_batch(id)).next().is_some();
-        !self.0.is_empty()
+        let has_released = |id: &RecordId| self.records.range(whole_batch(id)).next().is_some();
+        !self.records.is_empty()
             && ids
                 .chunk_by(|one, next| batch_of(one) == batch_of(next))
                 .any(|ids| ids.first().is_some_and(has_released))
@@ -77,40 +81,48 @@ impl ReleasedRecords {
 
     /// Whether `delivery`, or else the latest delivery of the record, may be acknowledged.
     pub fn may_ack(&self, id: &RecordId, delivery: Option<DeliveryId>) -> bool {
-        self.0.get(id).is_none_or(|release| match number_for(id, delivery) {
-            Some(number) => number > release.delivery,
-            None => release.stage == Stage::Redelivered,
-        })
+        let number = number_for(id, delivery);
+        number.is_none_or(|number| number > self.ended)
+            && self.records.get(id).is_none_or(|release| match number {
+                Some(number) => number > release.delivery,
+                None => release.stage == Stage::Redelivered,
+            })
     }
 
     /// Like [`may_ack`](Self::may_ack), for a nack or a rejection.
     pub fn may_release(&self, id: &RecordId, delivery: Option<DeliveryId>) -> bool {
-        self.may_ack(id, delivery) || self.0.get(id).is_some_and(|release| release.stage == Stage::Unreported)
+        self.may_ack(id, delivery)
+            || self.records.get(id).is_some_and(|release| release.stage == Stage::Unreported)
     }
 
     /// Records a nack or a rejection, and whether its report was queued.
     pub fn release(&mut self, ids: &[RecordId], delivery: Option<DeliveryId>, is_reported: bool) {
-        if self.0.len() >= MAX_RELEASED_RECORDS {
+        if self.records.len() >= MAX_RELEASED_RECORDS {
             self.forget_older_half();
         }
         let latest = LAST_DELIVERY.load(Ordering::Relaxed);
         let stage = if is_reported { Stage::Reported } else { Stage::Unreported };
         for id in ids {
-            self.0.insert(*id, Release { delivery: number_for(id, delivery).unwrap_or(latest), stage });
+            self.records.insert(*id, Release { delivery: number_for(id, delivery).unwrap_or(latest), stage });
         }
+    }
+
+    /// Makes all earlier deliveries void, because their ids may now belong to other records.
+    pub fn end_all_deliveries(&mut self) {
+        *self = ReleasedRecords { records: BTreeMap::new(), ended: LAST_DELIVERY.load(Ordering::Relaxed) };
     }
 
     /// Forgets acknowledged records.
     pub fn remove(&mut self, ids: &[RecordId]) {
         for id in ids {
-            self.0.remove(id);
+            self.records.remove(id);
         }
     }
 
     fn forget_older_half(&mut self) {
-        let mut ages: Vec<_> = self.0.iter().map(|(id, release)| (release.delivery, *id)).collect();
-        let (_, &mut median, _) = ages.select_nth_unstable(self.0.len() / 2);
-        self.0.retain(|id, release| (release.delivery, *id) >= median);
+        let mut ages: Vec<_> = self.records.iter().map(|(id, release)| (release.delivery, *id)).collect();
+        let (_, &mut median, _) = ages.select_nth_unstable(self.records.len() / 2);
+        self.records.retain(|id, release| (release.delivery, *id) >= median);
     }
 }
 
@@ -181,7 +193,7 @@ mod tests {
             let ids = batch(batch_id, 10_000);
             let delivery = deliver(&mut released, &ids);
             released.release(&ids, delivery, true);
-            assert!(released.0.len() <= MAX_RELEASED_RECORDS);
+            assert!(released.records.len() <= MAX_RELEASED_RECORDS);
         }
         assert!(released.concerns(&batch(0, 1)) && !released.concerns(&batch(14, 1)));
     }

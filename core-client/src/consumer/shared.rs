@@ -114,17 +114,43 @@ pub(super) struct AckState {
     pub replaced: bool,
     /// The records delivered since the replacement, if the subscription has a strict order.
     pub open: Option<OpenRecords>,
+    /// The batches that the application has received since the store went back, if it ever did.
+    pub handed: Option<RedeliveryTracker>,
+    /// The delivered batch that was appended last. A store that has gone back lacks it, if it lacks any.
+    pub newest: Option<NewestBatch>,
     /// Whether new acknowledgements are rejected.
     pub closed: bool,
+}
+
+/// Identifies a stored batch, even if its id is assigned again. Later batches are greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct NewestBatch {
+    pub publish_time_ms: i64,
+    pub batch_id: u64,
+    pub shard_id: u64,
+}
+
+impl NewestBatch {
+    /// Returns `None` for a batch without records or without a time.
+    pub fn of(batch: &ReceivedBatch) -> Option<NewestBatch> {
+        let (first, publish_time_ms) = (batch.ids().first()?, batch.publish_time_ms());
+        (publish_time_ms != 0).then_some(NewestBatch {
+            publish_time_ms,
+            batch_id: first.batch_id,
+            shard_id: first.shard_id,
+        })
+    }
 }
 
 impl AckState {
     /// Whether an id is valid. Ids that were not delivered since a replacement belong to the old subscription.
     pub fn is_current(&self, id: &RecordId) -> bool {
-        match &self.open {
+        let covers = |tracker: &RedeliveryTracker| tracker.covers(id.shard_id, id.batch_id, id.batch_index);
+        let is_delivered = match &self.open {
             Some(open) => open.contains(id),
-            None => !self.replaced || self.seen.covers(id.shard_id, id.batch_id, id.batch_index),
-        }
+            None => !self.replaced || covers(&self.seen),
+        };
+        is_delivered && self.handed.as_ref().is_none_or(covers)
     }
 }
 
@@ -176,6 +202,8 @@ impl ConsumerShared {
             ack_state: Mutex::new(AckState {
                 pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
                 released: ReleasedRecords::default(),
+                handed: None,
+                newest: None,
                 identity: Identity::default(),
                 seen: RedeliveryTracker::default(),
                 session: RedeliveryTracker::default(),
@@ -265,9 +293,13 @@ impl ConsumerShared {
         }
     }
 
-    /// Drops the acknowledgements, because the store has gone back to an earlier state of the subscription.
-    pub fn note_replaced(&self) {
-        self.start_over(self.ack_state());
+    /// Drops the acknowledgements and deliveries of these shards, because the store has gone back to an earlier state.
+    pub fn note_replaced(&self, shards: impl Iterator<Item = u64>) {
+        shards.for_each(|shard| _ = self.prefetch.remove_shard(0, shard));
+        let mut ack_state = self.ack_state();
+        ack_state.released.end_all_deliveries();
+        (ack_state.handed, ack_state.newest) = (Some(RedeliveryTracker::default()), None);
+        self.start_over(ack_state);
     }
 
     fn start_over(&self, mut ack_state: MutexGuard<'_, AckState>) {
@@ -333,7 +365,11 @@ impl ConsumerShared {
                 None => return Ok(None),
                 Some(next) if self.is_done(&next.batch) || self.is_overdue(&next) => {}
                 Some(QueuedBatch { batch, .. }) => {
-                    batch.set_delivery_number(self.ack_state().released.deliver(batch.ids()));
+                    let mut ack_state = self.ack_state();
+                    batch.set_delivery_number(ack_state.released.deliver(batch.ids()));
+                    if let Some(handed) = &mut ack_state.handed {
+                        handed.note(batch.ids());
+                    }
                     return Ok(Some(batch));
                 }
             }

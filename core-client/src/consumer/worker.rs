@@ -2,7 +2,6 @@
 
 use super::credit::Credit;
 use super::event::{ConsumerEvent, ConsumerState, StopReport};
-use super::identity::Identity;
 use super::idle_probe::{IdleProbe, ProbeKind};
 use super::incarnation_check::IncarnationCheck;
 use super::name;
@@ -11,10 +10,10 @@ use super::reports::Support;
 use super::session::{End, Incoming, Session, first_message, note_subscription};
 use super::settings::Settings;
 use super::shared::{ConsumerShared, Control};
+use super::store_check;
 use crate::cluster::{AdmissionKind, Cluster, NodeAddress, SessionOutageGuard, unresponsive_error};
 use crate::error::{Error, ErrorKind, Result};
 use futures::FutureExt as _;
-use hstreamdb_proto::api::{GetSubscriptionResponse, SubscriptionOffset};
 use hstreamdb_proto::{directives, metadata};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,8 +21,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Request;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Response};
 use tracing::Instrument as _;
 
 /// Capacity of the request channel. Acknowledgements wait in the pending-ack store, not here.
@@ -219,7 +218,10 @@ impl Worker {
             passes_on,
         };
         match owner.ask(ProbeKind::Subscription, shared.name()).await {
-            Ok(ProbeResponse::Subscription(answer)) => note_resumed_subscription(&shared, &answer),
+            Ok(ProbeResponse::Subscription(answer)) => {
+                store_check::check(&shared, &owner, &answer).await;
+                note_subscription(&shared, &answer);
+            }
             // Attaching without knowing the subscription's identity could acknowledge the wrong records.
             Err(error) if error.is_transport() => return Err(error),
             // Ownership is moving. This node would forward the whole session, adding another point of
@@ -308,27 +310,6 @@ impl Worker {
         }
         false
     }
-}
-
-/// Applies the description that precedes a session. The checkpoints of an incarnation move back only if the store does.
-/// The acknowledgements are then dropped, because their ids may belong to other records.
-fn note_resumed_subscription(shared: &ConsumerShared, answer: &Response<GetSubscriptionResponse>) {
-    let (known, incarnation) = {
-        let mut ack_state = shared.ack_state();
-        (ack_state.pending_acks.take_checkpoints(), ack_state.identity.incarnation)
-    };
-    let is_same = incarnation.is_some() && incarnation == Identity::incarnation_in(answer.metadata());
-    let is_lower = |offset: &SubscriptionOffset| {
-        known.get(&offset.shard_id).is_some_and(|known| offset.batch_id < *known)
-    };
-    if is_same && answer.get_ref().offsets.iter().any(is_lower) {
-        tracing::warn!(
-            subscription = %shared.subscription,
-            "the store was restored or replaced; the consumer continues from the subscription's position in that store"
-        );
-        shared.note_replaced();
-    }
-    note_subscription(shared, answer);
 }
 
 /// Returns the HTTP/2 window in bytes. For a server without batch credit, a smaller window limits the number

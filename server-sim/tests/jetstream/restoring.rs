@@ -11,7 +11,11 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
-use tokio::time::timeout;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, sleep_until, timeout};
 
 fn numbers_in(batch: &ReceivedBatch) -> Vec<u64> {
     batch.records().unwrap().iter().map(|record| record.key.parse().unwrap()).collect()
@@ -281,4 +285,110 @@ async fn running_clients_skip_nothing_when_the_old_server_replaces_nats() {
     let _server = start(&old).await;
     let reader = running.client.stream_reader("s").from(running.reader.position()).open().await.unwrap();
     Running { reader, ..running }.pass(0..3).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_acknowledgements_do_not_discard_the_new_records_of_a_copy_that_is_started_directly() {
+    // The new records take the ids of the lost ones before the consumer attaches again, or after it.
+    for is_ahead in [true, false] {
+        let (folder, port) = (tempfile::tempdir().unwrap(), Port::keep());
+        let options = ServerOptions { port: port.number(), ..embedded(folder.path(), "data") };
+        let (server, client) = start(&options).await;
+        client.create_stream("s", StreamOptions::new()).await.unwrap();
+        client.create_subscription("sub", "s", SubscriptionOptions::new()).await.unwrap();
+        server.stop().unwrap();
+        let copy = copy_of(&options, "copy");
+        let (server, client) = start(&options).await;
+        let consumer = client.consumer("sub").start().await.unwrap();
+        let next = async || timeout(DEADLINE, consumer.next_batch()).await.unwrap().unwrap().unwrap();
+        let mut held = Vec::new();
+        for number in 0..3 {
+            append(&client, "s", number..number + 1).await;
+            held.push(next().await);
+        }
+        server.kill().unwrap();
+        consumer.ack_batch(&held[0]).unwrap();
+        let append_new = async |client: &Client| {
+            for number in 100..105 {
+                append(client, "s", number..number + 1).await;
+            }
+        };
+        if is_ahead {
+            let (elsewhere, client) = start(&ServerOptions { port: 0, ..copy.clone() }).await;
+            append_new(&client).await;
+            elsewhere.stop().unwrap();
+        }
+        let (_server, client) = start(&copy).await;
+        if !is_ahead {
+            let is_attached =
+                async || (!client.list_consumers("sub").await.unwrap().is_empty()).then_some(());
+            eventually("the consumer attaches again", DEADLINE, is_attached).await;
+            append_new(&client).await;
+        }
+        let mut received = numbers_in(&next().await);
+        consumer.ack(held[1].ids()).unwrap();
+        consumer.ack_batch(&held[2]).unwrap();
+        while received.len() < 5 {
+            received.extend(numbers_in(&next().await));
+        }
+        assert_eq!(received, [100, 101, 102, 103, 104]);
+        consumer.ack_batch(&held[0]).unwrap();
+        consumer.stop(DEADLINE).await.unwrap();
+        assert_eq!(client.subscription_lag("sub").await.unwrap().records, 5);
+    }
+}
+
+/// Forwards connections to `port`, with a delay of 200 ms in each direction. Returns its own port.
+async fn distant(port: u16) -> u16 {
+    async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
+        let (sender, mut delayed) = tokio::sync::mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            let mut buffer = vec![0; 1 << 16];
+            while let Ok(read @ 1..) = from.read(&mut buffer).await {
+                let _ = sender.send((Instant::now() + Duration::from_millis(200), buffer[..read].to_vec()));
+            }
+        });
+        while let Some((due, bytes)) = delayed.recv().await {
+            sleep_until(due).await;
+            let _ = to.write_all(&bytes).await;
+        }
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let own = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        while let Ok((near, _)) = listener.accept().await {
+            let Ok(far) = TcpStream::connect(("127.0.0.1", port)).await else { continue };
+            let (near, far) = (near.into_split(), far.into_split());
+            tokio::spawn(pass(near.0, far.1));
+            tokio::spawn(pass(far.0, near.1));
+        }
+    });
+    own
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_distant_producer_continues_after_a_restore() {
+    let (folder, port) = (tempfile::tempdir().unwrap(), Port::keep());
+    let (folder, port) = (folder.path(), port.number());
+    let options = ServerOptions { port, ..embedded(folder, "first") };
+    let (server, near) = start(&options).await;
+    near.create_stream("s", StreamOptions::new()).await.unwrap();
+    let (direct, proxy) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{}", distant(port).await));
+    let builder = Client::builder().url(format!("hstream://{proxy}")).host_mapping(direct, proxy);
+    let client = builder.connect().await.unwrap();
+    let producer = client.producer("s").batch_max_records(1).build().await.unwrap();
+    let produce = async |number| producer.append(numbered(number)).await.unwrap();
+    produce(0).await.await.unwrap();
+    run("backup", &folder.join("backup"), &options).await.unwrap();
+    produce(1).await.await.unwrap();
+    server.kill().unwrap();
+    let mut pending = Vec::new();
+    for number in 2..8 {
+        pending.push(produce(number).await);
+    }
+    let options = ServerOptions { port, ..embedded(folder, "second") };
+    run("restore", &folder.join("backup"), &options).await.unwrap();
+    let (_server, near) = start(&options).await;
+    timeout(DEADLINE * 3, futures::future::try_join_all(pending)).await.unwrap().unwrap();
+    assert_eq!(numbers(&near).await, [0, 2, 3, 4, 5, 6, 7]);
 }

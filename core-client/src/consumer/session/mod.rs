@@ -10,7 +10,7 @@ use super::incarnation_check::IncarnationCheck;
 use super::owner::{Owner, ProbeResponse};
 use super::pending_acks::Delivery;
 use super::reports::{Support, Urgency};
-use super::shared::{ConsumerShared, Control, Deadlines};
+use super::shared::{ConsumerShared, Control, Deadlines, NewestBatch};
 use crate::cluster::{Capabilities, Cluster, NodeAddress, ProbeAction, SessionOutageGuard};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
@@ -357,6 +357,7 @@ impl Session {
             } else {
                 ack_state.open = None;
             }
+            ack_state.newest = ack_state.newest.max(NewestBatch::of(&batch));
             (ack_state.pending_acks.delivered(ids), ack_state.seen.note(ids), ack_state.session.note(ids))
         };
         let acked = match delivery {

@@ -4,7 +4,7 @@ use crate::error::{Class, Result, ServerError};
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId};
 use hstreamdb_proto::api::{RecordId, ShardOffset, SpecialOffset, StreamOffset};
 use hstreamdb_proto::api::{shard_offset, stream_offset};
-use hstreamdb_proto::metadata::{START_FOLLOWS_TAIL, START_WAS_READ};
+use hstreamdb_proto::metadata::{START_FOLLOWS_TAIL, START_WAS_READ, STORE_WAS_REPLACED};
 use tonic::Code;
 
 /// The LSN for "earliest". It is below all real LSNs, so it never lies after the end of a range.
@@ -115,7 +115,7 @@ async fn check_position(log: &dyn LogStore, start: RecordId) -> Result<()> {
         return Ok(());
     }
     let text = format!(
-        "the store was restored or replaced: the reader has reached batch {assigned} of shard {shard}, which now ends \
+        "{STORE_WAS_REPLACED}: the reader has reached batch {assigned} of shard {shard}, which now ends \
          with batch {tail}; open a new reader from a time or from the earliest record"
     );
     Err(ServerError::plain(Code::FailedPrecondition, text))
