@@ -6,6 +6,7 @@ use super::peers::Peers;
 use super::probe::{POLL_INTERVAL, Probe};
 use crate::account::{AccountLimits, format_bytes};
 use crate::log::replica_status::ReplicaStatus;
+use hstream_store::StoreError;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
@@ -91,6 +92,11 @@ async fn check_peers(probe: &Probe, streams: &[Growth<'_>], wanted: u32) -> Resu
     // NATS refuses the replicas by itself.
     if peers.count() < wanted {
         return Ok(());
+    }
+    if peers.running.len() < wanted as usize {
+        let text =
+            format!("the free storage of {} is unknown; start that NATS peer first", peers.away.join(", "));
+        return Err(StoreError::Unreachable(text).into());
     }
     peers.refresh_usage(probe).await?;
     let reported = probe.account().await?.get("storage").and_then(Value::as_u64).unwrap_or(0);

@@ -114,3 +114,20 @@ async fn a_start_does_not_add_replicas_of_the_metadata_that_do_not_fit() {
     let store = JetStreamStore::open(with(None)).await.unwrap();
     assert_eq!((store.log().max_replicas(), configured(&with(None), "KV_x_meta").await), (1, 1));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_replica_is_added_to_a_peer_that_is_down() {
+    let nats = peers(None, String::new());
+    let (store, options) = filled(&nats, &[2]).await;
+    let down = (nats.only_peer_of("x_log_r1_1").await.unwrap() + 1) % 3;
+    nats.ready().await.unwrap();
+    nats.stop(down).unwrap();
+    nats.ready().await.unwrap();
+    // Earlier attempts can fail because the metadata is electing a leader.
+    let is_refused = async || {
+        let error = store.log().raise_replicas(&[1], 3).await.unwrap_err().to_string();
+        error.contains(&format!("the free storage of peer-{down} is unknown")).then_some(())
+    };
+    eventually("the refusal names the peer", SOON, is_refused).await;
+    assert_eq!(configured(&options, "x_log_r1_1").await, 1);
+}
