@@ -49,8 +49,10 @@ impl NativeReply {
 
     /// Returns whether a shutdown has interrupted the handler. Call it when the handler throws.
     #[napi]
-    pub fn is_interrupted(&self) -> bool {
-        self.context.as_ref().is_some_and(|context| decide_interruption(context, context.is_stopping()))
+    pub fn is_interrupted(&self, is_run_aborted: bool) -> bool {
+        self.context
+            .as_ref()
+            .is_some_and(|context| decide_interruption(context, is_run_aborted || context.is_stopping()))
     }
 
     /// Reports an exception. `action` is an action name, or a retry delay in milliseconds.

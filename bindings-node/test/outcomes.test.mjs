@@ -55,6 +55,21 @@ for (const onError of ['reject', 'acknowledge', 'stop']) {
   })
 }
 
+test('a handler that follows the signal of its run returns the record', async () => {
+  await queue('aborted', ['a'], { maxDeliveries: 1 })
+  for (let round = 0; round < 10; round += 1) {
+    const consumer = await client.consumer('aborted')
+    const failures = []
+    consumer.on('failure', (failure) => failures.push(failure))
+    const run = new AbortController()
+    const handle = async () => (run.abort(), run.signal.throwIfAborted())
+    await assert.rejects(consumer.runRecords(handle, { onError: 'reject', signal: run.signal }))
+    await consumer.stop()
+    assert.deepEqual(failures, [])
+  }
+  assert.deepEqual(await nextDelivery('aborted'), [['a'], 1])
+})
+
 test('a handler that can never run is refused before it gets a record', async () => {
   await queue('unusable', ['a'], { maxDeliveries: 1 })
   const consumer = await client.consumer('unusable')

@@ -109,8 +109,8 @@ export async function runHandlers<T>(
     } catch (error) {
       const failure = { error, batch, tries }
       const isInvalid = isInvalidRecord(error)
-      const isInterrupted = !isInvalid && reply.isInterrupted()
-      if (!isAbortBy(stopping.signal, error)) report(failure)
+      const isInterrupted = !isInvalid && reply.isInterrupted(signal?.aborted === true)
+      if (![stopping.signal, signal].some((each) => each && isAbortBy(each, error))) report(failure)
       const action = isInterrupted ? undefined : await decide(subscription, failure, onFailure)
       reply.fail(summaryOf(error), error, action, isInvalid)
     }

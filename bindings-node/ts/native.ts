@@ -63,7 +63,7 @@ export interface NativeLimits {
 export interface Question {
   reply: {
     give(answer: string): void
-    isInterrupted(): boolean
+    isInterrupted(isRunAborted: boolean): boolean
     fail(message: string, exception: unknown, action?: number | string, isInvalid?: boolean): void
   }
   text?: string

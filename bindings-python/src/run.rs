@@ -46,6 +46,8 @@ enum Message {
     Call(Work, CoreContext, Arc<Reply>),
     /// The core no longer waits for this call.
     Abandoned(Arc<Reply>),
+    /// See [`Run::wake`].
+    Wake,
     End(Result<()>),
 }
 
@@ -111,6 +113,7 @@ async fn call(
 #[pyclass(frozen, module = "hstreamdb._native")]
 pub struct Run {
     messages: ForkGuard<Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Message>>>>,
+    waker: ForkGuard<mpsc::WeakUnboundedSender<Message>>,
     codec: Option<Codec>,
     cancel: ForkGuard<CancelToken>,
     caller: Caller,
@@ -139,6 +142,7 @@ impl Run {
             });
         let (messages, received) = mpsc::unbounded_channel();
         let cancel = CancelToken::new();
+        let waker = ForkGuard::new(messages.downgrade());
         let (at_end, to_python) = (messages.clone(), messages);
         let run = async move {
             if records {
@@ -155,7 +159,7 @@ impl Run {
             });
         });
         let messages = ForkGuard::new(Arc::new(tokio::sync::Mutex::new(received)));
-        Ok(Run { messages, codec, cancel: ForkGuard::new(cancel), caller: caller.clone() })
+        Ok(Run { messages, waker, codec, cancel: ForkGuard::new(cancel), caller: caller.clone() })
     }
 }
 
@@ -169,7 +173,7 @@ impl Drop for Run {
 
 #[pymethods]
 impl Run {
-    /// Returns the next call, an abandoned call, or `None` at the end. Raises the error that ended the run.
+    /// Returns the next call, an abandoned call, `...` after `wake`, or `None` at the end. Raises the error that ended the run.
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let (messages, caller) = (self.messages.clone(), self.caller.clone());
         let (run, codec) = (self.cancel.clone(), self.codec.clone());
@@ -177,6 +181,7 @@ impl Run {
         self.caller.call(py, next, move |py, message| match message {
             None | Some(Message::End(Ok(()))) => Ok(py.None()),
             Some(Message::End(Err(error))) => Err(errors::raise(py, &error)),
+            Some(Message::Wake) => Ok(py.Ellipsis()),
             Some(Message::Abandoned(reply)) => {
                 HandlerCall { reply: ForkGuard::new(reply), work: None, context: None }.into_py_any(py)
             }
@@ -199,6 +204,13 @@ impl Run {
                     .into_py_any(py)
             }
         })
+    }
+
+    /// Makes one call of `next` return `...`, unless the run has ended.
+    fn wake(&self) {
+        if let Some(messages) = self.waker.upgrade() {
+            let _ = messages.send(Message::Wake);
+        }
     }
 
     /// Cancels the run and abandons running handlers.

@@ -31,7 +31,7 @@ impl Failures {
     /// Watches a future that is about to fail with the errors of `outcome`.
     pub fn watch(self: Arc<Self>, future: &Bound<'_, PyAny>, outcome: &AppendOutcome) -> PyResult<()> {
         // The program has dropped this future. Keeping it would delay asyncio's "exception was never retrieved".
-        if is_unreferenced(future) {
+        if is_unreferenced(future) && !has_callbacks(future) {
             return Ok(());
         }
         let errors = AppendOutcome { ids: Vec::new(), errors: outcome.errors.clone() };
@@ -77,6 +77,14 @@ impl Failures {
 fn is_unreferenced(future: &Bound<'_, PyAny>) -> bool {
     // SAFETY: the object is alive, and this thread has the GIL.
     unsafe { ffi::Py_REFCNT(future.as_ptr()) == 1 }
+}
+
+/// Whether a done-callback may retrieve the exception. Like `_log_traceback`, the attribute has no public form.
+fn has_callbacks(future: &Bound<'_, PyAny>) -> bool {
+    future
+        .getattr(intern!(future.py(), "_callbacks"))
+        .and_then(|callbacks| callbacks.is_truthy())
+        .unwrap_or(true)
 }
 
 /// Marks `outcome` as seen if the program has retrieved the future's exception, and returns whether it has.

@@ -3,8 +3,11 @@
 import asyncio
 import contextlib
 import functools
+import os
+import signal
 import subprocess
 import sys
+from unittest import mock
 
 import hstreamdb
 from server_process import TEST_SECONDS, run
@@ -87,6 +90,7 @@ class UncheckedAppends(SubscriptionCase):
             async with hstreamdb.connect(self.url) as client:
                 async with client.producer(name) as producer:
                     await asyncio.gather(checked(producer), checked(producer))
+                    producer.append(TOO_LARGE).add_done_callback(lambda future: future.exception())
                 with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "1 record failed"):
                     async with client.producer(name) as producer:
                         kept = producer.append(TOO_LARGE)
@@ -112,12 +116,17 @@ class UnfinishedHandlers(SubscriptionCase):
         self.assertEqual((batch.payloads, batch.delivery_count), ([b"a"], count))
 
     def test_a_shutdown_that_cancels_all_tasks_returns_the_record(self):
-        async def main(name, action):
+        async def main(name, action, converts):
             started = asyncio.Event()
 
             async def handle(record):
                 started.set()
-                await asyncio.sleep(TEST_SECONDS)
+                try:
+                    await asyncio.sleep(TEST_SECONDS)
+                except asyncio.CancelledError as error:
+                    if converts:
+                        raise RuntimeError("interrupted") from error
+                    raise
 
             async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
                 before = asyncio.all_tasks()
@@ -130,8 +139,37 @@ class UnfinishedHandlers(SubscriptionCase):
 
         for action in ("reject", "acknowledge") * 5:
             name = self.subscribe([b"a"], max_deliveries=1)
-            run(main(name, action))
+            run(main(name, action, False))
+            with self.assertLogs("hstreamdb.handler"):
+                run(main(name, action, True))
             self.assert_returned(name)
+
+    def test_a_signal_that_ends_the_child_process_of_a_handler_thread_returns_the_record(self):
+        program = (
+            "import signal, subprocess, sys, hstreamdb.sync\n"
+            "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
+            "handle = lambda record: subprocess.run(['sh', '-c', 'echo started; exec sleep 60'], check=True)\n"
+            "with hstreamdb.sync.connect(sys.argv[1]) as client, client.consumer(sys.argv[2]) as consumer:\n"
+            "    if sys.argv[3] == 'SIGTERM': consumer.stop_on_signal()\n"
+            "    consumer.run_records(handle, concurrency=3, on_error='reject')\n"
+        )
+        name = self.subscribe([b"a"], max_deliveries=1)
+        for number in (signal.SIGTERM, signal.SIGINT) * 2:
+            command = [sys.executable, "-c", program, self.url, name, number.name]
+            with subprocess.Popen(
+                command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True
+            ) as worker:
+                self.addCleanup(worker.kill)
+                self.assertEqual(worker.stdout.readline(), b"started\n")
+                os.killpg(worker.pid, number)
+                worker.wait(TEST_SECONDS)
+        self.assert_returned(name)
+
+    def test_a_mock_of_a_function_is_a_handler(self):
+        with self.client.consumer(self.subscribe([b"a"])) as consumer:
+            handle = mock.Mock(spec=lambda record: None, side_effect=lambda record: consumer.stop())
+            consumer.run_records(handle)
+        self.assertEqual(handle.call_count, 1)
 
     def test_a_handler_that_can_never_run_is_refused_before_it_gets_a_record(self):
         def generator(record):
@@ -156,7 +194,8 @@ class UnfinishedHandlers(SubscriptionCase):
             yield record
 
         name = self.subscribe([b"a"], max_deliveries=5)
-        with self.client.consumer(name) as consumer, self.assertLogs("hstreamdb.handler"):
-            with self.assertRaisesRegex(hstreamdb.ClosedError, "generator"):
-                consumer.run_records(lambda record: generator(record), on_error="acknowledge")
-        self.assert_returned(name, 2)
+        for wrapper in (lambda record: generator(record), contextlib.contextmanager(generator)):
+            with self.client.consumer(name) as consumer, self.assertLogs("hstreamdb.handler"):
+                with self.assertRaisesRegex(hstreamdb.ClosedError, "generator"):
+                    consumer.run_records(wrapper, on_error="acknowledge")
+        self.assert_returned(name, 3)

@@ -54,7 +54,7 @@ handle(#handler{client = Client} = Handler, Task, #{consumer := Consumer} = Inpu
             erlang:raise(Class, Reason, hstreamdb_secret:without_arguments(Stack));
         Class:Reason:Stack ->
             ok = log(Handler, Input, Tries, {Class, Reason, hstreamdb_secret:without_arguments(Stack)}),
-            ok = hstreamdb_nif:failed(Task, raised, hstreamdb_exception:summary(Class, Reason)),
+            ok = fail(Task, raised, hstreamdb_exception:summary(Class, Reason)),
             {ok, State}
     after
         hstreamdb_core:leave_handler()
@@ -104,7 +104,7 @@ complete(Task, #{consumer := Consumer} = Input, {nack, DelayMs, State}) ->
 complete(Task, #{consumer := Consumer} = Input, {reject, Reason, State}) ->
     settled(Task, Input, hstreamdb_consuming:reject(Consumer, ids(Input), Reason), State);
 complete(Task, _Input, {error, Reason, State}) ->
-    ok = hstreamdb_nif:failed(Task, returned, hstreamdb_term:reason(Reason)),
+    ok = fail(Task, returned, hstreamdb_term:reason(Reason)),
     {ok, State};
 complete(Task, _Input, {invalid, #{message := Message}, State}) ->
     ok = hstreamdb_nif:failed(Task, invalid, Message),
@@ -123,7 +123,23 @@ ids(#{id := Id}) -> [Id].
 %% Otherwise the next task would count as a delivery attempt, and unsubscribing would wait for this one.
 abandon(Task, {Consumer, _}) ->
     ok = hstreamdb_nif:stop_delivery(Consumer),
-    hstreamdb_nif:failed(Task, exiting, <<"the process is ending">>).
+    fail(Task, exiting, <<"the process is ending">>).
+
+%% Completes a task with a failure. If a shutdown has begun, the core returns the records instead.
+fail(Task, Cause, Text) ->
+    _ = is_shutdown_pending() andalso hstreamdb_nif:interrupt(Task),
+    hstreamdb_nif:failed(Task, Cause, Text).
+
+%% A request of the supervisor, or of `gen_server:stop/1', waits in the mailbox while the handler runs.
+is_shutdown_pending() ->
+    {messages, Messages} = process_info(self(), messages),
+    IsShutdown = fun
+        ({'EXIT', _, shutdown}) -> true;
+        ({'EXIT', _, {shutdown, _}}) -> true;
+        ({system, _, {terminate, _}}) -> true;
+        (_) -> false
+    end,
+    lists:any(IsShutdown, Messages).
 
 log(#handler{module = Module, subscription = Subscription}, #{id := Id}, Tries, {Class, Reason, Stack}) ->
     ?LOG_ERROR(

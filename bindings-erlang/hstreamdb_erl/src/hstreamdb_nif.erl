@@ -32,6 +32,7 @@
     handled/1,
     failed/3,
     admit/1,
+    interrupt/1,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -111,6 +112,7 @@
     handled/1,
     failed/3,
     admit/1,
+    interrupt/1,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -262,6 +264,9 @@ handled(_Task) -> erlang:nif_error(not_loaded).
 
 -spec failed(reference(), returned | raised | invalid | exiting, binary()) -> ok.
 failed(_Task, _Cause, _Text) -> erlang:nif_error(not_loaded).
+
+-spec interrupt(reference()) -> boolean().
+interrupt(_Task) -> erlang:nif_error(not_loaded).
 
 -spec admit(reference()) -> boolean().
 admit(_Task) -> erlang:nif_error(not_loaded).

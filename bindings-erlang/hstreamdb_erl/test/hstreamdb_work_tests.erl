@@ -19,6 +19,7 @@ work_test_() ->
         {"a handler nacks and rejects by its result", fun results/1},
         {"a batch handler nacks and rejects by its result", fun batch_results/1},
         {"a crash or a stop leaves the batch unacknowledged, whatever on_error says", fun abandoned/1},
+        {"a failure after the supervisor's shutdown has begun returns the record", fun interrupted/1},
         {"a reject without a dead-letter stream is a failure", fun no_dead_letters/1},
         {"a process nacks and rejects the records of its messages", fun messages/1},
         {"the acknowledgement of a batch skips its rejected record", fun first_outcome/1},
@@ -129,6 +130,28 @@ abandoned(Url) ->
         end
     end,
     ?assertEqual([first, {shutdown, 2}, {shutdown, 3}], lists:map(Run, [acknowledge, reject, skip])),
+    finish(Queue).
+
+interrupted(Url) ->
+    Queue = new(Url, #{max_deliveries => 1}),
+    append(Queue, [<<"a">>]),
+    process_flag(trap_exit, true),
+    Run = fun({Policy, Fail}) ->
+        Handle = fun(_, _) ->
+            receive
+                fail -> Fail()
+            end
+        end,
+        Process = start(Queue, #{handler => #{on_error => Policy}}, reporting(Handle)),
+        ?assertEqual([{<<"a">>, 1}], calls(1)),
+        exit(Process, shutdown),
+        Process ! fail,
+        receive
+            {'EXIT', Process, Reason} -> ?assertEqual(shutdown, Reason)
+        end
+    end,
+    Failures = [fun() -> {error, closed} end, fun() -> hstreamdb:pending(gone) end],
+    lists:foreach(Run, [{Policy, Fail} || Policy <- [reject, acknowledge, skip], Fail <- Failures]),
     finish(Queue).
 
 no_dead_letters(Url) ->

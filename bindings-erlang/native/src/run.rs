@@ -194,6 +194,12 @@ fn failed(env: Env<'_>, task: ResourceArc<Task>, cause: Cause, text: String) -> 
     atoms::ok().encode(env)
 }
 
+/// Attributes the failure that follows to a shutdown of the process.
+#[rustler::nif]
+fn interrupt(task: ResourceArc<Task>) -> bool {
+    decide_interruption(&task.context, true)
+}
+
 /// Returns whether the handler may be called. If the consumer has stopped or paused since, it completes the task instead.
 #[rustler::nif]
 fn admit(task: ResourceArc<Task>) -> bool {

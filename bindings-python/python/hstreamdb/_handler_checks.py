@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+import types
 from typing import Any, Sequence
 
 
@@ -18,12 +19,13 @@ def check_function(noun: str, function: Any, parameters: Sequence[str], blocking
         target = target.func
     if not inspect.isroutine(target):
         target = type(target).__call__
-    if blocking and inspect.iscoroutinefunction(target):
+    # A mock can pose as a function without having code.
+    code = getattr(target, "__code__", None)
+    flags = code.co_flags if type(code) is types.CodeType else 0
+    if blocking and flags & inspect.CO_COROUTINE:
         raise TypeError(_not_plain(noun))
     # `types.coroutine` makes an awaitable of a generator.
-    flags = getattr(getattr(target, "__code__", None), "co_flags", 0)
-    is_generator = inspect.isgeneratorfunction(target) and not flags & inspect.CO_ITERABLE_COROUTINE
-    if is_generator or inspect.isasyncgenfunction(target):
+    if flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR) and not flags & inspect.CO_ITERABLE_COROUTINE:
         raise TypeError(_generator(noun))
     try:
         # A decorator may supply arguments of the function that it wraps.
@@ -47,8 +49,10 @@ def check_result(noun: str, result: Any, blocking: bool) -> Any:
         if inspect.iscoroutine(result):
             result.close()
         raise UnusableHandler(_not_plain(noun))
-    is_unstarted = inspect.isgenerator(result) and inspect.getgeneratorstate(result) == inspect.GEN_CREATED
-    if is_unstarted or inspect.isasyncgen(result):
+    # `contextlib.contextmanager` wraps its generator.
+    inner = getattr(result, "gen", None) if type(result).__module__ == "contextlib" else result
+    is_unstarted = inspect.isgenerator(inner) and inspect.getgeneratorstate(inner) == inspect.GEN_CREATED
+    if is_unstarted or inspect.isasyncgen(inner):
         raise UnusableHandler(_generator(noun))
     return result
 

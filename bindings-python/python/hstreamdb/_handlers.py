@@ -16,6 +16,7 @@ from typing import Any, Callable, Dict, Generator, Optional
 
 from ._handler_checks import UnusableHandler, check_function, check_result
 from ._native import Consumer, HandlerContext, ReceivedRecord, SyncConsumer
+from ._signals import SignalBarrier
 from .reports import HandlerFailure
 
 Handler = Callable[..., Any]
@@ -73,7 +74,10 @@ class _Handling:
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
             except Exception as error:
-                action = self._report(call, error)
+                self._log(call, "the handler failed", error)
+                # If all tasks were cancelled, the error may be the handler's reaction. Let the run notice that first.
+                await asyncio.sleep(0)
+                action = self._action(call, error)
                 call.fail(error, await action if inspect.isawaitable(action) else action)
             else:
                 call.succeed()
@@ -98,7 +102,7 @@ class _Handling:
             has_failed = hasattr(task, "cancelling") and task.cancelling() == 0
             call.fail(error, None if has_failed else "skip")
 
-    def handle_now(self, call: Any) -> None:
+    def handle_now(self, call: Any, signals: Optional[SignalBarrier] = None) -> None:
         if call.abandoned or not call.admit():
             return
         before = current_handler.set(call.context)
@@ -109,7 +113,10 @@ class _Handling:
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
             except Exception as error:
-                call.fail(error, check_result("on_failure", self._report(call, error), True))
+                self._log(call, "the handler failed", error)
+                if signals is not None:
+                    signals.wait()
+                call.fail(error, check_result("on_failure", self._action(call, error), True))
             else:
                 call.succeed()
         except Exception as error:
@@ -127,11 +134,9 @@ class _Handling:
         work = call.decoded_work()
         return self._handler(work, call.context) if self._with_context else self._handler(work)
 
-    def _report(self, call: Any, error: Exception) -> Any:
-        """Logs a handler's exception and returns the result of `on_failure`."""
-        is_interrupted = call.is_interrupted_by(error)
-        self._log(call, "the handler failed", error)
-        if is_interrupted or self._on_failure is None:
+    def _action(self, call: Any, error: Exception) -> Any:
+        """Returns the result of `on_failure` for a handler's exception."""
+        if call.is_interrupted_by(error) or self._on_failure is None:
             return None
         return self._on_failure(HandlerFailure(call.work, error, call.context.tries))
 
@@ -200,16 +205,21 @@ def _run_sync(run: Any, handling: _Handling, concurrency: int) -> None:
 
 
 def _run_in_threads(run: Any, handling: _Handling, concurrency: int) -> None:
+    signals = SignalBarrier(run.wake)
     with concurrent.futures.ThreadPoolExecutor(concurrency, thread_name_prefix="hstreamdb-handler") as threads:
         try:
             while True:
                 call = run.next()
                 if call is None:
                     return None
+                if call is Ellipsis:
+                    signals.release()
+                    continue
                 # Each call gets a copy of the caller's context variables, as a task does.
-                threads.submit(contextvars.copy_context().run, handling.handle_now, call)
+                threads.submit(contextvars.copy_context().run, handling.handle_now, call, signals)
         finally:
             run.cancel()
+            signals.close()
 
 
 _DOC = """Calls `handler` for every %(what)s and acknowledges the %(what)s when the handler returns.

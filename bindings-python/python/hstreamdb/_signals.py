@@ -1,9 +1,10 @@
-"""Implements `Consumer.stop_on_signal`."""
+"""Stops consumers on a signal, and makes the signal take effect before the handler failures that it causes."""
 
 import os
 import signal
+import threading
 from types import FrameType
-from typing import Any, Dict, List, Optional, Tuple
+from typing import Any, Callable, Dict, List, Optional, Tuple
 
 from ._native import ClosedError
 
@@ -11,6 +12,38 @@ from ._native import ClosedError
 _consumers: List[Tuple[Any, Optional[float]]] = []
 #: The handlers that were replaced, by signal number.
 _previous: Dict[int, Any] = {}
+#: The longest wait of a handler's thread for the thread of its run, in seconds.
+_BARRIER_TIMEOUT = 5.0
+
+
+class SignalBarrier:
+    """Lets a handler's thread wait until the main thread, which runs the consumer, has handled pending signals.
+
+    A signal to the process group also ends the handler's child processes. Python runs signal handlers only in the main
+    thread, so the handler could otherwise fail before the consumer knows of the shutdown.
+    """
+
+    def __init__(self, wake: Callable[[], None]) -> None:
+        self._wake = wake
+        self._waiting: List[threading.Event] = []
+        self._is_open = threading.current_thread() is not threading.main_thread()
+
+    def wait(self) -> None:
+        released = threading.Event()
+        if not self._is_open:
+            self._waiting.append(released)
+            self._wake()
+        if not self._is_open:
+            released.wait(_BARRIER_TIMEOUT)
+
+    def release(self) -> None:
+        """Releases the oldest waiting thread. The interpreter has run the signal handlers before this call."""
+        self._waiting.pop(0).set()
+
+    def close(self) -> None:
+        self._is_open = True
+        while self._waiting:
+            self.release()
 
 
 def watch(consumer: Any, timeout: Optional[float]) -> None:
