@@ -139,7 +139,7 @@ impl Lines {
         let (state_path, new_path) = (beside("state"), beside("new"));
         let lock_path = beside("lock");
         let lock = lock(&lock_path)?;
-        let fail = |error: io::Error| Failure::file(&format!("open {}", path.display()), &error);
+        let fail = |error: io::Error| failure(&path, &format!("open {}", path.display()), &error);
 
         let mut state = read_state(&state_path)?;
         let number = |path: &Path| fs::metadata(path).map(|data| data.ino()).ok();
@@ -238,7 +238,8 @@ impl Lines {
             return Ok(());
         }
         self.path.parent().map_or(Ok(()), make_folder)?;
-        let fail = |error: io::Error| Failure::file(&format!("open {} again", self.path.display()), &error);
+        let path = self.path.clone();
+        let fail = |error: io::Error| failure(&path, &format!("open {} again", path.display()), &error);
         let held = FileId::of(&self.lock.metadata().map_err(fail)?);
         if held.length_at(&self.lock_path).map_err(fail)?.is_none() {
             self.lock = lock(&self.lock_path)?;
@@ -259,15 +260,8 @@ impl Lines {
                 self.uncommitted = io::copy(&mut old, &mut self.file).map_err(fail)?;
                 old.set_len(committed).map_err(fail)
             }
-            (_, false) => Err(self.changed_meanwhile()),
+            (_, false) => Err(changed_meanwhile(&self.path)),
         }
-    }
-
-    fn changed_meanwhile(&self) -> Failure {
-        Failure::transient(format!(
-            "another program truncated or moved {} during a write; the next attempt resumes from the last commit",
-            self.path.display()
-        ))
     }
 
     fn commit(&mut self) -> Result<()> {
@@ -281,7 +275,7 @@ impl Lines {
             self.follow_path()?;
             self.file.sync_data().map_err(|error| self.fail(&error))?;
             if !self.is_in_place()? {
-                return Err(self.changed_meanwhile());
+                return Err(changed_meanwhile(&self.path));
             }
         }
         let data = self.file.metadata().map_err(|error| self.fail(&error))?;
@@ -305,12 +299,24 @@ impl Lines {
             fs::rename(&new, &self.state_path)?;
             sync_folder(&self.state_path)
         };
-        save().map_err(|error| Failure::file(&format!("write {}", self.state_path.display()), &error))
+        save().map_err(|error| failure(&self.path, &format!("write {}", self.state_path.display()), &error))
     }
 
     fn fail(&self, error: &io::Error) -> Failure {
-        Failure::file(&format!("write {}", self.path.display()), error)
+        failure(&self.path, &format!("write {}", self.path.display()), error)
     }
+}
+
+fn changed_meanwhile(path: &Path) -> Failure {
+    Failure::transient(format!(
+        "another program truncated or moved {} during a write; the next attempt resumes from the last commit",
+        path.display()
+    ))
+}
+
+/// Converts an error with the files of `path`. The run has created their folder, so it is missing only after a move.
+fn failure(path: &Path, what: &str, error: &io::Error) -> Failure {
+    if error.kind() == io::ErrorKind::NotFound { changed_meanwhile(path) } else { Failure::file(what, error) }
 }
 
 /// Syncs the parent folder, which makes a rename durable.
@@ -320,7 +326,7 @@ fn sync_folder(path: &Path) -> io::Result<()> {
 
 /// Takes an exclusive lock, because two writers would corrupt the file.
 fn lock(path: &Path) -> Result<File> {
-    let fail = |error: io::Error| Failure::file(&format!("lock {}", path.display()), &error);
+    let fail = |error: io::Error| failure(path, &format!("lock {}", path.display()), &error);
     let file = File::options().write(true).create(true).truncate(false).open(path).map_err(fail)?;
     let end = Instant::now() + LOCK_TIMEOUT;
     loop {
