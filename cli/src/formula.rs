@@ -47,6 +47,11 @@ pub(crate) fn unguarded(cell: &str) -> Cow<'_, str> {
     Cow::Owned(text + cell.get(copied..).unwrap_or_default())
 }
 
+/// Whether a first cell is harmless by itself, but starts a formula in a spreadsheet that does not split at commas.
+pub(crate) fn starts_formula_with_next_cell(cell: &str) -> bool {
+    cell.strip_prefix(FORMULA_PREFIXES) == Some("")
+}
+
 /// The offsets of the parts of a text that need a guard.
 fn formula_starts(text: &str) -> impl Iterator<Item = usize> {
     let mut next = 0;

@@ -237,6 +237,8 @@ fn a_table_for_a_spreadsheet_runs_nothing_and_comes_back_as_it_was() {
     assert_eq!(table, expected);
     let plain = cluster.printed(&["read", "s", "-o", "csv", "--raw", "-n", "1"]);
     assert_eq!(plain, "=a,b,c,d\n=1+1,@x,-2,-2.5\n");
+    let lone = cluster.printed(&["read", "s", "-o", "csv", "--fields", "d,c"]);
+    assert!(lone.ends_with("\n\"-\",0\n"), "{lone}");
     cluster.file("out.csv", cluster.printed(&["read", "s", "-o", "csv"]));
     cluster.printed(&["append", "t", "out.csv"]);
     let text =

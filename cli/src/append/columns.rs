@@ -134,13 +134,12 @@ impl Columns {
     }
 }
 
-/// The cells of a row, without a trailing CR and without formula guards.
+/// The cells of a row, without formula guards.
 fn cells<'a>(
     row: &'a ByteRecord,
     decoded: Option<&'static Encoding>,
 ) -> impl Iterator<Item = Result<Cow<'a, str>, String>> {
-    row.iter().enumerate().map(move |(at, cell)| {
-        let cell = if at + 1 == row.len() { cell.strip_suffix(b"\r").unwrap_or(cell) } else { cell };
+    row.iter().map(move |cell| {
         let text = std::str::from_utf8(cell)
             .map_err(|_| "is not UTF-8 text; --encoding names another encoding, such as windows-1252")?;
         undecodable(text, decoded).map_or_else(|| Ok(unguarded(text)), Err)

@@ -2,7 +2,7 @@
 
 use super::record_mapping::MAX_LINE_BYTES;
 use hstreamdb_proto::parse::lines::LineEnd;
-use std::io::{self, Read};
+use std::io::{self, BufRead, Read};
 
 /// The scanner's state within a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,12 +78,22 @@ impl<R: Read> Rows<R> {
 
 impl<R: Read> Rows<R> {
     /// Filters the bytes in place. Returns how many remain, and how many of those form complete rows.
-    fn pass(&mut self, buffer: &mut [u8], read: usize) -> (usize, usize) {
+    ///
+    /// `following` is the next byte of the input. It matters only after a CR.
+    fn pass(&mut self, buffer: &mut [u8], read: usize, following: u8) -> (usize, usize) {
         let (mut left, mut whole_rows) = (0, 0);
         for at in 0..read {
             let Some(mut byte) = buffer.get(at).copied() else { break };
             self.length += 1;
             if self.is_spaced && byte == b' ' && self.state == ParseState::Start && self.length > 1 {
+                continue;
+            }
+            let next = || buffer.get(at + 1).filter(|_| at + 1 < read).map_or(following, |next| *next);
+            if byte == b'\r'
+                && self.end == LineEnd::Lf
+                && !matches!(self.state, ParseState::Quoted { .. })
+                && next() == b'\n'
+            {
                 continue;
             }
             let followed = self.follow(&mut byte);
@@ -108,7 +118,7 @@ impl<R: Read> Rows<R> {
     }
 }
 
-impl<R: Read> Read for Rows<R> {
+impl<R: BufRead> Read for Rows<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if let Some(failure) = self.failure.take() {
             return Err(io::Error::other(failure));
@@ -128,7 +138,11 @@ impl<R: Read> Read for Rows<R> {
                     }
                 });
             }
-            let (left, whole_rows) = self.pass(buffer, read);
+            let following = match buffer.get(read - 1) {
+                Some(b'\r') if self.end == LineEnd::Lf => self.input.fill_buf()?.first().copied(),
+                _ => None,
+            };
+            let (left, whole_rows) = self.pass(buffer, read, following.unwrap_or(b'\n'));
             match self.failure.take() {
                 Some(failure) if whole_rows == 0 => return Err(io::Error::other(failure)),
                 Some(failure) => {
@@ -176,11 +190,13 @@ mod tests {
                 "\"a\"b,5\"\n\n",
                 "\"a\" \",b\n",
                 "",
-                "\"a\nb\" \r\n",
+                "a\rb,\"x\r\"\n",
             ] {
                 assert_eq!(read(text, LineEnd::Lf, block), (text.to_owned(), None), "{text:?}");
             }
             assert_eq!(read("a,b", LineEnd::Lf, block), ("a,b\n".to_owned(), None));
+            let crlf = read("a,b\r\n\"a\r\nb\" \r\n\"x\r\"\r\nc\r", LineEnd::Lf, block);
+            assert_eq!(crlf, ("a,b\n\"a\r\nb\" \n\"x\r\"\nc\n".to_owned(), None));
             let cr = read("a,b\r1,\"x\ry\"\r2,c", LineEnd::Cr, block);
             assert_eq!(cr, ("a,b\n1,\"x\ry\"\n2,c\n".to_owned(), None));
         }

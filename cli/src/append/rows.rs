@@ -113,7 +113,7 @@ fn each_row(
     }
     let delimiter = delimiter.unwrap_or(b',');
     let input = names.as_slice().chain(input);
-    // Only LF terminates a row, so that line numbers stay correct. A trailing CR is removed later.
+    // Only LF terminates a row, so that line numbers stay correct. `Rows` has removed the CR before it.
     let mut reader = ReaderBuilder::new()
         .has_headers(false)
         .flexible(true)

@@ -1,6 +1,6 @@
 //! Prints records as text, JSON or CSV.
 
-use crate::formula::{OTHER_SEPARATORS, guarded};
+use crate::formula::{OTHER_SEPARATORS, guarded, starts_formula_with_next_cell};
 use crate::show::Show;
 use crate::stdout::written;
 use crate::text::{plain, plain_json};
@@ -243,7 +243,9 @@ impl Columns {
             if column > 0 {
                 row.push(',');
             }
-            match cell.contains(needs_quotes) {
+            match cell.contains(needs_quotes)
+                || (column == 0 && !self.are_raw && starts_formula_with_next_cell(&cell))
+            {
                 true => row.extend(["\"", &cell.replace('"', "\"\""), "\""]),
                 false => row.push_str(&cell),
             }
