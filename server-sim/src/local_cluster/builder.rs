@@ -4,6 +4,7 @@ use super::cluster::{ClusterState, TestCluster};
 use super::error::TestClusterError;
 use super::machine::Machine;
 use super::node_slot::NodeSlot;
+use super::ports::ReservedPorts;
 use super::store::SharedStore;
 use super::threads::Threads;
 use crate::cluster::GossipSettings;
@@ -181,14 +182,16 @@ impl TestClusterBuilder {
         let store = SharedStore::open(&self.config).await?;
         for number in 0..self.nodes {
             let mut config = self.config_of(number)?;
+            let ports = ReservedPorts::choose(&mut config);
             let machine = Machine::boot(&mut config, &store).await?;
-            node_slots.push((config, machine));
+            node_slots.push((config, machine, ports));
         }
-        let seeds: Vec<String> = node_slots.iter().map(|(_, machine)| machine.internal.to_string()).collect();
-        let starting = node_slots.into_iter().map(async |(mut config, mut machine)| {
+        let seeds: Vec<String> =
+            node_slots.iter().map(|(_, machine, _)| machine.internal.to_string()).collect();
+        let starting = node_slots.into_iter().map(async |(mut config, mut machine, ports)| {
             config.cluster.seed_nodes.clone_from(&seeds);
             machine.start(config.clone()).await?;
-            Ok(NodeSlot::new(config, machine))
+            Ok(NodeSlot::new(config, machine, ports))
         });
         let slots = futures::future::try_join_all(starting).await;
         match slots {

@@ -31,6 +31,7 @@ pub(super) struct NodeSlot {
     /// The nodes that this node is partitioned from.
     partitioned: Mutex<BTreeSet<u32>>,
     state: tokio::sync::Mutex<State>,
+    _ports: ReservedPorts,
 }
 
 #[derive(Debug)]
@@ -80,7 +81,7 @@ async fn boot_again(config: &mut NodeConfig, store: &SharedStore) -> Result<Mach
 }
 
 impl NodeSlot {
-    pub(super) fn new(config: NodeConfig, machine: Machine) -> NodeSlot {
+    pub(super) fn new(config: NodeConfig, machine: Machine, ports: ReservedPorts) -> NodeSlot {
         NodeSlot {
             id: config.server_id,
             config: Mutex::new(config),
@@ -89,6 +90,7 @@ impl NodeSlot {
             cut: AtomicBool::new(false),
             partitioned: Mutex::default(),
             state: tokio::sync::Mutex::new(State::Running(machine)),
+            _ports: ports,
         }
     }
 
