@@ -205,6 +205,8 @@ impl Subscriptions {
             };
             let stays = match self.end_if_finished(&entry, Claiming::Anyhow).await {
                 Ok(true) => continue,
+                // It was removed meanwhile. Its checkpoints went with it, so its records seemed to be left.
+                _ if !self.entry(id).is_ok_and(|now| Arc::ptr_eq(&now, &entry)) => continue,
                 // Without a consumer, no acknowledgement can be in flight.
                 Ok(false) => !is_served(),
                 // It may be in the middle of a deletion, or owned by another node.
