@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_read_as_published_deployments_write_them() {
+    fn listeners_parse_in_upstream_syntax() {
         let text = "public:hstream://hstream.example.com:6580, private:HStream://[::1]:0,";
         let listeners = parse_listeners(text).unwrap();
         let expected = [("public", "hstream.example.com", 6580), ("private", "::1", 0)];
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_leads_to_its_own_addresses_and_to_no_others() {
+    fn listener_key_selects_only_its_own_addresses() {
         let address = |host: &str| Address { host: host.to_owned(), port: 1 };
         let advertised = Advertised {
             main: address("main"),

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_are_read_as_published_deployments_write_them() {
+    fn seeds_parse_in_upstream_syntax() {
         for (text, host, port) in [
             ("hs-0.hs-headless", "hs-0.hs-headless", 6571),
             (" 10.0.0.1:7571 ", "10.0.0.1", 7571),

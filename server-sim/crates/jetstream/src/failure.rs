@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_passes_and_what_is_full_is_told_by_the_codes_of_the_servers() {
+    fn server_error_codes_are_classified_as_transient_or_full() {
         // From nats-server's `errors.json`: status, error code, whether it is transient, whether it means full.
         for (code, err_code, passes, full) in [
             (400, 10002, false, true),

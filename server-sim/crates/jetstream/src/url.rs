@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_and_secrets_are_not() {
+    fn errors_name_the_problem_and_hide_secrets() {
         for (text, says) in [
             ("", "neither nats://"),
             ("zk://a", "neither nats://"),

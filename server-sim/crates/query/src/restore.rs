@@ -125,7 +125,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn the_last_states_come_back_in_the_order_of_their_keys() {
+    fn latest_states_are_restored_in_key_order() {
         for seed in 0..20 {
             let mut random = StdRng::seed_from_u64(seed);
             let (mut states, mut expected) = (RestoreBuffer::default(), BTreeMap::<Vec<u8>, Vec<u8>>::new());

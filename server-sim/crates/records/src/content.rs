@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_are_objects_texts_or_binary_data_whatever_their_flag() {
+    fn payloads_are_classified_regardless_of_their_flag() {
         for flag in [JSON, RAW] {
             let read =
                 |payload: &[u8]| format!("{:?}", Content::read(&record(flag, payload), &mut Vec::new()));

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_come_in_order_whatever_the_compression() {
+    async fn records_are_decoded_in_order_with_every_compression() {
         // Noise, so that the compressed form is large, too.
         let mut noise = vec![0; 2 * MAX_INLINE_DECODE_BYTES];
         rand::fill(&mut noise[..]);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damaged_batches_say_why() {
+    async fn damaged_batches_are_refused_with_a_reason() {
         let whole = stored(CompressionType::None, &[Bytes::from_static(b"a")], 2);
         assert!(Unpacked::open_aside(whole).await.unwrap_err().contains("fewer records"));
         let garbage = StoredBatch { lsn: 5, time_ms: 9, records: 1, bytes: Bytes::from_static(b"\xff") };

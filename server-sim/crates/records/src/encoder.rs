@@ -266,7 +266,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_batch_is_what_the_published_messages_say(
+        fn batch_encoding_matches_the_upstream_messages(
             shared in ".{0,20}",
             records in proptest::collection::vec((".{0,10}", ".{0,200}", proptest::option::of(".{0,9}")), 1..40),
             capacity in 0..5000usize,
@@ -300,7 +300,7 @@ mod tests {
         }
 
         #[test]
-        fn records_stay_what_they_are_however_they_come_and_are_compressed(
+        fn plain_and_pre_encoded_records_round_trip_with_every_compression(
             texts in proptest::collection::vec(".{0,200}", 1..40),
             kind in proptest::sample::select(vec![CompressionType::None, CompressionType::Gzip, CompressionType::Zstd]),
         ) {

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ids_of_a_batch_fit_into_a_message_with_it_however_small_its_records_are() {
+    fn batch_of_tiny_records_fits_into_a_message_with_its_ids() {
         let mut batcher = ShardBatcher::new(1 << 20, None);
         let queue = batcher.queue(&(), 11);
         (0..300_000).for_each(|_| batcher.push(queue, &[0x0a_u8, 0].as_slice()).unwrap());

@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn intervals_are_read_in_words() {
+    fn intervals_parse_from_words_and_clock_notation() {
         for (text, expected) in [
             ("1 hour 30 minutes", "PT1H30M"),
             ("1.5 h", "PT1H30M"),

@@ -173,7 +173,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn values_come_back_and_whole_numbers_are_the_same() {
+    fn values_round_trip_and_whole_floats_encode_as_integers() {
         let written = |value: &Value<'_>| {
             let mut out = Vec::new();
             write(&mut out, value);

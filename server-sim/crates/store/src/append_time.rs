@@ -41,25 +41,25 @@ mod tests {
     const YEAR: u64 = 365 * 86_400_000;
 
     #[test]
-    fn times_do_not_follow_a_clock_that_steps_back_a_little() {
+    fn append_time_ignores_a_small_backward_clock_step() {
         assert_eq!(append_time(NOW, NOW + 7, NOW + 7), NOW + 7);
         assert_eq!(append_time(NOW, NOW - MAX_CLOCK_SKEW_MS, NOW - MAX_CLOCK_SKEW_MS), NOW);
     }
 
     #[test]
-    fn one_time_that_is_ahead_does_not_date_what_follows() {
+    fn future_time_does_not_carry_over_to_later_appends() {
         for ahead in [MAX_CLOCK_SKEW_MS + 1, 10 * YEAR, u64::MAX - NOW] {
             assert_eq!(append_time(NOW + ahead, NOW, NOW), NOW);
         }
     }
 
     #[test]
-    fn a_clock_that_was_never_set_dates_nothing_back() {
+    fn unset_clock_does_not_backdate_appends() {
         assert_eq!(append_time(NOW, 5_000, 5_000), NOW);
     }
 
     #[test]
-    fn a_clock_that_is_behind_another_one_dates_nothing_back() {
+    fn lagging_clock_does_not_backdate_appends() {
         assert_eq!(append_time(NOW, NOW - YEAR, NOW), NOW);
         assert_eq!(append_time(NOW + YEAR, NOW - YEAR, NOW), NOW - YEAR);
     }

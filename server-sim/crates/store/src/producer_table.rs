@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_answers_with_the_first_ids() {
+    fn duplicate_batch_returns_the_original_ids() {
         let mut table = ProducerTable::default();
         assert_eq!(offer(&mut table, stamp(1, 0, 0), 5), Ok(StampOutcome::Store));
         let known = KnownBatch { sequence: 0, lsn: 1000, records: 3, time_ms: 5 };
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_known_as_far_back_as_the_window_and_no_farther() {
+    fn duplicates_are_recognized_only_within_the_window() {
         let mut table = ProducerTable::default();
         for sequence in 0..=PRODUCER_WINDOW + 1 {
             offer(&mut table, stamp(1, 0, sequence), 0).unwrap();
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_that_wrote_while_a_clock_was_ahead_make_room_after_idle_ones() {
+    fn future_dated_producers_are_evicted_after_idle_ones() {
         const NOW: u64 = 1_800_000_000_000;
         let mut table = ProducerTable::default();
         offer(&mut table, stamp(1, 0, 0), NOW + 1_000_000_000).unwrap();
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_that_write_once_and_end_never_fill_a_table() {
+    fn short_lived_producers_never_fill_the_table() {
         let (mut table, limits) = (ProducerTable::default(), ProducerLimits::default());
         for id in 0..20_000 {
             let now = id as u64 * 10;
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forgotten_producer_is_told_so_and_its_first_batch_is_not_stored_twice() {
+    fn evicted_producer_is_refused_as_expired_even_for_its_first_batch() {
         let mut table = ProducerTable::default();
         offer(&mut table, stamp(1, 7, 0), 0).unwrap();
         offer(&mut table, stamp(2, 0, 0), 50).unwrap();
@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_lost_inside_the_window_is_not_taken_for_a_new_one() {
+    fn batch_lost_inside_the_window_is_not_accepted_as_new() {
         let mut table = ProducerTable::default();
         for sequence in [0, 1, 3] {
             table.record(&stamp(1, 0, sequence), 1000 + sequence, 3, 0);
@@ -543,7 +543,7 @@ mod tests {
 
         /// Five producers share two slots. They append, retry, skip, raise epochs and idle, across restarts.
         #[test]
-        fn no_batch_is_stored_twice_and_a_live_producer_always_gets_on(
+        fn no_batch_is_stored_twice_and_live_producers_always_progress(
             steps in proptest::collection::vec((0..5_u128, 0..3_u32, 0..6_u64, 0..60_u64, any::<bool>()), 0..150),
         ) {
             let mut table = ProducerTable::default();
@@ -586,7 +586,7 @@ mod tests {
         }
 
         #[test]
-        fn damaged_tables_are_refused_or_stay_as_they_are_read(
+        fn damaged_tables_are_refused_or_round_trip(
             ids in proptest::collection::vec((0..5_u128, 0..4_u64), 0..40),
             damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
             cut: prop::sample::Index,

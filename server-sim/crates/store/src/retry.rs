@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_is_made_again_for_a_minute() {
+    async fn retries_continue_for_a_minute() {
         let begin = Instant::now();
         let mut retry = Retry::default();
         let mut failures = 1;

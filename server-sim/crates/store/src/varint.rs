@@ -40,7 +40,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_refused_or_are_what_put_writes(
+        fn arbitrary_bytes_are_refused_or_canonical(
             bytes in proptest::collection::vec(prop_oneof![any::<u8>(), 0x80..=0xff_u8, 0..2_u8], 0..12),
         ) {
             let mut input = bytes.as_slice();
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_survive_and_no_cut_does() {
+    fn numbers_round_trip_and_truncation_is_detected() {
         for value in [0, 1, 127, 128, 300, u64::from(u32::MAX), 1 << 63, u64::MAX] {
             let mut bytes = Vec::new();
             put(&mut bytes, value);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_put_would_not_have_written_is_refused() {
+    fn overlong_and_overflowing_encodings_are_refused() {
         assert_eq!(take(&mut [0x80, 0].as_slice()), None);
         assert_eq!(take(&mut [0xff; 11].as_slice()), None);
         assert_eq!(take(&mut [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2].as_slice()), None);

@@ -307,13 +307,13 @@ mod tests {
     }
 
     #[test]
-    fn errors_without_detail_say_null() {
+    fn errors_without_detail_have_a_null_extra_field() {
         let (_, message) = ServerError::new(Class::EmptyBatchedRecord, Value::Null).to_wire();
         assert_eq!(message, r#"{"error":206,"extra":null,"message":"BatchedRecord shouldn't be Nothing"}"#);
     }
 
     #[test]
-    fn plain_errors_are_plain() {
+    fn plain_errors_have_no_json_body() {
         let (code, message) = ServerError::plain(Code::Unavailable, "log not found").to_wire();
         assert_eq!((code, message.as_str()), (Code::Unavailable, "log not found"));
         assert_eq!(ErrorBody::parse(&message), None);

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_kept_comes_back_and_is_small_in_the_store() {
+    async fn values_round_trip_and_are_stored_compressed() {
         let meta = store().await;
         let (_, saved) = owner(&meta, 1).await;
         let large = Bytes::from("state ".repeat(200_000));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_that_is_left_alone_holds_up_no_other() {
+    async fn unpolled_write_does_not_block_other_writes() {
         let meta = store().await;
         let (_ownership, saved) = owner(&meta, 1).await;
         let value = |key: &str| vec![(key.to_owned(), Bytes::from("1"))];
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_kept_is_refused_before_anything_is_written() {
+    async fn oversized_value_is_refused_before_any_write() {
         let meta = store().await;
         let (_, saved) = owner(&meta, 1).await;
         let mut noise = vec![0; MAX_STORED_BYTES + 1024];
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_value_of_a_later_release_is_an_error_and_not_another_value() {
+    async fn value_of_a_later_release_is_reported_as_corrupt() {
         let meta = store().await;
         let (_, saved) = owner(&meta, 1).await;
         meta.put("io/task/t1/run", Bytes::from_static(b"\x02rest"), Expect::Any).await.unwrap();

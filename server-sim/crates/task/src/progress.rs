@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_counts_on_from_what_earlier_ones_have_delivered() {
+    fn counters_continue_from_earlier_runs() {
         let first = Progress::default();
         first.stored("users", 10, 100);
         first.stored("users", 5, 50);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sink_is_where_its_program_has_confirmed() {
+    fn sink_position_is_the_last_confirmed_record() {
         let progress = Progress::default();
         for batch_id in [7, 9] {
             progress.confirmed("users", &RecordId { shard_id: 5, batch_id, batch_index: 2 }, 3, 30);

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_of_another_release_says_what_it_can() {
+    fn status_encoding_is_compatible_across_releases() {
         let status = Status::decode(br#"{"activity": "failed", "colour": "blue"}"#);
         assert_eq!(status.activity, Activity::Failed);
         assert_eq!(Status::decode(br#"{"activity": "dreaming"}"#), Status::default());

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn several_seeds_wait_for_init_however_many_are_up() {
+    fn several_seeds_wait_for_init_even_if_all_are_up() {
         for seeds_up in [false, true] {
             assert_eq!(
                 decide(&View { seeds_up, has_live_peer: seeds_up, ..VIEW }),
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joiner_never_founds_and_needs_a_live_node_every_time() {
+    fn joiner_never_founds_and_always_needs_a_live_peer() {
         let joiner = View { role: Role::Joiner, auto_init: true, seeds_up: true, ..VIEW };
         assert_eq!(decide(&joiner), Next::Await(WaitReason::LivePeer));
         assert_eq!(decide(&View { has_live_peer: true, ..joiner }), Next::Await(WaitReason::Init));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_that_comes_back_waits_for_those_who_hold_leases_but_not_for_ever() {
+    fn restarted_seed_waits_for_lease_holders_until_their_leases_expire() {
         for role in [Role::Alone, Role::Seed] {
             let back = View { role, founded: true, has_unknown_holders: true, ..VIEW };
             assert_eq!(decide(&back), Next::Await(WaitReason::Peers));

@@ -88,7 +88,7 @@ async fn not_ready(node: &Bootstrap) {
 }
 
 #[tokio::test]
-async fn a_node_without_seeds_is_ready_once_it_answers_clients_and_writes_nothing() {
+async fn standalone_node_is_ready_once_it_answers_clients() {
     let node = Bootstrap::single(NodeId(1), Duration::ZERO);
     assert!(!node.is_ready() && node.is_founded());
     node.answers_clients();
@@ -97,7 +97,7 @@ async fn a_node_without_seeds_is_ready_once_it_answers_clients_and_writes_nothin
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_delay_of_the_environment_comes_before_serving() {
+async fn start_delay_postpones_readiness() {
     let began = Instant::now();
     let node = Bootstrap::single(NodeId(1), Duration::from_millis(700));
     node.answers_clients();
@@ -117,7 +117,7 @@ async fn one_seed_alone_founds_its_cluster_and_is_ready() {
 }
 
 #[tokio::test]
-async fn several_seeds_wait_for_init_which_any_of_them_takes_as_often_as_one_likes() {
+async fn init_on_any_seed_founds_the_cluster_and_is_idempotent() {
     let world = World::new().await;
     let (one, members_of_one) = world.node(1, 3).await;
     let (two, members_of_two) = world.node(2, 3).await;
@@ -135,7 +135,7 @@ async fn several_seeds_wait_for_init_which_any_of_them_takes_as_often_as_one_lik
 }
 
 #[tokio::test]
-async fn nodes_told_at_the_same_moment_found_one_cluster() {
+async fn concurrent_inits_found_one_cluster() {
     let world = World::new().await;
     let (one, _members_of_one) = world.node(1, 2).await;
     let (two, _members_of_two) = world.node(2, 2).await;
@@ -148,7 +148,7 @@ async fn nodes_told_at_the_same_moment_found_one_cluster() {
 }
 
 #[tokio::test]
-async fn with_auto_init_the_seeds_found_once_all_of_them_are_up() {
+async fn auto_init_founds_the_cluster_once_all_seeds_are_up() {
     let world = World::new().await;
     let (one, members_of_one) = world.try_node(1, 3, |start| start.auto_init = true).await.unwrap();
     members_of_one.send_replace(members(1, &[2]));
@@ -161,7 +161,7 @@ async fn with_auto_init_the_seeds_found_once_all_of_them_are_up() {
 }
 
 #[tokio::test]
-async fn a_seed_that_is_down_is_not_up() {
+async fn auto_init_does_not_count_a_suspect_seed() {
     let world = World::new().await;
     let (one, members_of_one) = world.try_node(1, 2, |start| start.auto_init = true).await.unwrap();
     let mut seen = members(1, &[2]);
@@ -183,7 +183,7 @@ async fn a_node_that_joins_later_needs_one_live_node() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_was_down_as_a_whole_needs_no_second_init() {
+async fn restart_after_a_full_shutdown_needs_no_second_init() {
     let world = World::new().await;
     {
         let (one, _members) = world.node(1, 3).await;
@@ -196,7 +196,7 @@ async fn a_cluster_that_was_down_as_a_whole_needs_no_second_init() {
 }
 
 #[tokio::test]
-async fn a_node_that_comes_back_first_meets_those_who_hold_leases() {
+async fn restarted_node_is_ready_once_it_sees_the_lease_holders() {
     let world = World::new().await;
     let (one, members_of_one) = world.node(1, 3).await;
     one.init().await.unwrap();
@@ -211,7 +211,7 @@ async fn a_node_that_comes_back_first_meets_those_who_hold_leases() {
 }
 
 #[tokio::test]
-async fn a_node_that_gave_its_lease_back_is_not_waited_for() {
+async fn released_lease_does_not_delay_startup() {
     let world = World::new().await;
     record::found(&*world.store.meta(), "hstream").await.unwrap();
     let (meta, address) = (world.store.meta(), at(9).to_string());
@@ -225,7 +225,7 @@ async fn a_node_that_gave_its_lease_back_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn a_lease_that_nobody_renews_is_not_waited_for_longer_than_it_lasts() {
+async fn unrenewed_lease_delays_startup_only_until_it_expires() {
     let world = World::new().await;
     record::found(&*world.store.meta(), "hstream").await.unwrap();
     world.lease(2).await;
@@ -279,7 +279,7 @@ async fn not_running(node: &Bootstrap) {
 }
 
 #[tokio::test]
-async fn what_a_node_is_among_the_seeds_follows_from_addresses() {
+async fn role_follows_from_seed_and_bind_addresses() {
     let seeds =
         |texts: &[&str]| texts.iter().map(|text| Seed::parse(text, 6571).unwrap()).collect::<Vec<_>>();
     let any: IpAddr = "0.0.0.0".parse().unwrap();
@@ -303,7 +303,7 @@ async fn what_a_node_is_among_the_seeds_follows_from_addresses() {
 
 /// Debian's `/etc/hosts` maps the host name to a loopback address.
 #[tokio::test]
-async fn a_seed_whose_own_name_leads_to_loopback_counts_as_up() {
+async fn own_seed_that_resolves_to_loopback_counts_as_up() {
     let world = World::new().await;
     let place = NodeAddress { internal: at(1), bind: "0.0.0.0".parse().unwrap() };
     let own = SocketAddr::new("127.0.1.1".parse().unwrap(), at(1).port());

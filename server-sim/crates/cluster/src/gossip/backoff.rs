@@ -30,7 +30,7 @@ mod tests {
     use rand::rngs::StdRng;
 
     #[test]
-    fn pauses_grow_from_a_fifth_of_a_second_to_ten() {
+    fn seed_delay_grows_from_200_ms_to_10_s_with_jitter() {
         let mut rng = StdRng::seed_from_u64(1);
         for (failures, due) in
             [(1, 200), (2, 400), (4, 1_000), (30, 1_000), (31, 2_000), (1_000, 10_000), (0, 10_000)]

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_is_read_by_whom_it_is_for() {
+    fn recipient_opens_a_sealed_packet() {
         for key in [None, Some(key(1))] {
             let tagged = key.is_some();
             let (mut alice, mut bob) = (codec(ALICE, "c", STORE, key.clone()), codec(BOB, "c", STORE, key));
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_counts_once_and_at_one_run_of_one_node() {
+    fn packet_is_accepted_once_and_only_by_the_addressed_run() {
         let (mut alice, mut bob) = (keyed(ALICE), keyed(BOB));
         let packet = alice.close(Kind::Datagram, BOB, b"x");
         assert!(open(&mut bob, &packet).is_ok());
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_run_is_not_heard_after_a_later_one() {
+    fn packet_of_an_earlier_run_is_refused_after_a_later_run() {
         let (mut old, mut bob) = (keyed(ALICE), keyed(BOB));
         let kept_back = old.close(Kind::Datagram, BOB, b"x");
         let mut new = keyed(Run { generation: 101, ..ALICE });
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_session_of_the_same_process_still_opens_what_was_on_its_way() {
+    fn packets_in_flight_are_accepted_after_a_session_renewal() {
         let (mut alice, mut bob) = (keyed(ALICE), keyed(BOB));
         let packets = [200, 203, 205, 206, 199]
             .map(|generation| alice.close(Kind::Datagram, Run { generation, ..BOB }, b"x"));
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_told_apart_by_what_is_wrong_with_them() {
+    fn foreign_packets_are_refused_with_a_specific_reason() {
         let mut bob = keyed(BOB);
         for (mut stranger, why) in [
             (codec(ALICE, "d", STORE, Some(key(1))), Refusal::OtherCluster),
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_changed_while_nodes_talk() {
+    fn adjacent_key_rotation_steps_accept_each_others_packets() {
         let ring = |bytes: &[u8]| {
             let keys: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}").repeat(32)).collect();
             keys.join(",").parse::<GossipKey>().unwrap()
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_does_not_show_in_what_holds_it() {
+    fn debug_output_of_the_cluster_identity_hides_the_key() {
         let cluster_identity =
             ClusterIdentity::new("c", 1, Some(&GossipKey::new(b"0123456789abcdef").unwrap()));
         let shown = format!("{cluster_identity:?}");
@@ -415,7 +415,7 @@ mod tests {
 
         proptest! {
             #[test]
-            fn no_bytes_make_it_panic_and_none_get_in(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+            fn arbitrary_bytes_are_refused_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
                 let mut bob = keyed(BOB);
                 let mut framed = b"HStG\x01\x81".to_vec();
                 framed.extend(&bytes);

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_knows_itself_under_all_its_sessions() {
+    fn node_recognizes_all_of_its_own_generations() {
         let alice = node(1, "c", 7, None);
         assert!(alice.renew(105) && !alice.renew(104) && !alice.renew(105));
         let is_me = |id, generation| alice.is_me(Run { id: NodeId(id), generation });
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_learn_what_is_different_on_both_sides() {
+    fn both_sides_report_a_cluster_store_or_key_mismatch() {
         let alice = node(1, "c", 7, Some(1));
         for (bob, here, there, words) in [
             (node(2, "d", 7, Some(1)), Refusal::OtherCluster, Refusal::OtherCluster, "\"d\""),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_key_nothing_in_an_answer_can_be_changed() {
+    fn keyed_handshake_refuses_altered_and_reflected_responses() {
         let (alice, bob) = (node(1, "c", 7, Some(1)), node(2, "c", 7, Some(1)));
         let question = alice.ask([5; 16]);
         let answer = bob.answer(&question, None);

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_has_joined_when_one_other_knows_it() {
+    fn join_succeeds_once_another_node_knows_the_joiner() {
         let early = Duration::from_millis(1);
         assert_eq!(join_outcome(&[seed(0, &[]), seed(1, &[2])], ME, early), Some(Ok(())));
         let refused = SeedStatus { fatal_error: Some(stranger()), ..seed(1, &[]) };
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_seeds_are_waited_for_once_and_not_for_ever() {
+    fn absent_seeds_delay_the_join_for_the_first_round_only() {
         let seeds = [seed(1, &[1]), seed(0, &[])];
         assert_eq!(join_outcome(&seeds, ME, Duration::ZERO), None);
         assert_eq!(join_outcome(&seeds, ME, FIRST_ROUND_TIMEOUT), Some(Ok(())));
@@ -264,14 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whom_all_refuse_does_not_take_part() {
+    fn join_fails_if_all_other_seeds_refuse_the_node() {
         let refused = SeedStatus { fatal_error: Some(stranger()), ..seed(1, &[]) };
         let seeds = [seed(1, &[1]), refused];
         assert_eq!(join_outcome(&seeds, ME, Duration::ZERO), Some(Err(stranger())));
     }
 
     #[test]
-    fn a_taken_number_is_refused_whoever_else_lets_the_node_in() {
+    fn duplicate_id_fails_the_join_even_if_another_seed_accepts() {
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let duplicate = GossipError::DuplicateId { id: ME, address };
         let refused = SeedStatus { fatal_error: Some(duplicate.clone()), ..seed(1, &[]) };
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_others_still_believe_in_is_waited_for() {
+    fn join_waits_for_a_live_predecessor_until_the_timeout() {
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let seeds = [SeedStatus { predecessor: Some(address), ..seed(3, &[]) }];
         assert_eq!(join_outcome(&seeds, ME, FIRST_ROUND_TIMEOUT), None);

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused_with_what_to_do_and_without_showing_it() {
+    fn malformed_key_is_refused_with_advice_and_not_echoed() {
         let long = "ab".repeat(MAX_BYTES + 1);
         for (text, reason) in [
             ("", "has 0 bytes"),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_does_not_show() {
+    fn debug_output_hides_the_key() {
         let key: GossipKey = HEX.parse().unwrap();
         assert_eq!(format!("{key:?}"), "GossipKey(..)");
     }

@@ -108,7 +108,7 @@ mod tests {
     use std::collections::HashSet;
 
     #[test]
-    fn every_counter_is_heard_once_in_any_order() {
+    fn window_accepts_each_counter_once_in_any_order() {
         let mut rng = StdRng::seed_from_u64(7);
         for jump in [1_u64, 40, 64, 500, 5_000] {
             let (mut window, mut received, mut highest) = (ReplayWindow::default(), HashSet::new(), 0_u64);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_is_at_least_1024_wide_and_has_an_end() {
+    fn window_spans_at_least_1024_counters_and_refuses_older_ones() {
         let mut window = ReplayWindow::default();
         assert!(window.note(1_000_000));
         assert!(window.note(1_000_000 - 1_024));
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_later_run_begins_anew_and_ends_the_earlier_ones() {
+    async fn later_run_resets_the_window_and_excludes_earlier_runs() {
         let (mut received, now) = (ReplayFilter::default(), Instant::now());
         assert_eq!(received.note(NodeId(1), 5, 1, now), Ok(()));
         assert_eq!(received.note(NodeId(1), 5, 1, now), Err(Refusal::Replayed));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_table_keeps_whom_it_knows_and_forgets_only_the_long_silent() {
+    async fn full_table_evicts_only_idle_senders() {
         let (mut received, now) = (ReplayFilter::default(), Instant::now());
         for id in 0..1024 {
             assert_eq!(received.note(NodeId(id), 1, 1, now), Ok(()));

@@ -72,7 +72,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_due_comes_in_order() {
+    async fn due_timers_fire_in_order() {
         let (mut timers, now) = (Timers::new(), Instant::now());
         let at = |ms| now + Duration::from_millis(ms);
         for (ms, what) in [(20, "c"), (10, "a"), (10, "b"), (30, "d")] {

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_is_as_high_as_it_may_be() {
+    fn soft_limit_is_raised_to_the_hard_limit() {
         let limit = getrlimit(Resource::Nofile);
         let lower = limit.maximum.map(|maximum| maximum - 1);
         setrlimit(Resource::Nofile, Rlimit { current: lower, ..limit }).unwrap();

@@ -56,7 +56,7 @@ async fn sees_nothing(stream: &TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn what_is_open_passes_both_ways() {
+async fn unblocked_connection_carries_data_both_ways() {
     let Pair { mut inside, mut outside, .. } = connected().await;
     inside.write_all(b"ping").await.unwrap();
     let mut read = [0; 4];
@@ -73,7 +73,7 @@ async fn what_is_open_passes_both_ways() {
 }
 
 #[tokio::test]
-async fn a_blocked_connection_stands_still_and_goes_on_where_it_stood() {
+async fn blocked_connection_stalls_and_resumes_without_loss() {
     let Pair { net, mut inside, mut outside, peer } = connected().await;
     let mut other = connected_on(net.clone()).await;
     net.block([peer]);
@@ -101,7 +101,7 @@ async fn a_blocked_connection_stands_still_and_goes_on_where_it_stood() {
 }
 
 #[tokio::test]
-async fn a_blocked_peer_is_connected_to_once_it_is_not_blocked_any_more() {
+async fn connect_to_a_blocked_peer_waits_until_it_is_unblocked() {
     let listener = tokio::net::TcpListener::bind(ANY).await.unwrap();
     let (net, peer) = (Net::new(), listener.local_addr().unwrap());
     net.block([peer]);
@@ -119,7 +119,7 @@ async fn a_blocked_peer_is_connected_to_once_it_is_not_blocked_any_more() {
 }
 
 #[tokio::test]
-async fn a_blocked_peer_is_not_told_that_a_connection_was_dropped_until_it_can_be() {
+async fn blocked_peer_sees_a_dropped_connection_only_after_unblocking() {
     let Pair { net, inside, mut outside, peer } = connected().await;
     net.block([peer]);
     drop(inside);
@@ -234,7 +234,7 @@ async fn an_internal_port_is_free_for_both_protocols() {
 }
 
 #[tokio::test]
-async fn a_port_is_free_as_soon_as_nobody_listens_there_whatever_is_being_started() {
+async fn dropped_listener_frees_its_port_despite_an_inherited_socket() {
     for killed in [false, true] {
         let net = Net::new();
         let listener = net.listen(ANY).unwrap();
@@ -267,7 +267,7 @@ async fn grpc_clients_of_a_node_get_its_connections() {
 }
 
 #[tokio::test]
-async fn a_node_that_listens_to_both_families_is_reached_by_either_and_answers_both() {
+async fn dual_stack_listener_serves_ipv4_and_ipv6() {
     let both = SocketAddr::new(std::net::Ipv6Addr::UNSPECIFIED.into(), 0);
     // A machine without IPv6 has no such socket.
     let Ok((listener, here)) = Net::new().listen_both(both) else { return };

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_knows_the_key_can_sign() {
+    fn signature_is_valid_only_for_its_key_and_message() {
         let (one, other) = (CallKey(1), CallKey(2));
         let signature = one.sign(b"who calls");
         assert_eq!(signature.len(), SIGNATURE);

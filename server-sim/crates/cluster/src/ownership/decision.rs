@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_has_goes_to_its_favourite_or_to_whoever_is_sent_it() {
+    fn unowned_resource_goes_to_the_preferred_or_the_contacted_node() {
         let known = ResourceView { gone: &[], preferred_node: Some(3), declines: false };
         assert_eq!(decide(None, &known, false), Decision::Elsewhere(NodeId(3)));
         assert_eq!(decide(None, &known, true), Decision::Take(None));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ours_is_taken_again_or_passed_on_before_a_stop() {
+    fn own_resource_is_reclaimed_or_reassigned_while_draining() {
         let one = claimed(1);
         let known = ResourceView { gone: &[1], preferred_node: Some(3), declines: false };
         assert_eq!(

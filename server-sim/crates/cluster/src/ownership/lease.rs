@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_earlier_release_is_there_as_long_as_it_renews_its_lease() {
+    async fn earlier_release_counts_as_present_while_it_renews_its_lease() {
         let leases = Leases::new(NodeId(1), LEASE);
         let earlier = |beat| LeaseRecord { beat, call_key: None, ..record(5) };
         note(&leases, &record(5), 1);
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lease_is_over_after_it_was_seen_unchanged_for_its_length_and_the_drift() {
+    async fn unchanged_lease_expires_after_its_duration_plus_drift() {
         let (leases, began) = (Leases::new(NodeId(1), LEASE), Instant::now());
         note(&leases, &record(5), 1);
         tokio::time::advance(Duration::from_millis(3299)).await;
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_session_that_was_replaced_is_waited_out_unless_it_is_known_to_have_ended() {
+    async fn replaced_session_must_expire_unless_it_is_known_to_have_ended() {
         let leases = Leases::new(NodeId(1), LEASE);
         note(&leases, &record(5), 1);
         tokio::time::advance(Duration::from_secs(2)).await;
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_released_is_over_at_once_and_what_cannot_be_read_is_waited_out() {
+    async fn released_lease_ends_at_once_and_an_unreadable_one_must_expire() {
         let leases = Leases::new(NodeId(1), LEASE);
         note(&leases, &LeaseRecord { released: true, ..record(5) }, 1);
         assert!(is_over(&leases, 5).await && leases.silent(NodeId(7), Instant::now(), Instant::now(), false));
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_seen_later_is_not_undone_by_an_earlier_look() {
+    async fn stale_lease_record_does_not_override_a_newer_one() {
         let leases = Leases::new(NodeId(1), LEASE);
         note(&leases, &record(6), 9);
         note(&leases, &LeaseRecord { released: true, ..record(5) }, 8);
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_owners_that_end_early_by_themselves_are_not_waited_for() {
+    async fn suspect_lease_ends_early_only_if_its_owner_detects_isolation() {
         let long = || LeaseRecord::new(5, "here".into(), LEASE * 4, None);
         let me = |beat| LeaseRecord { beat, ..long() }.encode().unwrap();
         let missed = |state| {
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn short_leases_have_a_drift_of_their_own() {
+    fn short_leases_get_a_minimum_drift() {
         assert_eq!(with_drift(Duration::from_millis(300)), Duration::from_millis(400));
         assert_eq!(with_drift(Duration::from_secs(30)), Duration::from_secs(33));
     }

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_had_spreads_over_the_others_and_nothing_else_moves() {
+    fn removing_a_node_moves_only_its_own_keys() {
         const KEYS: usize = 20_000;
         for (count, share) in [(3, 33.3), (5, 20.0), (9, 11.1)] {
             for gone in nodes(count) {
@@ -89,7 +89,7 @@ mod tests {
         }
 
         #[test]
-        fn a_new_node_takes_things_and_nothing_moves_between_others(
+        fn adding_a_node_moves_keys_only_to_that_node(
             key in ".*",
             ids in proptest::collection::btree_set(any::<u32>(), 1..20),
             new in any::<u32>(),

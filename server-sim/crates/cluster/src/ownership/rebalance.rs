@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_has_clearly_more_gives_and_only_to_those_who_have_less() {
+    fn only_overloaded_nodes_shed_and_only_to_underloaded_nodes() {
         let all = nodes(&[1, 2, 3]);
         let to = |me, of: &[(u32, usize)]| {
             let surplus = Surplus::of(NodeId(me), &all, &counts(of));
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_things_go_first_and_among_them_those_that_belong_there() {
+    fn idle_resources_move_first_and_placement_breaks_ties() {
         let all = nodes(&[1, 2, 3]);
         let things: Vec<Resource> =
             (0..40).map(|id| Resource::new(Kind::Subscription, format!("s{id:02}"))).collect();
@@ -349,7 +349,7 @@ mod tests {
 
         /// All nodes rebalance concurrently, from the same counts.
         #[test]
-        fn giving_comes_to_an_end_and_leaves_nobody_with_much_more(
+        fn concurrent_rebalancing_converges_to_an_even_spread(
             start in proptest::collection::vec(0_usize..120, 1..8),
             idle in 0_usize..10,
         ) {

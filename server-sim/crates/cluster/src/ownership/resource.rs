@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_tell_what_they_are_about() {
+    fn resource_keys_round_trip() {
         for kind in Kind::ALL {
             let resource = Resource::new(kind, "a/b");
             assert_eq!(Resource::parse(&resource.key()), Some(resource));

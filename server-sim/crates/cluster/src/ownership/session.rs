@@ -463,7 +463,7 @@ mod tests {
     const LEASE: Duration = Duration::from_secs(3);
 
     #[tokio::test]
-    async fn sessions_that_were_ended_stay_so_when_the_clock_goes_back() {
+    async fn ended_sessions_stay_ended_when_the_clock_steps_back() {
         let disk = Arc::new(FaultDisk::new());
         let store = EmbeddedStore::open(disk, EmbeddedOptions::default()).await.unwrap();
         let meta = store.meta();

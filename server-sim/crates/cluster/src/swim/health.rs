@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_score_has_two_ends() {
+    fn health_score_is_clamped_to_its_range() {
         let mut health = LocalHealth::new(7);
         assert_eq!(health.factor(), 1);
         health.better();

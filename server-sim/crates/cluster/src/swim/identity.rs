@@ -110,14 +110,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_host_is_left_to_the_description() {
+    fn long_host_is_omitted_from_the_identity() {
         let long = identity(1, &"h".repeat(MAX_HOST + 1));
         assert_eq!(long.client, Address { host: String::new(), port: 65535 });
         assert_eq!(long.client().host, "2001:db8:1:2:3:4:5:6");
     }
 
     #[test]
-    fn a_later_run_wins_and_so_does_a_return() {
+    fn later_run_or_rejoin_wins_an_address_conflict() {
         let (old, new) = (identity(1, "a"), identity(2, "a"));
         assert!(new.win_addr_conflict(&old) && !old.win_addr_conflict(&new));
         let back = old.again().unwrap();
@@ -126,13 +126,13 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_agree_which_of_two_equals_wins() {
+    fn address_conflict_between_equal_runs_has_one_winner() {
         let (a, b) = (identity(1, "a"), identity(1, "b"));
         assert_ne!(a.win_addr_conflict(&b), b.win_addr_conflict(&a));
     }
 
     #[test]
-    fn names_that_no_node_can_have_are_recognized() {
+    fn unusable_addresses_and_long_hosts_are_implausible() {
         for internal in
             ["0.0.0.0:1", "10.0.0.1:0", "224.0.0.1:1", "255.255.255.255:1", "[::]:1", "[ff02::1]:1"]
         {

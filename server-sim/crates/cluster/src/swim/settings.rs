@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn news_are_sent_six_times_at_least() {
+    fn updates_are_transmitted_at_least_six_times() {
         let settings = GossipSettings { retransmit_mult: 2, ..Default::default() };
         assert_eq!([1, 3, 8, 128].map(|nodes| settings.transmissions(nodes)), [6, 6, 6, 10]);
         let eager = GossipSettings { retransmit_mult: 32, ..Default::default() };
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn large_clusters_compare_everything_less_often() {
+    fn push_pull_interval_grows_with_the_cluster() {
         let settings = GossipSettings::default();
         let seconds = |nodes| settings.push_pull(nodes).as_secs();
         assert_eq!([1, 32, 33, 64, 65, 128].map(seconds), [30, 30, 60, 60, 90, 90]);

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_names_its_part_and_no_other_name_does() {
+    fn part_file_names_round_trip_and_other_names_are_refused() {
         for part in [Part::Lane(LaneId { replicas: 3, number: 10 }), Part::Producers, Part::Metadata] {
             assert_eq!(Part::of_file(&part.file()), Some(part));
         }

@@ -510,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lands_is_answered_and_what_comes_later_flies_next() {
+    fn stored_frame_answers_its_appends_and_later_ones_go_in_the_next() {
         let mut writer = writer();
         let (first, second) = (wait(&mut writer, 1, 0), wait(&mut writer, 0, 0));
         let load = start_frame(&mut writer, 7).unwrap();
@@ -529,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_somebody_else_has_stored_meanwhile_does_not_fly() {
+    fn batch_stored_by_another_node_is_not_sent_again() {
         for batches_in_flight in [false, true] {
             let mut writer = writer();
             let (waiting, plain) = (wait(&mut writer, 1, 0), wait(&mut writer, 0, 0));
@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_have_stored_counts_at_once() {
+    fn stamps_stored_by_other_nodes_apply_at_once() {
         let mut writer = writer();
         let _waiting = wait(&mut writer, 0, 0);
         assert!(offer(&mut writer, 1, 1).is_err());
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_answers_everybody_and_leaves_no_stamp_behind() {
+    fn failure_answers_all_appends_and_discards_their_stamps() {
         let mut writer = writer();
         let (first, repeat) = (wait(&mut writer, 1, 0), wait(&mut writer, 1, 0));
         start_frame(&mut writer, 7).unwrap();
@@ -579,7 +579,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_landed_and_gone_unseen_is_not_sent_again_without_a_stamp() {
+    fn unstamped_batch_with_an_unknown_outcome_is_not_resent() {
         let mut writer = writer();
         let (plain, exact) = (wait(&mut writer, 0, 0), wait(&mut writer, 1, 0));
         start_frame(&mut writer, 7).unwrap();
@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_that_were_read_back_decide_about_what_waits() {
+    fn reloaded_stamps_deduplicate_waiting_batches() {
         let mut writer = writer();
         let waiting = wait(&mut writer, 1, 0);
         let load = start_frame(&mut writer, 7).unwrap();
@@ -612,7 +612,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_counts_although_more_has_come_by() {
+    fn late_acknowledgement_counts_after_newer_messages() {
         let mut writer = writer();
         let (plain, exact) = (wait(&mut writer, 0, 0), wait(&mut writer, 1, 0));
         let load = start_frame(&mut writer, 7).unwrap();
@@ -629,7 +629,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_that_were_missed_must_be_read_back() {
+    fn missed_stamps_force_a_reload() {
         let mut writer = writer();
         let _waiting = wait(&mut writer, 1, 0);
         writer.observe(4, None, true, false);
@@ -640,7 +640,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_takes_no_more_than_it_may() {
+    fn frame_respects_its_batch_and_byte_limits() {
         let mut writer = writer();
         let waiting: Vec<_> = (0..MAX_FRAME_BATCHES + 10).map(|_| wait(&mut writer, 0, 0)).collect();
         assert_eq!(start_frame(&mut writer, 7).unwrap().batches.len(), MAX_FRAME_BATCHES);
@@ -658,7 +658,7 @@ mod tests {
 
     /// The queue never drains in this test.
     #[test]
-    fn producers_are_forgotten_also_while_the_line_is_never_empty() {
+    fn idle_producers_are_evicted_even_if_the_queue_never_drains() {
         // 32 producers are active at any time.
         let limits = ProducerLimits { producers: 64, forgotten: 256, retention_ms: 640 };
         let mut writer = writer();

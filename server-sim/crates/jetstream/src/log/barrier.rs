@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_log_that_went_back_is_not_taken_for_one_that_is_up_to_date() {
+    async fn barrier_detects_a_log_that_rolled_back() {
         let position = watch::Sender::new(50);
         let barrier = Barrier::default();
         let within = Duration::from_secs(5);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_follows_the_log_is_told_when_nothing_comes_by() {
+    async fn stalled_barrier_notifies_the_follower() {
         let position = watch::Sender::new(0);
         let barrier = Barrier::default();
         let stalled = barrier.stalled.notified();

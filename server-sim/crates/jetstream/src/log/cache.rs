@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_stay_and_the_room_is_kept_to() {
+    fn cache_keeps_the_newest_entries_within_its_limit() {
         let cache = Cache::new(10 * (ENTRY_OVERHEAD + 100));
         for seq in 1..=50 {
             cache.put(seq % 2, part(seq, 0, 1, 100));

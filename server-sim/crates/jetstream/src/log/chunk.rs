@@ -236,7 +236,7 @@ pub mod tests {
     }
 
     #[test]
-    fn the_first_batch_comes_whatever_its_size() {
+    fn first_batch_is_returned_even_if_it_exceeds_the_byte_limit() {
         let limits = ReadLimits { max_batches: 9, max_bytes: 0 };
         let mut chunk = Chunk::new(FIRST_LSN, limits);
         assert_eq!(chunk.add(&part(3, 0, 2, 10), u64::MAX), AddOutcome::Full);
@@ -244,7 +244,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_frame_that_names_one_we_have_not_is_not_taken() {
+    fn frame_is_added_only_after_its_missing_predecessor_is_reported() {
         let mut chunk = Chunk::new(lsn::lsn(3, 1), ALL);
         assert_eq!(chunk.add(&part(9, 5, 1, 10), u64::MAX), AddOutcome::Missing(lsn::lsn(5, 0)));
         assert!(chunk.miss(GapKind::DataLoss, lsn::lsn(5, 0)));
@@ -255,7 +255,7 @@ pub mod tests {
     }
 
     #[test]
-    fn damaged_batches_are_a_gap_before_data_and_the_end_behind_it() {
+    fn damaged_batches_form_a_leading_gap_or_end_the_chunk() {
         let mut damaged = part(3, 0, 4, 10);
         let body = |index: usize| damaged.bodies[index].clone();
         damaged.bodies = vec![None, None, body(2), None].into();
@@ -272,7 +272,7 @@ pub mod tests {
     }
 
     #[test]
-    fn what_lies_beyond_the_tail_is_not_shown() {
+    fn batches_beyond_the_tail_are_not_returned() {
         let mut chunk = Chunk::new(FIRST_LSN, ALL);
         assert_eq!(chunk.add(&part(3, 0, 4, 10), lsn::lsn(3, 1)), AddOutcome::Full);
         let chunk = chunk.finish();
@@ -280,7 +280,7 @@ pub mod tests {
     }
 
     #[test]
-    fn gaps_of_different_kinds_are_told_one_at_a_time() {
+    fn gaps_of_different_kinds_are_reported_separately() {
         let mut chunk = Chunk::new(FIRST_LSN, ALL);
         assert!(chunk.miss(GapKind::Trimmed, lsn::lsn(4, 0)));
         assert!(chunk.miss(GapKind::Trimmed, lsn::lsn(5, 0)));

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_shard_begins_with_what_came_by_before_it_was_known() {
+    async fn new_shard_starts_with_the_messages_observed_earlier() {
         let lane = Lane::new("n.1", LaneId { replicas: 3, number: 7 }, JetStreamApi::detached().await);
         let demux = Demux::new(Arc::clone(&lane));
         let trim = FrameHeader::Trim(lsn::lsn(4, 0)).encode(9);

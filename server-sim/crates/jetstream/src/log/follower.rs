@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_counts_once_everything_came_that_was_there_before() {
+    fn position_advances_once_all_earlier_messages_have_arrived() {
         // The initial listing has two messages, and a third is stored meanwhile.
         let mut progress = Progress::begin(2, true);
         assert_eq!((progress.observe(30, 2), progress.observe(40, 1)), (None, None));

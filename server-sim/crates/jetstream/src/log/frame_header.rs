@@ -294,7 +294,7 @@ mod tests {
     ];
 
     #[test]
-    fn fronts_are_those_of_the_first_release_and_may_grow_at_the_end() {
+    fn headers_match_the_first_release_and_allow_trailing_fields() {
         let written: Vec<String> = all().iter().map(|frame_header| frame_header.encode(4)).collect();
         assert_eq!(written, FIRST_RELEASE);
         for (frame_header, text) in all().into_iter().zip(FIRST_RELEASE) {
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_are_ahead_of_the_servers_become_theirs() {
+    fn times_ahead_of_the_server_are_replaced_by_the_server_time() {
         let FrameHeader::Frame(frame) = frame() else { unreachable!() };
         let (taken, later) = (1_800_000_000_000, 2_100_000_000_000);
         let of = |prev_ms, time_ms| {
@@ -330,7 +330,7 @@ mod tests {
 
     /// Release 0.6 cannot read a frame whose time is below that of the previous batch.
     #[test]
-    fn a_time_that_steps_back_is_written_so_that_all_releases_read_it() {
+    fn backward_time_step_is_encoded_readably_for_all_releases() {
         let FrameHeader::Frame(frame) = frame() else { unreachable!() };
         let back = Frame { prev_ms: frame.time_ms + 1, ..frame.clone() };
         let read = FrameHeader::decode(&FrameHeader::Frame(back).encode(4), 4);
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn fronts_survive_and_no_flipped_bit_or_cut_does() {
+    fn headers_round_trip_and_detect_flipped_bits_and_truncation() {
         for frame_header in
             all().into_iter().chain([FrameHeader::Fence { producer: u128::MAX - 5, epoch: 300 }])
         {
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_claims_more_batches_than_a_frame_holds_is_refused() {
+    fn header_with_too_many_batches_is_refused() {
         let FrameHeader::Frame(frame_header) = frame() else { unreachable!() };
         let batches = vec![frame_header.batches[1]; MAX_FRAME_BATCHES + 1];
         assert_eq!(

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn totals_include_missed_frames_and_start_again_without_them() {
+    fn totals_cover_missed_frames_and_restart_after_frames_without_totals() {
         let mut shard = Follower::new();
         shard.append(5, 4, 1_000);
         let totals = Totals { frames: 9, amount: Amount { records: 100, bytes: 500 }, ..shard.known.totals };

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn subjects_name_shards_and_nothing_else_is_taken_for_one() {
+    async fn subjects_are_classified_and_foreign_ones_are_ignored() {
         let lane = lane().await;
         assert_eq!(lane.about(&lane.subject(9)), Some(SubjectKind::Shard(9)));
         assert_eq!(lane.about(&lane.trim_subject(9)), Some(SubjectKind::Shard(9)));

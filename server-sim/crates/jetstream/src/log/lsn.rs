@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_lsn_names_its_frame_and_grows_with_it() {
+    fn lsn_encodes_frame_and_index_in_order() {
         for (at, position) in [(1, 0), (1, 1023), (7, 5), (u64::from(u32::MAX), 9)] {
             let lsn = lsn(at, position);
             assert_eq!((seq(lsn), index(lsn)), (at, position));

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_frames_that_follow_each_other_closely_expect_the_last_message_of_the_lane() {
+    fn lane_precondition_is_used_only_during_an_append_streak() {
         let now = Instant::now();
         let mut row = AppendStreak::default();
         let mut last = 100;

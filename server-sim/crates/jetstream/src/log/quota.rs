@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_end_before_the_limit_and_go_on_when_there_is_room_again() {
+    fn quota_is_full_before_the_limit_and_recovers_with_free_space() {
         let quota = Quota::default();
         assert_eq!(quota.room(3), QuotaStatus::Left, "nothing is known yet");
         assert!(!learn(&quota, account(1 << 40, -1)));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_append_waits_while_it_is_unclear_what_the_servers_have_counted() {
+    async fn append_waits_while_the_reported_usage_is_uncertain() {
         let quota = Quota::default();
         learn(&quota, account(0, 24_000_000));
         // Half of the limit is written within a second. The report includes it, but the node cannot be sure of that.
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_for_each_number_of_copies_are_kept_apart() {
+    fn each_replica_tier_has_its_own_limit() {
         let quota = Quota::default();
         learn(
             &quota,

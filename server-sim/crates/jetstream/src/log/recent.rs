@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_known_as_far_back_as_nothing_was_missed() {
+    fn remaining_frames_are_known_back_to_the_last_missed_frame() {
         const ONE: usize = 1000 + MESSAGE_OVERHEAD + MAX_BATCH_HEADER_BYTES;
         let mut recent = RecentFrames::default();
         assert_eq!(recent.since(1), None);

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_error_says_what_happened_to_each_stream() {
+    fn error_reports_the_outcome_for_each_stream() {
         let failed = |effect| {
             Err(Failure { effect, cause: StoreError::Unreachable(format!("no answer; {NOTHING_CHANGED}")) })
         };

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_that_are_silent_or_far_behind_are_missing() {
+    fn silent_or_lagging_replicas_count_as_missing() {
         let status = parse_status(&json!({
             "config": {"num_replicas": 5},
             "cluster": {"leader": "b", "replicas": [
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_server_says_nothing_of_copies() {
+    fn standalone_server_reports_no_replicas() {
         let status = parse_status(&json!({"config": {"num_replicas": 1}, "state": {"last_seq": 7}}));
         let none = Vec::new;
         let expected = ReplicaStatus {

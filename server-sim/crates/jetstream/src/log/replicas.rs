@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_shards_get_as_many_copies_as_the_metadata_unless_someone_has_chosen() {
+    fn replica_count_defaults_to_that_of_the_metadata() {
         let settings = |replicas, default_replicas, min_replicas| {
             LogSettings { replicas, default_replicas, min_replicas, ..LogSettings::new("n") }.checked()
         };

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_that_follow_each_other_are_written_as_one() {
+    fn consecutive_shards_are_encoded_as_one_range() {
         let specs: Vec<ShardSpec> = (5..10_005).map(|id| spec(id, 60)).collect();
         let runs = runs(specs.clone());
         assert_eq!(runs.len(), 1);

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_move_the_tail_and_marks_say_that_nothing_is_left() {
+    fn frames_advance_the_tail_and_marks_advance_the_trim_point() {
         let mut known = ShardState::default();
         assert!(!known.is_initialised());
         assert_eq!(known.apply(3, &mark(Some(EMPTY_TAIL))), Change::Next { skipped: false });
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_frame_behind_a_mark_tells_what_the_mark_said() {
+    fn first_frame_after_a_missed_mark_sets_the_trim_point() {
         let mut known = ShardState::default();
         known.apply(5, &frame(0, false));
         let FrameHeader::Frame(next) = frame(0, false) else { unreachable!() };
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_back() {
+    fn stale_messages_do_not_move_the_state_back() {
         let mut known = ShardState::default();
         known.apply(5, &frame(0, false));
         known.apply(6, &FrameHeader::Trim(lsn::lsn(5, 1)));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_is_that_of_the_last_frame_as_the_servers_tell_it() {
+    fn shard_time_is_that_of_the_last_frame() {
         let at = |time_ms| {
             let FrameHeader::Frame(frame) = frame(0, false) else { unreachable!() };
             FrameHeader::Frame(Frame { time_ms, ..frame })
@@ -201,14 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_without_a_tail_stands_above_all_that_was_before() {
+    fn mark_without_a_tail_uses_its_own_sequence_as_the_tail() {
         let mut known = ShardState::default();
         known.apply(100, &mark(None));
         assert_eq!((known.tail, known.trimmed), (lsn::lsn(100, 0), lsn::lsn(100, 0)));
     }
 
     #[test]
-    fn stamps_that_were_missed_are_noticed_and_others_are_not_missed() {
+    fn missed_stamps_are_detected_without_false_alarms() {
         let mut known = ShardState::default();
         assert_eq!(known.apply(5, &frame(0, true)), Change::Next { skipped: false });
         assert_eq!(known.stamped, 5);

@@ -105,7 +105,7 @@ mod tests {
     use crate::log::lsn;
 
     #[test]
-    fn parts_survive_and_no_flipped_bit_does() {
+    fn parts_round_trip_and_detect_flipped_bits() {
         let payload = encode_part(7, lsn::lsn(9, 3), 5, 1, 3, b"abc");
         let found = decode_part(7, &payload).unwrap();
         assert_eq!(found, (lsn::lsn(9, 3), 5, 1, 3, Bytes::from_static(b"abc")));

@@ -87,7 +87,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_write_is_found_as_long_as_the_chain_reaches_back_to_what_it_expected() {
+    fn write_outcome_is_known_while_the_chain_covers_its_base_version() {
         let mut chain = Chain::from(5);
         assert_eq!(chain.outcome_of(5, 77), WriteOutcome::Unknown, "nothing has come after it");
         for (version, id) in [(6, 66), (9, 99), (10, 100), (12, 120)] {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_no_chain() {
+    fn malformed_chains_are_refused() {
         for text in ["", "x", "1 2", "1 2:g", "1 a:1", "1  2:3", "1 2:1 3:1 4:1 5:1 6:1"] {
             assert!(text.parse::<Chain>().is_err(), "{text:?}");
         }

@@ -44,7 +44,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn usual_keys_look_the_same_and_others_are_one_token() {
+    fn plain_keys_are_unchanged_and_special_characters_are_escaped() {
         assert_eq!(encode("owner/subscription/a-b_1").as_deref(), Some("owner/subscription/a-b_1"));
         assert_eq!(encode("s/a.b=*> ü").as_deref(), Some("s/a=2Eb=3D=2A=3E=20=C3=BC"));
         assert_eq!(encode(""), None);
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_encoded_is_no_key() {
+    fn malformed_encodings_are_refused() {
         for text in ["", "=", "=2", "=2e", "=41", "a.b", "=barrier.x", "=FF", "a b"] {
             assert_eq!(decode(text), None, "{text:?}");
         }
@@ -60,7 +60,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_key_comes_back(key in "\\PC{1,40}") {
+        fn keys_round_trip(key in "\\PC{1,40}") {
             let encoded = encode(&key).unwrap();
             prop_assert!(encoded.bytes().all(|b| b.is_ascii_alphanumeric() || b"/-_=".contains(&b)));
             prop_assert_eq!(decode(&encoded), Some(key));

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_comes_back_with_the_write_that_made_it() {
+    fn value_round_trips_with_its_write_id_and_chain() {
         let value = Bytes::from_static(b"v");
         let chain = Chain::from(2).then(3, Some(5));
         let (headers, payload) = compose(&bucket(), "a/b", Some(&value), 7, Condition::Last(3, &chain));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bit_that_flipped_and_a_value_of_another_key_are_noticed() {
+    fn altered_value_and_value_of_another_key_count_as_damaged() {
         let value = Bytes::from_static(b"v");
         let guard = Condition::Guard { key: "owner", version: 9 };
         let (headers, payload) = compose(&bucket(), "a", Some(&value), 7, guard);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tools_write_is_taken() {
+    fn messages_from_external_tools_are_accepted() {
         let value = Bytes::from_static(b"v");
         let plain = |content| Change { content, id: None, chain: None };
         assert_eq!(read("a", None, value.clone()), plain(Content::Value(value)));

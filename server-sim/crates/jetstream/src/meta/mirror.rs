@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_come_again_is_gone_and_those_who_watch_hear_of_it() {
+    fn keys_missing_from_a_listing_are_removed_and_watchers_notified() {
         let mirror = Mirror::new();
         mirror.take("a", 1, value("1"));
         mirror.take("b", 2, value("2"));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_servers_have_lost_is_noticed_however_much_came_since() {
+    fn server_rollback_is_detected_despite_later_writes() {
         let mirror = Mirror::new();
         for (key, version) in [("a", 1), ("b", 2), ("a", 3), ("gone", 4)] {
             mirror.take(key, version, value("1"));
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_made_while_everything_was_listed_stays() {
+    fn change_made_during_a_listing_is_kept() {
         let mirror = Mirror::new();
         mirror.begin_list();
         mirror.take("new", 12, value("1"));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn removed_keys_are_remembered_for_a_while_only() {
+    async fn tombstones_expire() {
         let mirror = Mirror::new();
         mirror.take("a", 1, value("1"));
         mirror.take("a", 2, change(Content::Absent, 5));
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_became_of_a_write_is_known_from_those_that_came_after_it() {
+    fn write_outcome_follows_from_later_writes() {
         let mirror = Mirror::new();
         assert_eq!(mirror.outcome_of("a", 0, 1), WriteOutcome::Unknown);
         let mut version = 0;
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_for_a_position_ends_when_it_is_reached_or_the_time_is_over() {
+    async fn wait_for_a_position_ends_when_it_is_reached_or_times_out() {
         let mirror = Mirror::new();
         let soon = Instant::now() + Duration::from_secs(1);
         assert!(!mirror.reached(5, soon).await);

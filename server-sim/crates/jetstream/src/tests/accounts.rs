@@ -74,7 +74,7 @@ async fn appends_may_fill_a_tier_whose_limit_is_for_one_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_over_an_account_that_is_past_its_limit_says_so() {
+async fn open_reports_an_account_over_its_storage_limit() {
     let nats =
         Nats::start(NatsOptions { further: limited_account(64 * MIB), ..NatsOptions::for_nodes() }).unwrap();
     let options = JetStreamOptions { open_within: Duration::from_secs(3), ..options(&nats, "x") };

@@ -243,7 +243,7 @@ async fn play(seed: u64) -> bool {
 }
 
 #[tokio::test]
-async fn results_leave_although_nothing_follows_from_later_rows() {
+async fn results_are_written_even_if_later_rows_produce_none() {
     let harness = Harness::new(ProducerLimits::default()).await;
     let mut run = Run::begin(harness.start(1, &harness.log), Box::new(Numbers::default())).await.unwrap();
     for text in ["a", "-"] {
@@ -280,7 +280,7 @@ impl Operator for Windows {
 }
 
 #[tokio::test]
-async fn windows_end_without_further_rows_also_if_one_step_does_not_end_all() {
+async fn windows_close_over_several_steps_without_further_rows() {
     let harness = Harness::new(ProducerLimits::default()).await;
     let (_asks, mut asked) = tokio::sync::mpsc::channel(1);
     let stop = std::future::pending().boxed();
@@ -333,7 +333,7 @@ impl Operator for Groups {
 }
 
 #[tokio::test]
-async fn the_next_run_reads_a_few_changes_for_each_state_however_long_the_query_has_run() {
+async fn journal_replay_is_bounded_by_the_state_size() {
     let harness = Harness::new(ProducerLimits::default()).await;
     let (before, after) = (Groups::default(), Groups::default());
     let mut run = Run::begin(harness.start(1, &harness.log), Box::new(before.clone())).await.unwrap();
@@ -351,7 +351,7 @@ async fn the_next_run_reads_a_few_changes_for_each_state_however_long_the_query_
 }
 
 #[tokio::test]
-async fn a_query_writes_nothing_while_it_stands_still_and_goes_on_behind_that() {
+async fn quiesced_query_writes_nothing_and_resumes_afterwards() {
     let harness = Harness::new(ProducerLimits::default()).await;
     let quiesce = QuiesceGate::default();
     let (_asks, mut asked) = tokio::sync::mpsc::channel(1);
@@ -382,7 +382,7 @@ async fn a_query_writes_nothing_while_it_stands_still_and_goes_on_behind_that() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_result_is_written_once_whatever_happens_to_the_runs() {
+async fn results_are_written_exactly_once_despite_failed_runs() {
     let seeds = match std::env::var("HSTREAM_TEST_SEED") {
         Ok(seed) => seed.parse().unwrap()..seed.parse::<u64>().unwrap() + 1,
         Err(_) => {

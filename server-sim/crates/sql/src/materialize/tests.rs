@@ -81,7 +81,7 @@ fn every_append_only_row_is_an_insert() {
 }
 
 #[test]
-fn a_view_of_all_fields_has_those_of_its_current_rows() {
+fn star_view_has_the_fields_of_its_current_rows() {
     let mut all = Harness::new(|| view(vec!["n".to_owned()], true, Role::View));
     all.update(1, &[("a", r#"{"n": 1, "x": 2}"#), ("b", r#"{"n": 2, "y": 3}"#)]);
     assert_eq!(all.read("SELECT * FROM s"), [" x=2 y=NULL n=1", " x=NULL y=3 n=2"]);

@@ -132,7 +132,7 @@ fn conditions_are_pushed_down_only_where_that_keeps_the_result() {
 }
 
 #[test]
-fn a_star_qualifies_only_the_names_that_are_taken() {
+fn star_qualifies_only_colliding_names() {
     let select = |items: &str| {
         results(
             &format!("SELECT {items} FROM orders o JOIN users u ON u.id = o.user WITHIN 5 SECONDS"),
@@ -213,7 +213,7 @@ fn subqueries_compose() {
 }
 
 #[test]
-fn tests_with_subqueries_are_joins() {
+fn subquery_predicates_run_as_joins() {
     let counts =
         "WITH known AS (SELECT id, COUNT(*) AS n FROM users GROUP BY id) SELECT o.id FROM orders o WHERE";
     for (condition, expected) in [
@@ -253,7 +253,7 @@ fn windowed_results_join_and_group_on_their_window() {
 }
 
 #[test]
-fn a_change_column_tells_about_withdrawn_rows() {
+fn change_column_reports_updates_and_deletions() {
     let top = "SELECT id FROM (SELECT id, ROW_NUMBER() OVER (ORDER BY amount DESC) AS rn FROM orders) WHERE rn <= 1";
     let mut query = Restarting::new(&format!("{top} EMIT CHANGES WITH (CHANGE_COLUMN = op)"));
     assert_eq!(query.step(&SHOP[1..2], 2000), ["id=11 op=insert"]);
@@ -266,7 +266,7 @@ fn a_change_column_tells_about_withdrawn_rows() {
 }
 
 #[test]
-fn a_row_sees_the_view_as_of_its_own_time_whatever_the_steps() {
+fn row_sees_the_view_as_of_its_own_time_for_any_step_size() {
     let mut view =
         Restarting::new("CREATE VIEW names AS SELECT id, LAST(name) AS name FROM users GROUP BY id");
     view.step(&SHOP[..1], 1000);
@@ -320,7 +320,7 @@ fn only_an_unchanged_select_keeps_the_state_of_a_pipeline() {
 }
 
 #[test]
-fn queries_that_cannot_run_say_what_to_change() {
+fn unsupported_queries_are_refused_with_advice() {
     let deep = format!("SELECT a FROM {}s{}", "(SELECT a FROM ".repeat(20), ")".repeat(20));
     let sources =
         (0..17).map(|number| format!("SELECT a FROM s{number}")).collect::<Vec<_>>().join(" UNION ALL ");
@@ -377,7 +377,7 @@ fn new_syntax_needs_the_standard_dialect() {
 }
 
 #[test]
-fn explain_numbers_the_operators_and_says_what_bounds_their_state() {
+fn explain_numbers_the_operators_and_names_their_state_bounds() {
     let explain = |text: &str| Sql.describe_plan(&parse(text).unwrap(), &context()).unwrap();
     let plan = explain("SELECT a.x FROM a JOIN b ON a.k = b.k WITHIN 1 HOUR WHERE b.y > 1");
     let lines: Vec<&str> = plan.lines().collect();

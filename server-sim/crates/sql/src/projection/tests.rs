@@ -43,7 +43,7 @@ fn rows_are_filtered_and_projected() {
 }
 
 #[test]
-fn a_star_takes_every_member_but_those_that_are_replaced() {
+fn star_selects_all_fields_except_overridden_ones() {
     let records = [
         object(r#"{"a": 1, "b": {"c": [2]}, "d": null}"#),
         record(RAW, "", br#" {"a": {"$date": "2023-01-02"}}"#),
@@ -59,7 +59,7 @@ fn a_star_takes_every_member_but_those_that_are_replaced() {
 }
 
 #[test]
-fn a_record_has_columns_besides_its_members() {
+fn record_metadata_is_available_as_columns() {
     let records = [object(r#"{"a": "x", "@key": "member"}"#)];
     assert_eq!(
         results("SELECT @key, @id, @time, @attributes, \"@key\" AS m FROM s", &records),
@@ -76,7 +76,7 @@ fn a_record_has_columns_besides_its_members() {
 }
 
 #[test]
-fn a_row_that_fails_fails_alone_and_is_counted() {
+fn failing_row_is_counted_and_does_not_affect_other_rows() {
     let records = [
         object(r#"{"a": 4}"#),
         object(r#"{"a": "x"}"#),
@@ -131,7 +131,7 @@ fn large_integers_keep_their_digits_beside_fractions() {
 }
 
 #[test]
-fn a_greedy_query_gets_no_more_memory_than_others() {
+fn oversized_value_becomes_null_and_is_counted() {
     let records = vec![object(&format!(r#"{{"a": "{}"}}"#, "x".repeat(100_000))); 20];
     let copies = vec!["TO_STR(a)"; 2000].join(", ");
     let text = format!("SELECT ARRAY_LENGTH({{{copies}}}) AS x, TAKE(1, a) AS y FROM s");

@@ -34,7 +34,7 @@ fn objects_come_back_in_canonical_form() {
 }
 
 #[test]
-fn what_clients_write_is_read_and_what_is_written_clients_read() {
+fn struct_encoding_is_compatible_with_clients() {
     let text = r#"{"a":null,"b":true,"c":[1,[],{"d":"ü\n"},-2.5],"e":{},"g":9007199254740991}"#;
     assert_eq!(as_json(&struct_of(text).unwrap().encode_to_vec()), text);
     let ours = Struct::decode(written(r#"{"a":7,"b":[2.5]}"#).as_slice()).unwrap();
@@ -45,7 +45,7 @@ fn what_clients_write_is_read_and_what_is_written_clients_read() {
 }
 
 #[test]
-fn what_is_nested_too_deep_is_refused() {
+fn excessive_nesting_is_refused() {
     let nested = |levels: usize| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
     let deepest = written(&nested(MAX_DEPTH));
     assert!(Struct::decode(deepest.as_slice()).is_ok());
@@ -132,7 +132,7 @@ proptest! {
     }
 
     #[test]
-    fn short_ways_give_what_the_long_ones_give(name: Vec<u8>, number: f64, index: usize, byte: u8, is_damaged: bool, words: Option<String>) {
+    fn fast_paths_match_the_general_paths(name: Vec<u8>, number: f64, index: usize, byte: u8, is_damaged: bool, words: Option<String>) {
         let mut value = Vec::new();
         match words {
             Some(words) => text(&mut value, 3, &words),

@@ -29,7 +29,7 @@ fn values_have_a_json_form_that_keeps_their_type() {
 }
 
 #[test]
-fn timestamps_are_read_as_people_write_them() {
+fn timestamps_parse_with_optional_zone_and_time() {
     let read = |text| time_text::timestamp(text).map(|time| Value::Timestamp(time).to_text().into_owned());
     assert_eq!(read("2023-01-02T12:13:14+08:00").as_deref(), Some("2023-01-02T04:13:14Z"));
     for text in ["2023-01-02T00:00:00Z", "2023-01-02T00:00:00", "2023-01-02 00:00:00", "2023-01-02"] {
@@ -127,7 +127,7 @@ proptest::proptest! {
     #![proptest_config(hstream_testkit::sample::seeded())]
 
     #[test]
-    fn timestamps_are_read_as_the_library_reads_them(
+    fn timestamp_parser_agrees_with_chrono(
         text in "[0-9]{4}-(0[0-9]|1[0-2])-[0-3][0-9][Tt ][0-2][0-9]:[0-6][0-9]:[0-6][0-9]([.][0-9]{1,12})?(Z|[+-][0-2][0-9]:[0-6][0-9])",
     ) {
         use chrono::SubsecRound as _;

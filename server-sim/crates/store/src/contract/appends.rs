@@ -8,7 +8,7 @@ use std::collections::HashSet;
 /// Just below the default maximum message size of a NATS server.
 const LARGE_BATCH_BYTES: usize = (1 << 20) - 4096;
 
-pub async fn batches_come_back_as_they_were_stored_and_in_order(subject: Subject) {
+pub async fn batches_are_read_back_unchanged_and_in_order(subject: Subject) {
     subject.at(1000);
     let log = with_shard(&subject).await;
     let mut expected = Vec::new();
@@ -60,7 +60,7 @@ pub async fn futures_that_are_polled_first_are_stored_first(subject: Subject) {
     assert_eq!(texts(&read_all(&*log, 1).await.1), expected);
 }
 
-pub async fn a_dropped_future_does_not_take_the_batch_back(subject: Subject) {
+pub async fn dropping_an_append_future_does_not_cancel_the_append(subject: Subject) {
     let log = with_shard(&subject).await;
     // One poll queues the append. On a busy machine it may even complete.
     let _ = log.append(1, batch("dropped")).now_or_never();

@@ -25,7 +25,7 @@ async fn append_now(subject: &Subject, text: &'static str) -> Appended {
     subject.log.append(1, batch(text)).await.expect("appends")
 }
 
-pub async fn a_clock_that_was_ahead_dates_nothing_but_what_was_appended_then(subject: Subject) {
+pub async fn fast_clock_does_not_affect_the_times_of_later_batches(subject: Subject) {
     let log = with_shard(&subject).await;
     let began = now();
     let before = append_now(&subject, "before").await;
@@ -48,7 +48,7 @@ pub async fn a_clock_that_was_ahead_dates_nothing_but_what_was_appended_then(sub
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["before", "ahead", "after", "later"]);
 }
 
-pub async fn a_clock_that_was_behind_does_not_make_older_batches_look_older(subject: Subject) {
+pub async fn slow_clock_does_not_make_earlier_batches_look_older(subject: Subject) {
     let log = with_shard(&subject).await;
     let before = append_now(&subject, "before").await;
     subject.at(now() - DAY);

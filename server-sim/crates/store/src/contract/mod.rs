@@ -41,36 +41,36 @@ impl Subject {
 macro_rules! contract {
     ($open:path) => {
         $crate::contract!(@ $open:
-            batches_come_back_as_they_were_stored_and_in_order
+            batches_are_read_back_unchanged_and_in_order
             lsns_have_nineteen_digits_and_grow
             append_times_never_step_back
             futures_that_are_polled_first_are_stored_first
-            a_dropped_future_does_not_take_the_batch_back
+            dropping_an_append_future_does_not_cancel_the_append
             many_appends_at_once_are_all_stored_once
             large_batches_are_stored
-            reads_keep_to_their_limits
+            reads_respect_their_limits
             a_read_can_begin_and_end_anywhere
             an_empty_shard_has_a_tail_below_the_first_lsn
-            the_tail_is_told_as_it_moves
-            trims_remove_what_they_name_and_never_move_back
-            a_shard_that_was_trimmed_to_its_end_goes_on_behind_it
-            trimmed_batches_are_a_gap_before_what_is_left
-            times_are_found
-            what_is_behind_a_place_is_counted
-            a_clock_that_was_ahead_dates_nothing_but_what_was_appended_then
-            a_clock_that_was_behind_does_not_make_older_batches_look_older
+            tail_watch_reports_each_append
+            trim_removes_a_prefix_and_never_moves_back
+            fully_trimmed_shard_continues_after_its_tail
+            trimmed_batches_are_reported_as_a_leading_gap
+            find_time_returns_the_first_batch_at_or_after_the_time
+            lag_counts_the_records_after_a_position
+            fast_clock_does_not_affect_the_times_of_later_batches
+            slow_clock_does_not_make_earlier_batches_look_older
             shards_are_created_all_or_none
-            deleted_shards_end_what_waits_for_them
+            deleting_a_shard_ends_its_watches_and_fails_later_calls
             shards_do_not_disturb_each_other
             a_shorter_retention_removes_stored_batches_and_a_stale_change_is_ignored
-            a_repeat_answers_with_the_first_ids
+            duplicate_append_returns_the_original_ids
             repeats_that_arrive_together_are_stored_once
-            stamps_out_of_place_are_refused
+            out_of_sequence_stamps_are_refused
             a_higher_epoch_fences_lower_ones
             stamps_outlive_their_batches
             a_named_producer_keeps_its_last_sequence_number
             a_position_after_a_fence_includes_the_batches_in_flight
-            an_epoch_that_was_taken_shuts_lower_ones_out_and_is_seen_by_no_reader
+            fence_refuses_lower_epochs_and_is_invisible_to_readers
         );
     };
     (@ $open:path: $($promise:ident)*) => {

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub async fn reads_keep_to_their_limits(subject: Subject) {
+pub async fn reads_respect_their_limits(subject: Subject) {
     let log = with_shard(&subject).await;
     append_all(&log, ["aaaaaaaaaa"; 9]).await;
     let count = async |max_batches, max_bytes| {
@@ -64,7 +64,7 @@ pub async fn an_empty_shard_has_a_tail_below_the_first_lsn(subject: Subject) {
     assert_eq!((log.tail(1), log.trim_point(1)), (Ok(FIRST_LSN - 1), Ok(FIRST_LSN)));
 }
 
-pub async fn the_tail_is_told_as_it_moves(subject: Subject) {
+pub async fn tail_watch_reports_each_append(subject: Subject) {
     let log = with_shard(&subject).await;
     let mut watch = log.watch_tail(1).unwrap();
     assert_eq!(watch.latest(), FIRST_LSN - 1);
@@ -77,7 +77,7 @@ pub async fn the_tail_is_told_as_it_moves(subject: Subject) {
     assert!(timeout(Duration::from_millis(50), watch.moved()).await.is_err(), "nothing came");
 }
 
-pub async fn trims_remove_what_they_name_and_never_move_back(subject: Subject) {
+pub async fn trim_removes_a_prefix_and_never_moves_back(subject: Subject) {
     let log = with_shard(&subject).await;
     let appended = append_all(&log, ["a", "b", "c", "d"]).await;
     // Trim any unused LSNs before the first batch.
@@ -94,7 +94,7 @@ pub async fn trims_remove_what_they_name_and_never_move_back(subject: Subject) {
     assert_eq!(log.tail(1), Ok(appended[3].lsn));
 }
 
-pub async fn a_shard_that_was_trimmed_to_its_end_goes_on_behind_it(subject: Subject) {
+pub async fn fully_trimmed_shard_continues_after_its_tail(subject: Subject) {
     let log = with_shard(&subject).await;
     for up_to in [u64::MAX, 0] {
         let last = append_all(&log, ["a", "b"]).await[1].lsn;
@@ -108,7 +108,7 @@ pub async fn a_shard_that_was_trimmed_to_its_end_goes_on_behind_it(subject: Subj
     }
 }
 
-pub async fn trimmed_batches_are_a_gap_before_what_is_left(subject: Subject) {
+pub async fn trimmed_batches_are_reported_as_a_leading_gap(subject: Subject) {
     let log = with_shard(&subject).await;
     let appended = append_all(&log, ["a", "b", "c"]).await;
     log.trim(1, appended[1].lsn).await.unwrap();
@@ -123,7 +123,7 @@ pub async fn trimmed_batches_are_a_gap_before_what_is_left(subject: Subject) {
     assert_eq!((chunk.gap, chunk.batches.len()), (Some(gap), 0));
 }
 
-pub async fn times_are_found(subject: Subject) {
+pub async fn find_time_returns_the_first_batch_at_or_after_the_time(subject: Subject) {
     let log = with_shard(&subject).await;
     let mut lsns = Vec::new();
     for ms in [1000, 1000, 2000, 3000, 5000, 5000] {
@@ -144,7 +144,7 @@ pub async fn times_are_found(subject: Subject) {
     assert_eq!(log.find_time(1, 0).await, Ok(behind));
 }
 
-pub async fn what_is_behind_a_place_is_counted(subject: Subject) {
+pub async fn lag_counts_the_records_after_a_position(subject: Subject) {
     let log = with_shard(&subject).await;
     assert_eq!(log.lag(1, 0), Ok(Lag::default()));
     let mut lsns = Vec::new();

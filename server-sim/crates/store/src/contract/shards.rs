@@ -18,7 +18,7 @@ pub async fn shards_are_created_all_or_none(subject: Subject) {
     log.append(9, batch("x")).await.unwrap();
 }
 
-pub async fn deleted_shards_end_what_waits_for_them(subject: Subject) {
+pub async fn deleting_a_shard_ends_its_watches_and_fails_later_calls(subject: Subject) {
     let log = with_shard(&subject).await;
     log.create_shards(&[spec(2)]).await.unwrap();
     append_all(&log, ["a"]).await;

@@ -12,7 +12,7 @@ fn refused(outcome: Result<Appended>) -> StampError {
     }
 }
 
-pub async fn a_repeat_answers_with_the_first_ids(subject: Subject) {
+pub async fn duplicate_append_returns_the_original_ids(subject: Subject) {
     let log = with_shard(&subject).await;
     let first = log.append(1, stamped("a", 5, 0, 0)).await.unwrap();
     let second = log.append(1, stamped("b", 5, 0, 1)).await.unwrap();
@@ -36,7 +36,7 @@ pub async fn repeats_that_arrive_together_are_stored_once(subject: Subject) {
     assert_eq!(read_all(&*log, 1).await.1.len(), 20);
 }
 
-pub async fn stamps_out_of_place_are_refused(subject: Subject) {
+pub async fn out_of_sequence_stamps_are_refused(subject: Subject) {
     let log = with_shard(&subject).await;
     assert_eq!(refused(log.append(1, stamped("x", 5, 0, 3)).await), StampError::Expired);
     log.append(1, stamped("a", 5, 0, 0)).await.unwrap();
@@ -70,7 +70,7 @@ pub async fn stamps_outlive_their_batches(subject: Subject) {
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["b"]);
 }
 
-pub async fn an_epoch_that_was_taken_shuts_lower_ones_out_and_is_seen_by_no_reader(subject: Subject) {
+pub async fn fence_refuses_lower_epochs_and_is_invisible_to_readers(subject: Subject) {
     let log = with_shard(&subject).await;
     let before = log.tail(1);
     log.fence(1, 5, 3).await.unwrap();

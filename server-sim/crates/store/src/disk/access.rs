@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_directory_and_its_files_are_for_their_owner_and_those_above_are_not_changed() {
+    fn new_directory_and_files_are_private_and_parents_are_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("above/data");
         let disk = LocalDisk::open(&path).unwrap();
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_all_could_read_is_shut_and_one_for_a_group_is_left_to_it() {
+    fn world_access_is_removed_and_deliberate_group_access_is_kept() {
         for (before, after, file) in [
             (0o755, 0o700, 0o600),
             (0o777, 0o700, 0o600),
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn an_access_list_goes_on_to_work() {
+    fn directory_with_an_acl_keeps_its_mask() {
         // Version 2, then tag, permissions and id for the owner, user 12345, the group, the mask and others.
         let entries =
             [(1, 7, u32::MAX), (2, 5, 12345), (4, 5, u32::MAX), (16, 5, u32::MAX), (32, 5, u32::MAX)];
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn in_a_directory_of_another_owner_the_files_are_shut() {
+    fn files_lose_world_access_in_a_directory_of_another_owner() {
         const NOBODY: u32 = 65_534;
         if !rustix::process::geteuid().is_root() {
             return;

@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_forgets_what_was_not_synced() {
+    fn crash_discards_unsynced_changes() {
         let disk = FaultDisk::new();
         let file = disk.create("a").unwrap();
         file.write_at(0, b"kept").unwrap();
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_happen_when_told() {
+    fn injected_write_sync_and_capacity_faults_take_effect() {
         let disk = FaultDisk::new();
         let file = disk.create("a").unwrap();
         disk.fail_write(1, 1);

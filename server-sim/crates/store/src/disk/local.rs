@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_without_a_wait_is_what_was_written() {
+    fn non_blocking_read_returns_the_written_bytes() {
         let dir = tempfile::tempdir().unwrap();
         let file = LocalDisk::open(dir.path()).unwrap().create("cached").unwrap();
         file.write_at(0, b"0123456789").unwrap();
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_opener_is_refused_until_the_first_lets_go() {
+    fn second_open_is_refused_until_the_first_is_closed() {
         let dir = tempfile::tempdir().unwrap();
         let first = LocalDisk::open(dir.path()).unwrap();
         assert!(refusal(dir.path()).contains("in use by another running server"));
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_free_as_soon_as_it_is_let_go_whatever_is_being_started() {
+    fn directory_lock_is_released_despite_an_inherited_descriptor() {
         let dir = tempfile::tempdir().unwrap();
         for close in [true, false] {
             let disk = LocalDisk::open(dir.path()).unwrap();
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_format_is_taken_and_raised_only_when_something_is_changed() {
+    fn older_format_is_accepted_and_upgraded_only_on_request() {
         let dir = tempfile::tempdir().unwrap();
         let older = format!("{FORMAT_PREFIX}1\n");
         fs::write(dir.path().join(FORMAT_FILE), &older).unwrap();
@@ -418,7 +418,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_directory_below_one_that_may_only_be_entered_is_opened_the_first_time_too() {
+    fn first_open_succeeds_below_an_unreadable_parent_directory() {
         use std::os::unix::fs::{PermissionsExt as _, chown};
         const NOBODY: u32 = 65_534;
         let dir = tempfile::tempdir().unwrap();

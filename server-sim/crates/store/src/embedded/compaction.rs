@@ -417,20 +417,20 @@ mod tests {
     }
 
     #[test]
-    fn segments_of_which_most_is_wanted_are_left_alone() {
+    fn mostly_live_segments_are_not_compacted() {
         assert_eq!(picked(&segments(&[(1000, 990), (1000, 600), (1000, 0)]), u64::MAX), [0; 0]);
         assert_eq!(picked(&segments(&[(1000, 0)]), u64::MAX), [0; 0]);
     }
 
     #[test]
-    fn what_frees_most_for_least_is_taken_first() {
+    fn segments_with_the_best_gain_for_their_cost_are_picked_first() {
         assert_eq!(picked(&segments(&[(1000, 400), (1000, 990), (1000, 100), (500, 0)]), u64::MAX), [3]);
         // The merged segments share one snapshot.
         assert_eq!(picked(&segments(&[(1000, 5), (1000, 5), (1000, 5), (500, 0)]), u64::MAX), [1, 2, 3]);
     }
 
     #[test]
-    fn the_outcome_is_no_longer_than_a_segment_and_fits_on_the_disk() {
+    fn compaction_output_fits_into_a_segment_and_on_the_disk() {
         let half = segments(&[(1000, 400), (1000, 400), (1000, 400), (500, 0)]);
         assert_eq!(picked(&half, u64::MAX).len(), 2);
         assert_eq!(picked(&half, 450).len(), 1);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn many_small_segments_are_made_one_even_if_all_of_them_is_wanted() {
+    fn many_small_segments_are_merged_even_if_fully_live() {
         let mut small = [(60, 50); 9];
         small[8] = (500, 0);
         assert_eq!(picked(&segments(&small), u64::MAX), [1, 2, 3, 4, 5, 6, 7, 8]);

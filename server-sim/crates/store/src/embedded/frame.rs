@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_survives_encoding_and_no_flipped_bit_does() {
+    fn header_round_trips_and_detects_flipped_bits() {
         let bytes = header().encode(POSITION);
         assert_eq!(Header::decode(&bytes, POSITION), Some(header()));
         for bit in 0..bytes.len() * 8 {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_header_is_found_behind_rubbish() {
+    fn next_header_is_found_after_garbage() {
         let mut segment = b"hsfr rubbish hsf".to_vec();
         let offset = segment.len() as u32;
         segment.extend(header().encode(FramePosition { offset, ..POSITION }));

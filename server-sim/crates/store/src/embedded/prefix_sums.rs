@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn sums_are_what_counting_gives(
+        fn prefix_sums_match_a_linear_count(
             found in 0..1200u64,
             steps in proptest::collection::vec((0..3u8, any::<prop::sample::Index>()), 0..20),
         ) {

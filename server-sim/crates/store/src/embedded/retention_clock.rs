@@ -58,7 +58,7 @@ mod tests {
     const DAY: u64 = 24 * 60 * MINUTE;
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_is_ahead_for_a_while_changes_nothing() {
+    async fn temporary_forward_jump_is_ignored() {
         let mut clock = RetentionClock::new(DAY);
         for minute in 1..=50 {
             tokio::time::advance(Duration::from_millis(MINUTE)).await;
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_stays_ahead_is_right_after_an_hour() {
+    async fn forward_jump_is_accepted_after_an_hour() {
         let mut clock = RetentionClock::new(DAY);
         for minute in 0..=70 {
             let reported = 2 * DAY + minute * MINUTE;
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_is_set_back_is_believed_at_once() {
+    async fn backward_jump_is_accepted_at_once() {
         let mut clock = RetentionClock::new(2 * DAY);
         assert_eq!(clock.time_ms(DAY), DAY);
         assert_eq!(clock.time_ms(DAY + MINUTE), DAY + MINUTE);

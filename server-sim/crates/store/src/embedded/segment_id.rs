@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compacted_segment_replaces_what_lies_inside_it_and_is_older() {
+    fn compacted_segment_replaces_older_segments_in_its_range() {
         let id = |first, number, generation| SegmentId { number, first, generation, salt: 0 };
         assert!(id(7, 9, 1).replaces(&id(8, 8, 0)) && id(7, 9, 1).replaces(&id(9, 9, 0)));
         assert!(id(7, 9, 2).replaces(&id(7, 9, 1)));

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_survives_encoding_and_no_cut_or_flipped_bit_does() {
+    fn index_round_trips_and_detects_truncation_and_flipped_bits() {
         let bytes = encode(&SEGMENT, LEN, &shards());
         assert_eq!(decode(&bytes, &SEGMENT, LEN, 5), Some(shards()));
         for len in 0..bytes.len() {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_is_believed_beside_its_own_segment_only() {
+    fn index_is_valid_only_for_its_own_segment() {
         let bytes = encode(&SEGMENT, LEN, &shards());
         let others = [
             SegmentId { number: 10, ..SEGMENT },
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_reach_beyond_the_segment_are_not_believed() {
+    fn entries_beyond_the_segment_end_are_refused() {
         let bytes = encode(&SEGMENT, 9_100, &shards());
         assert_eq!(decode(&bytes, &SEGMENT, 9_100, 5), None);
     }

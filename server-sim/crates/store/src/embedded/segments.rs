@@ -328,7 +328,7 @@ mod tests {
     use crate::disk::FaultDisk;
 
     #[test]
-    fn only_so_many_files_stay_open_and_the_rest_is_opened_again() {
+    fn open_files_are_capped_and_reopened_on_demand() {
         let disk = FaultDisk::new();
         let segments = Segments::default();
         let entry = |slot| Entry { lsn: 1, time_ms: 0, segment: slot, offset: 0, body_len: 0, records: 1 };

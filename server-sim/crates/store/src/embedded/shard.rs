@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_reported_one_at_a_time_and_before_the_data_behind_them() {
+    fn gaps_are_reported_one_at_a_time_before_the_following_batches() {
         use GapKind::{DataLoss, Trimmed};
         let shard = shard(&[5, 6, 8]);
         assert_eq!(read(&shard, 0, ALL), (Some((Trimmed, 0, 2)), vec![], 3));
@@ -621,7 +621,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_batch_comes_whatever_its_size() {
+    fn first_batch_is_returned_even_if_it_exceeds_the_byte_limit() {
         let shard = shard(&[3, 4, 5, 6, 7, 8, 9]);
         let bytes = |max_bytes| ReadLimits { max_bytes, ..ALL };
         assert_eq!(read(&shard, 3, bytes(1)), (None, vec![3], 4));
@@ -640,7 +640,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_make_room_also_in_a_shard_that_always_has_something_on_its_way() {
+    fn idle_producers_are_evicted_even_with_appends_in_flight() {
         let shard = shard(&[]);
         let limits = ProducerLimits { producers: 2, forgotten: 8, retention_ms: 100 };
         let append = |id, now_ms| {
@@ -654,7 +654,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn batches_without_a_right_time_go_when_they_were_here_as_long_as_they_are_kept() {
+    async fn future_dated_batches_expire_by_elapsed_time() {
         const NOW: u64 = 1_800_000_000_000;
         let spec = ShardSpec { shard: 1, retention_secs: 3600, replicas: 1 };
         let ahead = |n| Entry { time_ms: NOW + (1 << 40), ..entry(n) };

@@ -127,25 +127,25 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_is_ahead_hides_nothing_behind_it() {
+    fn future_dated_batch_does_not_hide_later_batches() {
         let seconds = [100, 200, 90_000, 300, 400, 500];
         assert_eq!(found(&seconds, 500, &[0, 100, 101, 300, 301, 500, 501]), [0, 0, 1, 2, 4, 5, 6]);
         assert_eq!(found(&seconds, 500, &[201, 80_000, 99_000]), [2, 6, 6], "it was appended after 200");
     }
 
     #[test]
-    fn batches_behind_which_nothing_is_dated_right_are_as_young_as_can_be() {
+    fn trailing_future_dated_batches_count_as_appended_now() {
         assert_eq!(found(&[100, 90_000, 90_000], 500, &[50, 101, 500, 501]), [0, 1, 1, 3]);
         assert_eq!(found(&[90_000, 80_000, 90_000], 500, &[0, 500, 501]), [0, 0, 3]);
     }
 
     #[test]
-    fn a_time_that_is_behind_does_not_make_what_is_before_it_old() {
+    fn backdated_batch_does_not_age_earlier_batches() {
         assert_eq!(found(&[1000, 1100, 5, 1200, 1300], 1300, &[0, 1000, 1050, 1150]), [0, 0, 1, 3]);
     }
 
     #[test]
-    fn the_oldest_time_is_that_of_the_first_batch_that_is_dated_right() {
+    fn oldest_time_is_that_of_the_first_correctly_dated_batch() {
         let index = index(&[100, 90_000, 90_001, 300, 90_000]);
         let times = TimeIndex::of(&index);
         let oldest = |from| times.oldest(&index, from, DAWN + 500_000).map(|ms| (ms - DAWN) / 1000);
@@ -166,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn searching_finds_what_looking_through_all_finds(
+        fn search_matches_a_linear_scan(
             seconds in proptest::collection::vec(prop_oneof![0..50u64, 0..1000u64], 0..60),
             trimmed in 0..20usize,
             now in 0..1000u64,

@@ -89,7 +89,7 @@ async fn a_call_that_waits_at_a_cut_link_goes_through_once_it_is_healed() {
 }
 
 #[tokio::test]
-async fn a_call_under_way_when_the_link_is_cut_takes_effect_and_loses_its_answer() {
+async fn call_in_flight_during_a_cut_takes_effect_and_loses_its_response() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let link = link(&store);
@@ -109,7 +109,7 @@ async fn a_call_under_way_when_the_link_is_cut_takes_effect_and_loses_its_answer
 }
 
 #[tokio::test]
-async fn a_watch_shows_nothing_while_cut_and_that_it_missed_something_afterwards() {
+async fn watch_is_silent_during_a_cut_and_then_reports_missed_changes() {
     let store = open(&FaultDisk::new()).await;
     let (link, direct) = (link(&store), store.meta());
     let mut watch = link.meta().watch("a/");
@@ -135,7 +135,7 @@ async fn a_watch_shows_nothing_while_cut_and_that_it_missed_something_afterwards
 }
 
 #[tokio::test]
-async fn a_cut_between_two_looks_of_a_watch_is_noticed() {
+async fn watch_detects_a_cut_between_two_polls() {
     let store = open(&FaultDisk::new()).await;
     let link = link(&store);
     let mut watch = link.meta().watch("a/");
@@ -152,7 +152,7 @@ async fn a_cut_between_two_looks_of_a_watch_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_tail_stands_still_while_the_link_is_cut() {
+async fn tail_watch_stalls_while_the_link_is_cut() {
     let store = open(&FaultDisk::new()).await;
     let (link, direct) = (link(&store), store.log());
     direct.create_shards(&[ShardSpec { shard: 1, retention_secs: 0, replicas: 1 }]).await.unwrap();

@@ -48,7 +48,7 @@ async fn until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 #[tokio::test]
-async fn what_somebody_else_was_answered_is_in_the_copy() {
+async fn acknowledged_writes_of_other_callers_are_in_the_mirror() {
     let store = open().await;
     let meta = store.meta();
     put(&meta, "k/1", "before").await;
@@ -66,7 +66,7 @@ async fn what_somebody_else_was_answered_is_in_the_copy() {
 }
 
 #[tokio::test]
-async fn own_writes_are_in_the_copy_even_before_the_watch_brings_them() {
+async fn own_writes_are_in_the_mirror_before_the_watch_delivers_the_change() {
     let store = open().await;
     let follower = MetaMirror::open(store.meta(), &["k/"], Plain::new()).await.unwrap();
     let slow = MetaMirror::open(FailpointStore::silent(store.meta()), &["k/"], Plain::new()).await.unwrap();
@@ -83,7 +83,7 @@ async fn own_writes_are_in_the_copy_even_before_the_watch_brings_them() {
 }
 
 #[tokio::test]
-async fn an_old_answer_does_not_bring_back_what_was_removed_meanwhile() {
+async fn stale_response_does_not_restore_a_deleted_key() {
     let store = open().await;
     let direct = store.meta();
     let staged = FailpointStore::over(store.meta());
@@ -117,7 +117,7 @@ async fn an_old_answer_does_not_bring_back_what_was_removed_meanwhile() {
 }
 
 #[tokio::test]
-async fn an_old_answer_does_not_hide_what_came_meanwhile() {
+async fn stale_response_does_not_hide_a_newer_write() {
     let store = open().await;
     let direct = store.meta();
     let staged = FailpointStore::over(store.meta());
@@ -136,7 +136,7 @@ async fn an_old_answer_does_not_hide_what_came_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_list_is_older_than_what_came_while_it_was_taken() {
+async fn listing_does_not_override_concurrent_changes() {
     let store = open().await;
     let direct = store.meta();
     let staged = FailpointStore::unsettled(store.meta());
@@ -162,7 +162,7 @@ async fn a_list_is_older_than_what_came_while_it_was_taken() {
 }
 
 #[tokio::test]
-async fn what_was_missed_is_listed() {
+async fn missed_changes_are_recovered_by_a_listing() {
     let store = open().await;
     let direct = store.meta();
     let link = FaultLink::new(store.log(), store.meta(), Some(Duration::from_millis(20)));
@@ -213,7 +213,7 @@ async fn a_list_that_fails_is_tried_again() {
 }
 
 #[tokio::test]
-async fn a_copy_that_lagged_lists_again() {
+async fn lagging_mirror_lists_again() {
     let store = open().await;
     let direct = store.meta();
     let follower = follow(Arc::clone(&direct)).await;
@@ -224,7 +224,7 @@ async fn a_copy_that_lagged_lists_again() {
 }
 
 #[tokio::test]
-async fn prefixes_are_taken_in_the_order_in_which_they_are_named() {
+async fn prefixes_are_applied_in_their_given_order() {
     // An entry moves between prefixes: it is written under the new one, then deleted under the old one.
     let store = open().await;
     let meta = store.meta();
@@ -255,7 +255,7 @@ async fn prefixes_are_taken_in_the_order_in_which_they_are_named() {
 }
 
 #[tokio::test]
-async fn an_entry_that_makes_no_sense_keeps_the_copy_from_opening_and_changes_nothing_later() {
+async fn malformed_entry_fails_the_open_and_is_ignored_by_an_open_mirror() {
     #[derive(Debug, Default)]
     struct Numbers {
         by_key: BTreeMap<String, u32>,
@@ -285,7 +285,7 @@ async fn an_entry_that_makes_no_sense_keeps_the_copy_from_opening_and_changes_no
 }
 
 #[tokio::test]
-async fn who_waits_for_changes_is_told_after_they_can_be_read() {
+async fn change_notification_comes_after_the_change_is_readable() {
     let store = open().await;
     let meta = store.meta();
     let follower = follow(Arc::clone(&meta)).await;

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_nodes_are_told_all_of_it() {
+    fn principal_round_trips_through_text() {
         let rights = Rights::read(["read:orders-*,clicks", "manage"]).unwrap();
         for principal in [Principal::new("ingest", rights), Principal::anonymous()] {
             assert_eq!(Principal::from_text(&principal.to_text()), Some(principal));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_who_may_not_do_what() {
+    fn refusal_names_the_principal_the_right_and_the_stream() {
         let principal = Principal::new("ingest", Rights::read(["write:clicks"]).unwrap());
         assert_eq!(principal.check(Right::Write, "clicks"), Ok(()));
         let refused = principal.check(Right::Read, "clicks").unwrap_err();

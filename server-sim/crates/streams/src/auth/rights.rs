@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_right_is_refused() {
+    fn malformed_rights_are_refused() {
         for (text, why) in [
             ("", ParseRightError::Word),
             ("raed:orders", ParseRightError::Word),
@@ -300,7 +300,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in "\\PC{0,40}") {
+        fn arbitrary_text_never_panics(text in "\\PC{0,40}") {
             let _ = rights(&text);
         }
     }

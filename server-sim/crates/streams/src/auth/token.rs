@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_with_rights_allows_these() {
+    fn token_with_rights_allows_only_the_listed_ones() {
         let entry = Entry::read("abc  name=ingest write:orders-* describe").unwrap();
         assert_eq!((entry.hash, entry.principal.name()), (hash("abc"), "ingest"));
         let rights = entry.principal.rights();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_stands_for_its_token() {
+    fn hashed_token_equals_the_plain_token() {
         // The SHA-256 test vector for "abc" from FIPS 180-4.
         let hashed = "sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(Entry::read(hashed), Entry::read("abc"));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_meant_as_a_right_and_is_none_is_refused_without_showing_it() {
+    fn malformed_entries_are_refused_and_not_echoed() {
         for line in [
             "hunter2 raed:orders",
             "hunter2 name=ops",

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_would_grant_more_than_its_author_meant_is_refused_with_its_number() {
+    fn ambiguous_lines_are_refused_with_their_line_number() {
         for (text, expected) in [
             ("longtoken1\n    read:orders\n", "line 2: the token is missing"),
             ("# ops\nlongtoken1\n describe\n", "line 3: the token is missing"),

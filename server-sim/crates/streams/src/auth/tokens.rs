@@ -252,7 +252,7 @@ mod tests {
     use crate::auth::Right;
 
     #[test]
-    fn without_tokens_everybody_may_call() {
+    fn all_callers_are_accepted_if_no_tokens_are_configured() {
         assert_eq!(Tokens::default().accept(None), Some(Principal::anonymous()));
         assert_eq!(Tokens::default().accept(Some("anything")), Some(Principal::anonymous()));
     }
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_of_a_file_count_as_soon_as_it_is_read_again_and_an_emptied_file_changes_nothing() {
+    fn reload_applies_new_tokens_and_ignores_an_empty_or_missing_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("tokens");
         let write = |bytes: &[u8]| std::fs::write(&path, bytes).unwrap();
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_are_those_of_the_file_as_it_is_now() {
+    fn rights_follow_the_reloaded_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("tokens");
         let write = |text: &str| std::fs::write(&path, text).unwrap();

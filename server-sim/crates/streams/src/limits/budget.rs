@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_dropped_or_shrunk_is_there_for_the_next_in_line() {
+    async fn released_bytes_go_to_the_next_waiter() {
         let budget = Budget::new(100, Duration::from_secs(60));
         let mut first = budget.reserve(80).await;
         assert!(budget.try_reserve(30).is_none());
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_leaves_answers_lying_is_closed_only_while_others_wait_and_only_after_the_time() {
+    async fn stalled_response_is_cancelled_only_on_contention_after_the_timeout() {
         let budget = Budget::new(100, Duration::from_secs(60));
         let (old, new) = (CancellationToken::new(), CancellationToken::new());
         let lies = budget.reserve(60).await.in_transport(old.clone());

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_followed_however_they_are_cut() {
+    fn message_boundaries_are_tracked_across_any_chunking() {
         let bytes = [
             framed(3),
             framed(0),

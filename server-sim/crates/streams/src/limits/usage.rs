@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_counted_and_so_is_who_got_none() {
+    fn permits_in_use_and_refusals_are_counted() {
         let pool = PermitPool::new("guests", 2);
         let usage = |used, refused| Usage { limit: "guests", used, most: 2, refused: Some(refused) };
         let (one, two) = (pool.take(), pool.take());

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nor_does_a_copy_of_it() {
+    async fn duplicate_of_an_earlier_write_does_not_land_after_a_later_one() {
         let reader = Reader::new().await;
         let mut writes = reader.staged.stop(When::Before, Call::PutMany, PREFIX);
         let first = reader.polled(5);

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_lies_in_the_bucket_that_ends_next() {
+    fn every_value_falls_into_the_smallest_bucket_that_covers_it() {
         let powers = (0..38).flat_map(|power| [1u64 << power, (1 << power) + 1, (1 << power) - 1]);
         for us in (0..5_000).chain(powers) {
             let bucket = bucket(us);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_of_an_even_spread() {
+    fn percentiles_of_a_uniform_distribution_are_accurate() {
         let histogram = Histogram::default();
         assert_eq!(histogram.percentile(0.5), 0);
         for us in 1..=1_000 {

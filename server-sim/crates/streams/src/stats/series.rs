@@ -247,7 +247,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(64, 256)))]
 
         #[test]
-        fn rates_agree_with_a_list_of_everything_counted(
+        fn rates_match_the_model(
             steps in proptest::collection::vec(
                 (prop_oneof![0..50u64, 0..1_000u64, 0..30_000u64, 0..900_000u64], 0..1_000_000u64), 1..400),
             idle in prop_oneof![Just(0u64), 0..1_000u64, 0..700_000u64],
@@ -269,7 +269,7 @@ mod tests {
         }
 
         #[test]
-        fn dense_traffic_agrees_too(gap in 1..400u64, count in 1_000..6_000u64) {
+        fn rates_match_the_model_under_dense_traffic(gap in 1..400u64, count in 1_000..6_000u64) {
             let series = Series::<2>::new();
             let mut counted = Vec::new();
             for number in 0..count {
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_steady_flow_has_one_rate_whatever_the_interval() {
+    fn steady_flow_has_the_same_rate_in_every_interval() {
         let series = Series::<1>::new();
         for tick in 0..40_000u64 {
             series.add_at(series.started + ms(tick * 25), [5]);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn time_is_that_of_the_runtime() {
+    async fn rates_follow_the_runtime_clock() {
         let series = Series::<1>::new();
         let intervals = [ms(4_000), ms(60_000), ms(600_000)];
         series.add([120]);
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_a_reset_it_begins_anew() {
+    async fn reset_clears_totals_and_rates() {
         let series = Series::<1>::new();
         series.add([1_000]);
         tokio::time::advance(ms(100_000)).await;
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_of_the_past_is_bounded() {
+    fn history_size_is_bounded() {
         let series = Series::<5>::new();
         for tick in 0..100_000u64 {
             series.add_at(series.started + ms(tick * 200), [1; 5]);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_of_many_threads_all_arrive() {
+    fn concurrent_additions_are_all_counted() {
         let series = Series::<2>::new();
         std::thread::scope(|scope| {
             for _ in 0..4 {

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_notice_says_which_streams_why_and_what_to_do() {
+    fn notice_names_the_streams_the_cause_and_the_remedy() {
         let servers = || vec!["nats-2".to_owned()];
         assert_eq!(
             describe(&Reason::Only(servers()), 2),

@@ -121,7 +121,7 @@ mod tests {
     use hstreamdb_proto::partition::even_range;
 
     #[test]
-    fn each_point_has_the_shard_whose_range_it_lies_in() {
+    fn each_hash_maps_to_the_shard_whose_range_contains_it() {
         for count in [1, 2, 3, 16] {
             let shards = (0..count).map(|position| {
                 let (start, end) = even_range(position, count);

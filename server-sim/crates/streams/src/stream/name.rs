@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_name_is_told_with_its_class() {
+    fn invalid_name_is_refused_with_the_given_error_class() {
         let class = Class::InvalidStreamName;
         for name in ["1a", "a b", ""] {
             assert_eq!(check_name(class, name).unwrap_err().class(), Some(class), "{name:?}");

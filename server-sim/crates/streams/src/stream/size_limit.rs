@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_shards_share_what_the_small_ones_leave() {
+    fn largest_shards_share_the_remainder_of_the_limit() {
         for (sizes, limit, expected) in [
             (&[90, 10][..], 100, None),
             (&[91, 10], 100, Some(90)),

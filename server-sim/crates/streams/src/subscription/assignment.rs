@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn consumers_beyond_the_shards_wait_and_step_in() {
+    fn surplus_consumers_stand_by_and_take_over() {
         let mut assignment = Assignment::new([7]);
         for id in 1..=3 {
             assignment.attach(ConsumerId(id));

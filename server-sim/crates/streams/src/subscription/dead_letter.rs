@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn open_records_go_to_the_shard_of_their_key_and_say_where_they_come_from() {
+    fn dead_letters_go_to_the_shard_of_their_key_and_name_their_origin() {
         let keys = ["a", "b", "c", "d", "e", "f"];
         let batch = stored(CompressionType::Zstd, keys.iter().map(|key| record(key, 3)).collect());
         let target = target(4);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_cannot_be_taken_apart_is_put_aside_as_stored() {
+    fn undecodable_batch_is_dead_lettered_as_stored() {
         let garbage = BatchedRecord { batch_size: 3, payload: "garbage".into(), ..Default::default() };
         let batch = StoredBatch { lsn: 7, time_ms: 1, records: 3, bytes: garbage.encode_to_vec().into() };
         let put_aside = dead_letters(&batch, std::slice::from_ref(&(1..2)), &target(1));

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_as_it_says_cannot_be_taken_apart() {
+    fn malformed_batches_cannot_be_split() {
         let unreadable = [(9, 2, "opaque"), (1, 2, "not gzip"), (0, 2, "\u{ff}"), (0, 2, "")];
         for (compression_type, batch_size, payload) in unreadable {
             let record = BatchedRecord {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_batch_is_refused() {
+    fn garbage_and_implausible_record_counts_are_refused() {
         let batch = StoredBatch { lsn: 1, time_ms: 1, records: 1, bytes: Bytes::from_static(b"\xff") };
         assert!(whole(5, &batch).is_err());
         let mut huge = stored(CompressionType::None, 1);

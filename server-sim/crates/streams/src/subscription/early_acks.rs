@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn delivery_that_comes_by_forgets_what_lies_before_in_its_shard() {
+    fn delivery_discards_earlier_acks_of_its_shard() {
         let mut early = EarlyAcks::default();
         for (shard, lsn) in [(1, 10), (1, 11), (1, 12), (2, 10)] {
             early.note(shard, lsn, 0);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_ignored() {
+    fn new_ranges_beyond_the_limit_are_ignored() {
         let mut early = EarlyAcks::default();
         for lsn in 0..2 * MAX_RANGES as Lsn {
             early.note(1, lsn, 0);

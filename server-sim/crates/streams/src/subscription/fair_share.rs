@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn alone_a_consumer_may_have_everything() {
+    fn sole_consumer_gets_the_whole_window() {
         let mut shares = shares(10, &[A]);
         shares.take(A, 9);
         assert_eq!(shares.room(A), 1);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_consumer_leaves_the_others_their_part() {
+    fn silent_consumer_leaves_other_consumers_their_share() {
         let mut shares = shares(100, &[A, B]);
         assert_eq!((shares.room(A), shares.step()), (75, 12));
         shares.take(A, 75);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn one_with_nothing_to_do_gets_something_of_what_others_could_count_on() {
+    fn idle_consumer_gets_room_even_if_the_window_is_nearly_full() {
         let mut shares = shares(100, &[A]);
         shares.take(A, 90);
         for consumer in 2..6 {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_takes_so_many_records_gets_no_more_although_it_acknowledges() {
+    fn record_limit_is_not_replenished_by_acknowledgements() {
         let mut shares = shares(100, &[A, B]);
         shares.limit(A, 5);
         assert_eq!((shares.room(A), shares.wants(A), shares.wants(B)), (5, 5, u64::MAX));
@@ -202,13 +202,13 @@ mod tests {
     }
 
     #[test]
-    fn a_window_of_zero_has_room_for_nothing() {
+    fn zero_window_has_no_room() {
         assert_eq!(shares(0, &[A]).room(A), 0);
     }
 
     proptest::proptest! {
         #[test]
-        fn the_sum_of_what_is_lacking_is_kept(
+        fn cached_total_shortfall_matches_the_sum_over_consumers(
             max in 0u64..50,
             steps in proptest::collection::vec((0u8..5, 0u64..4, 0u64..4, 0u64..9), 0..80)
         ) {

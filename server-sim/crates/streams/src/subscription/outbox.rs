@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn room_ends_with_messages_or_bytes() {
+    fn outbox_is_limited_by_messages_and_bytes() {
         let outbox = Outbox::default();
         for number in 0..MAX_MESSAGES as u64 {
             assert!(outbox.room().is_some());
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_says_how_many_batches_it_takes_gets_no_more() {
+    fn consumer_gets_no_more_batches_than_its_credit() {
         let outbox = Outbox::new(None, Some(2));
         assert_eq!(outbox.room(), Some((2, MAX_BYTES)));
         outbox.push(StreamingFetchResponse::default(), 0);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_tells_what_never_left_and_the_first_end_wins() {
+    fn close_returns_the_first_unsent_message_and_the_first_end_wins() {
         let outbox = Outbox::default();
         for _ in 0..3 {
             outbox.push(StreamingFetchResponse::default(), 1);

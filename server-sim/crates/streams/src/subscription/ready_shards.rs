@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_can_end_with_what_is_due() {
+    fn round_can_be_restricted_to_due_shards() {
         let now = Instant::now();
         let mut ready_shards = ReadyShards::default();
         for shard in 1..=9 {

@@ -117,7 +117,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_second_record_takes_bits_and_a_few_take_ranges() {
+    fn alternating_acks_use_a_bitmap_and_few_open_records_use_ranges() {
         let records = 100_000;
         let mut open = UnackedRecords::all(records);
         let mut left = records;

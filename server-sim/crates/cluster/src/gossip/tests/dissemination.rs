@@ -48,7 +48,7 @@ async fn descriptions_and_phases_spread() {
 }
 
 #[tokio::test]
-async fn a_leave_is_seen_at_once_and_is_no_death() {
+async fn leave_spreads_at_once_and_does_not_count_as_a_failure() {
     // Probes are too rare to detect the leave during the test.
     let nodes = cluster_with(4, |spec| {
         spec.settings.probe_interval = Duration::from_secs(600);
@@ -66,7 +66,7 @@ async fn a_leave_is_seen_at_once_and_is_no_death() {
 }
 
 #[tokio::test]
-async fn a_node_that_ends_without_a_word_is_found_dead() {
+async fn killed_node_is_declared_dead() {
     let nodes = cluster_with(3, |spec| spec.settings.probe_interval = Duration::from_millis(310)).await;
     nodes[2].net.kill();
     for node in &nodes[..2] {

@@ -46,25 +46,25 @@ async fn forge(stranger: &TestNode, spec: &Spec, node: &TestNode) {
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster() {
+async fn node_of_another_cluster_is_refused() {
     let spec = Spec { cluster: "others", ..Spec::new(9, &[]) };
     refused(spec, Refusal::OtherCluster, "belongs to the cluster \"tests\"").await;
 }
 
 #[tokio::test]
-async fn a_node_over_another_store() {
+async fn node_with_another_store_is_refused() {
     let spec = Spec { store: STORE + 1, ..Spec::new(9, &[]) };
     refused(spec, Refusal::OtherStore, "must use the same store").await;
 }
 
 #[tokio::test]
-async fn a_node_with_another_key() {
+async fn node_with_another_key_is_refused() {
     let spec = Spec { key: Some(key(2)), ..Spec::new(9, &[]) };
     refused(spec, Refusal::WrongKey, "has a different gossip key").await;
 }
 
 #[tokio::test]
-async fn a_node_without_a_key() {
+async fn node_without_a_key_is_refused() {
     let spec = Spec { key: None, ..Spec::new(9, &[]) };
     refused(spec, Refusal::NoKey, "this node has none").await;
 }

@@ -72,7 +72,7 @@ fn total_refused(node: &TestNode) -> u64 {
 }
 
 #[tokio::test]
-async fn recorded_packets_count_nowhere_again() {
+async fn replayed_packets_are_refused_by_every_node() {
     let nodes = cluster(2).await;
     let spec = Spec::new(3, &[nodes[0].address]);
     let (tapped, Recorded { arrived: recorded, .. }) = tap(&nodes, &spec).await;
@@ -145,7 +145,7 @@ async fn forged_and_altered_datagrams_change_nothing() {
 }
 
 #[tokio::test]
-async fn a_recorded_push_counts_once_and_at_one_run_of_one_node() {
+async fn push_is_accepted_once_and_only_by_the_addressed_run() {
     use crate::swim::Membership;
     use hstreamdb_proto::internal::Sealed;
     use hstreamdb_proto::internal::node_client::NodeClient;
@@ -181,7 +181,7 @@ async fn a_recorded_push_counts_once_and_at_one_run_of_one_node() {
 }
 
 #[tokio::test]
-async fn an_insider_who_talks_nonsense_is_counted_and_changes_nothing() {
+async fn malformed_authenticated_packets_are_counted_and_ignored() {
     let nodes = cluster(2).await;
     let me = Run { id: NodeId(7), generation: 1 };
     let mut codec = EnvelopeCodec::new(ClusterIdentity::new("tests", STORE, Some(&key(1))), me);
@@ -200,7 +200,7 @@ async fn an_insider_who_talks_nonsense_is_counted_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_peer_that_hangs_or_babbles_holds_a_join_up_for_a_bounded_time() {
+async fn faulty_seeds_delay_a_join_for_a_bounded_time() {
     let nodes = cluster(2).await;
     // Three faulty seeds: one is silent, one speaks another protocol, one sends endlessly.
     let mut seeds = Vec::new();
@@ -231,7 +231,7 @@ async fn a_peer_that_hangs_or_babbles_holds_a_join_up_for_a_bounded_time() {
 }
 
 #[tokio::test]
-async fn callers_that_hang_send_too_much_or_garbage_leave_the_node_as_it_was() {
+async fn node_survives_hanging_oversized_and_malformed_calls() {
     use hstreamdb_proto::internal::node_client::NodeClient;
     use hstreamdb_proto::internal::{HelloRequest, Sealed};
     let nodes = cluster(2).await;

@@ -7,7 +7,7 @@ use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_store::failpoints::{Call, FailpointStore, When};
 
 #[tokio::test]
-async fn a_node_whose_store_is_silent_keeps_its_session_as_long_as_another_node_answers() {
+async fn session_survives_a_silent_store_while_a_peer_answers() {
     let store = EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap();
     let meta = FailpointStore::over(store.meta());
     let start = |meta, id| SessionStart { meta, node: NodeId(id), address: id.to_string(), lease: SOON * 3 };

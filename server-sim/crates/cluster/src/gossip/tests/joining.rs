@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_node_without_others_is_alone_and_no_error() {
+async fn node_with_an_unreachable_seed_joins_alone() {
     let unused_port = Port::keep();
     let absent = at(&unused_port);
     let node = TestNode::start(&Spec::new(1, &[absent]));
@@ -26,7 +26,7 @@ async fn a_seed_that_comes_later_is_found() {
 }
 
 #[tokio::test]
-async fn a_number_that_a_living_node_has_is_refused() {
+async fn id_of_a_live_node_is_refused() {
     let nodes = cluster(3).await;
     for seed in [nodes[0].address, nodes[1].address] {
         let error = TestNode::join(&Spec { generation: 5000, ..Spec::new(2, &[seed]) }).await.unwrap_err();
@@ -45,7 +45,7 @@ async fn a_number_that_a_living_node_has_is_refused() {
 }
 
 #[tokio::test]
-async fn a_node_that_moved_waits_until_its_former_place_is_found_dead() {
+async fn moved_node_joins_once_its_old_address_is_declared_dead() {
     let mut nodes = cluster_with(3, |spec| spec.settings.probe_interval = Duration::from_millis(310)).await;
     let old = nodes.pop().unwrap();
     old.net.kill();

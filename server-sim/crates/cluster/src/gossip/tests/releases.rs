@@ -38,7 +38,7 @@ fn node(run: Run) -> LocalIdentity {
 }
 
 #[test]
-fn envelopes_and_hellos_are_those_of_the_first_release_and_hellos_may_say_more() {
+fn wire_format_matches_the_first_release_and_allows_new_fields() {
     let datagram = |keyed| {
         let packet =
             EnvelopeCodec::new(cluster_identity(keyed), ALICE).close(Kind::Datagram, BOB, b"content");

@@ -111,7 +111,7 @@ fn only_nodes_that_can_serve_a_resource_get_it() {
 }
 
 #[test]
-fn a_node_that_stops_gives_only_to_those_that_can_and_ends_its_work_before_its_claim() {
+fn drain_ends_work_first_and_hands_over_only_to_capable_nodes() {
     let (mut world, capable, handlers) = started(3, &[1, 3]);
     let claim = world.claimed(1, "s");
     drain(&mut world, 1);
@@ -126,7 +126,7 @@ fn a_node_that_stops_gives_only_to_those_that_can_and_ends_its_work_before_its_c
 }
 
 #[test]
-fn what_runs_is_not_moved_to_share_the_load() {
+fn running_resources_are_not_rebalanced() {
     let (mut world, _, handlers) = started(2, &[1, 2]);
     handlers[0].runs.store(true, Ordering::Relaxed);
     let names: Vec<String> = (0..8).map(|number| format!("s{number}")).collect();
@@ -140,7 +140,7 @@ fn what_runs_is_not_moved_to_share_the_load() {
 }
 
 #[test]
-fn an_owner_that_cannot_serve_any_more_lets_go_itself_and_is_not_cut_off() {
+fn incapable_owner_finishes_its_work_and_releases_its_claim() {
     let (mut world, capable, handlers) = started(2, &[1]);
     handlers[0].runs.store(true, Ordering::Relaxed);
     let claim = world.claimed(1, "s");
@@ -159,7 +159,7 @@ fn an_owner_that_cannot_serve_any_more_lets_go_itself_and_is_not_cut_off() {
 }
 
 #[test]
-fn a_node_looks_for_work_when_another_one_has_gone() {
+fn node_looks_for_work_when_a_peer_dies() {
     let (mut world, _, handlers) = started(2, &[1, 2]);
     world.claimed(1, "s");
     world.run(lease_ms());

@@ -21,7 +21,7 @@ fn is_missed(world: &mut World, node: u32, after: Ms) {
 }
 
 #[test]
-fn a_dead_node_is_followed_long_before_its_lease_is_over() {
+fn dead_owner_is_replaced_long_before_its_lease_expires() {
     for seed in 0..4 {
         let mut world = started(seed, 3);
         world.claimed(1, "s");
@@ -42,7 +42,7 @@ fn a_dead_node_is_followed_long_before_its_lease_is_over() {
 }
 
 #[test]
-fn everybody_keeps_everything_while_the_store_elects() {
+fn claims_survive_a_leader_election_in_the_store() {
     for seed in 0..2 {
         let mut world = started(seed, 3);
         let claims = [1, 2, 3].map(|node| (node, world.claimed(node, &format!("s{node}"))));
@@ -69,7 +69,7 @@ fn everybody_keeps_everything_while_the_store_elects() {
 }
 
 #[test]
-fn a_node_that_reaches_the_store_and_no_other_node_keeps_what_it_has() {
+fn node_cut_off_from_peers_but_not_the_store_keeps_its_claims() {
     let mut world = started(1, 3);
     let claim = world.claimed(1, "s");
     world.leave_alone(1, true);
@@ -83,7 +83,7 @@ fn a_node_that_reaches_the_store_and_no_other_node_keeps_what_it_has() {
 }
 
 #[test]
-fn an_isolated_owner_stops_before_anybody_else_begins() {
+fn isolated_owner_stops_before_its_successor_starts() {
     for seed in 0..8 {
         let mut world = started(seed, 2);
         let claim = world.claimed(1, "s");
@@ -123,7 +123,7 @@ fn a_node_without_others_keeps_its_whole_lease() {
 }
 
 #[test]
-fn a_node_that_is_started_again_at_its_address_is_not_waited_for_either() {
+fn restart_at_the_same_address_does_not_wait_for_the_whole_lease() {
     let mut world = started(1, 2);
     world.claimed(1, "s");
     world.run(700);
@@ -137,7 +137,7 @@ fn a_node_that_is_started_again_at_its_address_is_not_waited_for_either() {
 }
 
 #[test]
-fn a_process_that_was_paused_knows_at_once_that_others_may_have_taken_over() {
+fn long_pause_invalidates_claims_on_resume() {
     for (paused, should_continue) in [(1_500, true), (4_000, false)] {
         let mut world = started(1, 2);
         let claim = world.claimed(1, "s");

@@ -24,7 +24,7 @@ fn lease_ms() -> u64 {
 }
 
 #[test]
-fn of_two_takers_at_once_one_gets_it_and_the_other_learns_who() {
+fn concurrent_claims_have_one_winner_and_redirect_the_loser() {
     for seed in 0..20 {
         let mut world = World::started(seed, 2);
         let (one, two) = (world.claim_here(1, "s"), world.claim_here(2, "s"));
@@ -38,7 +38,7 @@ fn of_two_takers_at_once_one_gets_it_and_the_other_learns_who() {
 }
 
 #[test]
-fn look_ups_agree_and_write_nothing_and_a_claim_makes_them_sticky() {
+fn lookups_agree_without_writing_and_claims_override_placement() {
     let mut world = World::started(1, 3);
     for resource in ["a", "b", "c", "d", "e"] {
         let owners: Vec<_> = (1..=3).map(|asked| world.owner(asked, resource)).collect();
@@ -58,7 +58,7 @@ fn look_ups_agree_and_write_nothing_and_a_claim_makes_them_sticky() {
 }
 
 #[test]
-fn an_owner_without_its_store_stops_before_anybody_else_begins() {
+fn owner_cut_off_from_the_store_stops_before_its_successor_starts() {
     for offset in (0..1000).step_by(90) {
         let mut world = World::started(offset, 2);
         let claim = world.claimed(1, "s");
@@ -87,7 +87,7 @@ fn an_owner_without_its_store_stops_before_anybody_else_begins() {
 }
 
 #[test]
-fn a_renewal_that_comes_too_late_does_not_bring_a_session_back() {
+fn late_renewal_does_not_revive_an_expired_session() {
     for cut_for in [3_050, 3_200, 3_600, 5_000] {
         let mut world = World::started(cut_for, 1);
         let claim = world.claimed(1, "s");
@@ -108,7 +108,7 @@ fn a_renewal_that_comes_too_late_does_not_bring_a_session_back() {
 }
 
 #[test]
-fn what_was_seen_before_a_node_was_found_dead_need_not_be_waited_for() {
+fn takeover_is_immediate_if_the_lease_expired_during_detection() {
     let mut world = World::started(1, 2);
     world.claimed(1, "s");
     world.kill(1);
@@ -122,7 +122,7 @@ fn what_was_seen_before_a_node_was_found_dead_need_not_be_waited_for() {
 }
 
 #[test]
-fn a_suspect_keeps_what_it_has() {
+fn suspect_keeps_its_claims() {
     let mut world = World::started(1, 2);
     let claim = world.claimed(1, "s");
     world.all_see(1, MemberState::Suspect);
@@ -134,7 +134,7 @@ fn a_suspect_keeps_what_it_has() {
 }
 
 #[test]
-fn a_paused_owner_finds_its_claim_over_when_it_wakes_and_cannot_write() {
+fn paused_owner_is_fenced_after_a_takeover() {
     for late in [0, 30_000] {
         let mut world = World::started(1, 2);
         let claim = world.claimed(1, "s");
@@ -158,7 +158,7 @@ fn a_paused_owner_finds_its_claim_over_when_it_wakes_and_cannot_write() {
 }
 
 #[test]
-fn clocks_that_run_apart_do_not_make_two_owners() {
+fn clock_drift_does_not_cause_two_owners() {
     // The owner's clock runs slow and the successor's fast, with a total drift of a tenth.
     for seed in 0..10 {
         let mut world = World::started(seed, 2);
@@ -178,7 +178,7 @@ fn clocks_that_run_apart_do_not_make_two_owners() {
 }
 
 #[test]
-fn a_node_that_is_started_again_waits_for_its_own_old_lease() {
+fn restarted_node_waits_for_its_previous_lease() {
     let mut world = World::started(1, 2);
     world.claimed(1, "s");
     world.run(700);
@@ -193,7 +193,7 @@ fn a_node_that_is_started_again_waits_for_its_own_old_lease() {
 }
 
 #[test]
-fn a_node_that_stopped_in_order_waits_for_nothing_when_it_comes_back() {
+fn restart_after_a_clean_stop_claims_without_waiting() {
     let mut world = World::started(1, 2);
     world.claimed(1, "s");
     let ownership = world.node(1).ownership().unwrap();
@@ -208,7 +208,7 @@ fn a_node_that_stopped_in_order_waits_for_nothing_when_it_comes_back() {
 }
 
 #[test]
-fn of_two_processes_of_one_number_the_older_one_yields_and_comes_back_when_the_newer_one_stops() {
+fn older_process_with_the_same_id_yields_until_the_newer_one_stops() {
     let mut world = World::of(vec![NodeId(1), NodeId(1)], 1, 3);
     world.start(1);
     world.until("the first has begun", 2_000, |world| world.node(1).ownership().is_some());
@@ -238,7 +238,7 @@ fn of_two_processes_of_one_number_the_older_one_yields_and_comes_back_when_the_n
 }
 
 #[test]
-fn a_node_wrongly_found_dead_that_is_soon_heard_of_again_keeps_what_it_has() {
+fn node_falsely_declared_dead_keeps_its_claims_if_it_returns_soon() {
     let mut world = World::started(1, 2);
     let claim = world.claimed(1, "s");
     world.all_see(1, MemberState::Down);
@@ -250,7 +250,7 @@ fn a_node_wrongly_found_dead_that_is_soon_heard_of_again_keeps_what_it_has() {
 }
 
 #[test]
-fn a_node_wrongly_found_dead_lets_go_before_the_other_one_begins() {
+fn node_falsely_declared_dead_stops_before_its_successor_starts() {
     let mut world = World::started(1, 2);
     let old = world.claimed(1, "s");
     world.all_see(1, MemberState::Down);
@@ -270,7 +270,7 @@ fn a_node_wrongly_found_dead_lets_go_before_the_other_one_begins() {
 }
 
 #[test]
-fn a_taker_that_dies_half_way_leaves_behind_whom_to_wait_for() {
+fn takeover_after_a_crashed_takeover_waits_for_the_original_owner() {
     let mut world = World::started(1, 3);
     let old = world.claimed(1, "s");
     world.all_see(1, MemberState::Down);
@@ -298,7 +298,7 @@ fn a_taker_that_dies_half_way_leaves_behind_whom_to_wait_for() {
 }
 
 #[test]
-fn a_node_that_gossips_and_cannot_reach_the_store_loses_what_it_has() {
+fn gossiping_node_without_the_store_loses_its_claims() {
     let mut world = World::started(1, 2);
     world.claimed(1, "s");
     world.cut(1, true);
@@ -313,7 +313,7 @@ fn a_node_that_gossips_and_cannot_reach_the_store_loses_what_it_has() {
 }
 
 #[test]
-fn a_node_without_the_store_names_owners_that_are_there_and_otherwise_nodes_that_know() {
+fn lookup_without_the_store_names_a_live_owner_or_a_serving_node() {
     let mut world = World::started(1, 3);
     let names: Vec<String> = (0..9).map(|number| format!("s{number}")).collect();
     for name in &names {
@@ -347,7 +347,7 @@ fn a_node_without_the_store_names_owners_that_are_there_and_otherwise_nodes_that
 }
 
 #[test]
-fn a_taker_without_the_store_says_so_and_can_try_again() {
+fn claim_without_the_store_fails_and_can_be_retried() {
     let mut world = World::started(1, 2);
     world.run(1_000);
     world.cut(2, true);
@@ -364,7 +364,7 @@ fn a_taker_without_the_store_says_so_and_can_try_again() {
 }
 
 #[test]
-fn nothing_of_a_deleted_resource_reaches_one_created_anew() {
+fn claim_on_a_deleted_resource_cannot_write_to_a_recreated_one() {
     let mut world = World::started(1, 2);
     let old = world.claimed(1, "s");
     let (ownership, claim) = (world.node(1).ownership().unwrap(), old.clone());
@@ -379,7 +379,7 @@ fn nothing_of_a_deleted_resource_reaches_one_created_anew() {
 }
 
 #[test]
-fn a_write_in_doubt_cannot_land_after_the_guard_was_renewed() {
+fn write_in_doubt_is_fenced_by_a_guard_renewal() {
     let mut world = World::started(1, 2);
     let claim = world.claimed(1, "s");
     let before = claim.guard().unwrap();
@@ -395,7 +395,7 @@ fn a_write_in_doubt_cannot_land_after_the_guard_was_renewed() {
 }
 
 #[test]
-fn a_node_that_drains_gives_everything_away_and_takes_nothing() {
+fn draining_node_hands_over_all_resources_and_takes_none() {
     let mut world = World::started(1, 3);
     let names: Vec<String> = (0..20).map(|number| format!("s{number}")).collect();
     let claims: Vec<_> = names.iter().map(|name| world.claimed(1, name)).collect();
@@ -416,7 +416,7 @@ fn a_node_that_drains_gives_everything_away_and_takes_nothing() {
 }
 
 #[test]
-fn what_is_claimed_while_it_waits_to_be_given_away_has_one_owner() {
+fn pending_claim_during_a_drain_never_causes_two_owners() {
     for seed in 155..165 {
         let mut world = World::new(seed, 2, 250);
         let begun = |world: &World| world.nodes.iter().all(|node| node.ownership().is_some());
@@ -444,7 +444,7 @@ fn what_is_claimed_while_it_waits_to_be_given_away_has_one_owner() {
 }
 
 #[test]
-fn the_last_node_keeps_what_it_has_when_it_drains() {
+fn last_node_keeps_its_claims_when_it_drains() {
     let mut world = World::started(1, 1);
     let claim = world.claimed(1, "s");
     let ownership = world.node(1).ownership().unwrap();
@@ -473,7 +473,7 @@ impl ResourceHandler for LastWord {
 }
 
 #[test]
-fn the_last_word_before_a_planned_move_is_written_although_the_one_before_had_no_answer() {
+fn drain_writes_the_final_checkpoint_after_an_unanswered_write() {
     let mut world = World::started(1, 2);
     let claim = world.claimed(1, "s");
     let (ownership, meta) = (world.node(1).ownership().unwrap(), world.store.link(0));

@@ -320,7 +320,7 @@ fn histories_have_one_owner_at_a_time_and_checkpoints_that_never_go_back() {
 }
 
 #[test]
-fn with_long_leases_checkpoints_never_go_back_and_owners_overlap_for_one_lease_at_most() {
+fn long_leases_keep_checkpoints_monotonic_and_bound_owner_overlap() {
     histories(LONG_LEASE);
 }
 

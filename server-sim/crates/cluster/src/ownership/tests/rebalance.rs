@@ -106,7 +106,7 @@ impl ResourceHandler for Consumers {
 }
 
 #[test]
-fn a_minute_after_a_rolling_restart_all_have_as_much_however_much_there_is() {
+fn load_is_even_a_minute_after_a_rolling_restart() {
     const COUNT: usize = 300;
     let mut world = World::started(1, 3);
     let names: Vec<String> = (0..COUNT).map(|number| format!("s{number:03}")).collect();

@@ -75,7 +75,7 @@ proptest! {
     #![proptest_config(hstream_testkit::sample::seeded())]
 
     #[test]
-    fn a_description_is_read_as_it_was_written_or_does_not_fit(description in description()) {
+    fn node_metadata_round_trips_or_exceeds_the_size_limit(description in description()) {
         match description.encode() {
             Ok(bytes) => {
                 prop_assert!(bytes.len() <= MAX_NODE_METADATA_BYTES);
@@ -86,7 +86,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_description_is_refused_or_can_be_passed_on(
+    fn damaged_node_metadata_is_refused_or_can_be_forwarded(
         description in description(), damage in damage(), cut: Index,
     ) {
         let bytes = description.encode().unwrap_or_else(|_| vec![0; MAX_NODE_METADATA_BYTES]);
@@ -110,7 +110,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_records_are_refused_or_can_be_passed_on(records in records(), damage in damage(), cut: Index) {
+    fn damaged_records_are_refused_or_can_be_forwarded(records in records(), damage in damage(), cut: Index) {
         for bytes in damaged(records.encode(), damage, cut) {
             if let Some(read) = Records::decode(&bytes) {
                 let again = Records::decode(&read.encode()).map(|again| again.metadata);

@@ -92,25 +92,25 @@ fn lose(sizes: &[usize], periods: u32) {
 }
 
 #[test]
-fn detection_is_flat_spread_is_logarithmic_and_two_messages_do() {
+fn detection_time_and_load_are_flat_and_spread_is_logarithmic() {
     let sizes = [(3, 60), (8, 40), (16, 30), (5, 60), (32, 10)];
     hold_all(some_or_all(&sizes[..3], &sizes));
 }
 
 #[test]
-fn five_per_cent_loss_kills_nobody() {
+fn five_percent_loss_causes_no_false_deaths() {
     lose(some_or_all(&[3, 8], &[3, 8, 16]), 500);
 }
 
 #[test]
 #[ignore = "minutes; `make test-all` runs it"]
-fn detection_and_load_up_to_128_nodes() {
+fn detection_time_and_load_are_flat_up_to_128_nodes() {
     hold_all(&[(3, 200), (5, 200), (8, 200), (16, 200), (32, 200), (64, 60), (128, 60)]);
 }
 
 #[test]
 #[ignore = "minutes; `make test-all` runs it"]
-fn loss_up_to_128_nodes() {
+fn loss_causes_no_false_deaths_up_to_128_nodes() {
     lose(&[3, 5, 8, 16, 32, 64, 128], 500);
     let bad = quiet(100, 500, 0.10, false, 1);
     println!("\n100 nodes, 500 periods at 10 % loss: {bad:?}");

@@ -68,7 +68,7 @@ fn damaged_packets_are_counted_and_change_nothing_that_lasts() {
 }
 
 #[test]
-fn nodes_that_cannot_be_are_refused() {
+fn members_with_unusable_addresses_are_refused() {
     let now = Instant::now();
     let mut a = node(0, now);
     for internal in ["0.0.0.0:6571", "10.0.0.9:0", "224.0.0.1:6571"] {
@@ -119,7 +119,7 @@ fn unknown_members(membership: &mut Membership, from: usize, count: usize, now: 
 }
 
 #[test]
-fn there_are_no_more_members_than_may_be() {
+fn member_count_is_capped() {
     let now = Instant::now();
     let mut a = node(0, now);
     unknown_members(&mut a, 0, MAX_MEMBERS + 200, now);
@@ -130,7 +130,7 @@ fn there_are_no_more_members_than_may_be() {
 }
 
 #[test]
-fn the_dead_make_room_for_the_living() {
+fn full_member_list_evicts_dead_members_for_live_ones() {
     let mut world = World::settled(3, GossipSettings::default(), 1);
     world.crash(1);
     world.crash(2);
@@ -147,7 +147,7 @@ fn the_dead_make_room_for_the_living() {
 }
 
 #[test]
-fn what_a_node_says_of_itself_has_to_fit() {
+fn oversized_node_metadata_is_refused() {
     let mut me = member(id_of(0), 1, address_of(0));
     let listener = |number: usize| (format!("l{number}").into(), Address { host: "h".repeat(40), port: 1 });
     me.advertised.extra = (0..15).map(listener).collect();

@@ -37,7 +37,7 @@ fn a_suspicion_is_refuted() {
 }
 
 #[test]
-fn a_node_that_stops_for_long_is_dead_and_returns_by_itself() {
+fn long_paused_node_is_declared_dead_and_rejoins_by_itself() {
     for seed in 0..10 {
         let mut world = settled(5, seed);
         let generation = world.view(0).get(id_of(1)).unwrap().generation;
@@ -58,7 +58,7 @@ fn a_node_that_stops_for_long_is_dead_and_returns_by_itself() {
 }
 
 #[test]
-fn a_node_that_stops_for_a_moment_suspects_nobody_for_it() {
+fn briefly_paused_node_suspects_no_peers() {
     for seed in 0..20 {
         let mut world = settled(5, seed);
         world.play([
@@ -94,7 +94,7 @@ fn an_answer_that_waited_while_the_process_was_stopped_counts() {
 }
 
 #[test]
-fn who_has_left_listens_to_nobody() {
+fn departed_node_ignores_further_input() {
     let mut world = settled(3, 1);
     let records = world.membership(0).records();
     world.handle(2, Input::Leave);
@@ -131,7 +131,7 @@ fn both_sides_of_a_partition_find_each_other_again() {
 }
 
 #[test]
-fn who_was_alone_for_long_forgets_what_it_thought_of_others() {
+fn isolated_node_revives_only_live_peers_after_the_partition_heals() {
     let mut world = settled(5, 4);
     world.play([Op::CutOff(vec![3]), Op::Wait(seconds(60))]);
     assert_eq!(world.membership(3).stats().down, 4);
@@ -149,7 +149,7 @@ fn who_was_alone_for_long_forgets_what_it_thought_of_others() {
 }
 
 #[test]
-fn a_new_session_is_no_death() {
+fn new_session_spreads_without_causing_suspicion() {
     let mut world = settled(5, 5);
     let generation = world.view(0).get(id_of(2)).unwrap().generation + 10;
     world.handle(2, Input::Generation(generation));

@@ -48,7 +48,7 @@ fn records() -> Records {
 }
 
 #[test]
-fn what_nodes_say_is_what_the_first_release_reads() {
+fn wire_format_matches_the_first_release() {
     let message = Message::PingReq { target: identity(3), probe_number: 7 };
     let header = Header { src: identity(1), src_incarnation: 2, dst: identity(2), message };
     let written = [
@@ -70,7 +70,7 @@ fn later(number: usize) -> NodeMetadata {
 }
 
 #[test]
-fn what_a_later_release_says_besides_is_kept_and_passed_on() {
+fn unknown_metadata_of_a_later_release_is_kept_and_forwarded() {
     let now = Instant::now();
     let node = |number| {
         let me = member(id_of(number), 1, address_of(number));

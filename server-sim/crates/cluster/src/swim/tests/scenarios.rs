@@ -16,7 +16,7 @@ fn seconds(seconds: u64) -> Duration {
 }
 
 #[test]
-fn nodes_find_each_other_and_know_what_each_says_of_itself() {
+fn nodes_discover_each_other_with_their_metadata() {
     let world = settled(5, 1);
     for node in 0..5 {
         let view = world.view(node);
@@ -47,7 +47,7 @@ fn a_change_of_phase_is_known_to_all_at_once_and_in_a_large_cluster_soon() {
 }
 
 #[test]
-fn who_leaves_is_seen_leaving_by_all_at_once() {
+fn leave_reaches_all_nodes_at_once() {
     for seed in hstream_testkit::sample::every(5, 0..10) {
         let mut world = settled(8, seed);
         world.leave(2);
@@ -83,7 +83,7 @@ fn a_node_that_starts_again_is_up_everywhere_under_its_new_generation() {
 }
 
 #[test]
-fn the_dead_are_found_dead_and_nobody_else() {
+fn only_crashed_nodes_are_declared_dead() {
     let mut world = settled(8, 6);
     world.play([Op::Crash(1), Op::Crash(5), Op::Wait(seconds(40))]);
     assert!(world.all_agree());
@@ -115,7 +115,7 @@ fn a_suspect_whose_session_is_over_is_dead_at_once_and_everywhere() {
 }
 
 #[test]
-fn a_dead_node_that_is_written_off_has_left_for_all_until_it_starts_again() {
+fn written_off_node_counts_as_left_until_it_restarts() {
     for seed in hstream_testkit::sample::every(5, 0..10) {
         let mut world = settled(5, seed);
         // A node that is alive cannot be written off.
@@ -134,7 +134,7 @@ fn a_dead_node_that_is_written_off_has_left_for_all_until_it_starts_again() {
 }
 
 #[test]
-fn the_end_of_a_session_means_nothing_for_a_node_that_answers() {
+fn session_end_is_ignored_for_live_nodes_and_earlier_runs() {
     let mut world = settled(5, 11);
     world.session_over(0, 1);
     world.crash(2);
@@ -148,7 +148,7 @@ fn the_end_of_a_session_means_nothing_for_a_node_that_answers() {
 }
 
 #[test]
-fn others_vouch_for_a_node_that_one_cannot_reach() {
+fn indirect_probes_prevent_suspicion_over_a_cut_link() {
     let cut_link = |censor: fn(&[u8]) -> bool| {
         let mut world = settled(5, 9);
         world.network.loss_of = BTreeMap::from([((0, 1), 1.0), ((1, 0), 1.0)]);
@@ -167,7 +167,7 @@ fn asks_for_a_probe(packet: &[u8]) -> bool {
 }
 
 #[test]
-fn a_node_that_moved_is_listed_once_and_its_old_place_is_not_called() {
+fn moved_node_is_listed_once_at_its_new_address() {
     let mut world = settled(4, 7);
     let old = address_of(2);
     world.crash(2);
@@ -188,7 +188,7 @@ fn a_node_that_moved_is_listed_once_and_its_old_place_is_not_called() {
 }
 
 #[test]
-fn two_nodes_with_one_number_are_noticed_by_both_and_by_others() {
+fn duplicate_node_id_is_detected_by_all_nodes() {
     let mut world = settled(3, 8);
     let mut world = {
         world.crash(2);

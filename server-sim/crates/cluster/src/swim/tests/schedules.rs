@@ -112,7 +112,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn all_agree_in_the_end(ops in prop::collection::vec(op(), 1..25), seed in 0_u64..1000) {
+    fn views_converge_after_random_schedules(ops in prop::collection::vec(op(), 1..25), seed in 0_u64..1000) {
         play(ops, seed);
     }
 }
@@ -122,14 +122,14 @@ proptest! {
 
     #[test]
     #[ignore = "minutes; `make test-all` runs it"]
-    fn all_agree_after_a_thousand_schedules(ops in prop::collection::vec(op(), 1..40), seed in 0_u64..100_000) {
+    fn views_converge_after_a_thousand_schedules(ops in prop::collection::vec(op(), 1..40), seed in 0_u64..100_000) {
         play(ops, seed);
     }
 }
 
 /// A regression case from the property test.
 #[test]
-fn who_comes_back_does_not_take_an_older_run_for_the_latest() {
+fn rejoining_node_does_not_mistake_an_older_run_for_the_latest() {
     let ms = |ms| Op::Wait(Duration::from_millis(ms));
     let cut_off = |nodes: &[usize]| Op::CutOff(nodes.to_vec());
     play(

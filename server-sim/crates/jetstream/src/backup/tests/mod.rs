@@ -28,7 +28,7 @@ async fn backed_up(options: &JetStreamOptions, folder: &Path) -> Result<Written,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_is_written_comes_back_in_other_servers_as_it_was_at_one_moment() {
+async fn backup_under_writes_restores_a_consistent_snapshot_elsewhere() {
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let old = options(&nats, "old");
     let store = JetStreamStore::open(old.clone()).await.unwrap();
@@ -119,7 +119,7 @@ async fn a_store_that_is_written_comes_back_in_other_servers_as_it_was_at_one_mo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_made_where_there_is_no_store_or_a_backup_already() {
+async fn backup_refuses_a_missing_store_or_a_non_empty_folder() {
     let (nats, folder) = (Nats::shared().unwrap(), tempfile::tempdir().unwrap());
     let (nowhere, there) = (options(nats, "nowhere"), options(nats, "there"));
     for _ in 0..2 {

@@ -67,7 +67,7 @@ async fn restore_with(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_that_does_not_fit_beside_a_cluster_is_refused_and_the_cluster_goes_on() {
+async fn oversized_restore_is_refused_and_spares_the_existing_cluster() {
     let (_folder, restore) = backup_of(&[3, 3, 3]).await;
     let cases = [
         (1, None, Some(6 * MIB), "it needs 3.0 MiB with all replicas, and the account has 2.2 MiB free"),

@@ -29,7 +29,7 @@ async fn store_as_before(shard: &Shard, text: &'static str, ahead_ms: u64) -> u6
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_whose_times_are_all_ahead_has_the_servers_times_and_goes_on_with_right_ones() {
+async fn future_dated_frames_get_server_times_and_later_appends_are_correct() {
     let world = World::on(Nats::shared().unwrap()).await;
     let clock = Arc::clone(&world.settings.clock);
     let old = world.node().await;
@@ -70,7 +70,7 @@ async fn a_shard_whose_times_are_all_ahead_has_the_servers_times_and_goes_on_wit
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_clock_is_ahead_dates_its_own_records_only() {
+async fn fast_node_clock_does_not_produce_future_record_times() {
     let mut world = World::on(Nats::shared().unwrap()).await;
     let right = world.node().await;
     right.create_shards(&[spec(1)]).await.unwrap();
@@ -92,7 +92,7 @@ async fn a_node_whose_clock_is_ahead_dates_its_own_records_only() {
 
 /// Otherwise records of other nodes would look older, and be removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_clock_is_behind_goes_on_from_the_time_of_others() {
+async fn slow_node_clock_continues_from_the_last_append_time() {
     let mut world = World::on(Nats::shared().unwrap()).await;
     let right = world.node().await;
     right.create_shards(&[spec(1)]).await.unwrap();

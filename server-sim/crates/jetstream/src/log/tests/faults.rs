@@ -28,7 +28,7 @@ async fn far(nats: &Nats, timeout: Duration) -> (World, Arc<JetStreamLog>, Link)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_acknowledgement_doubles_nothing() {
+async fn lost_acknowledgement_causes_no_duplicates() {
     let nats = alone();
     let (world, log, link) = far(&nats, Duration::from_secs(20)).await;
     let near = world.node().await;
@@ -65,7 +65,7 @@ async fn a_lost_acknowledgement_doubles_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_servers_appends_end_in_time_and_all_resumes_by_itself() {
+async fn appends_time_out_during_an_outage_and_resume_afterwards() {
     let nats = alone();
     let mut world = World::on(&nats).await;
     world.settings.timeout = Duration::from_secs(3);
@@ -103,7 +103,7 @@ async fn without_servers_appends_end_in_time_and_all_resumes_by_itself() {
 
 /// As after a power cut between two syncs, or when a backup is restored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_lost_what_it_had_acknowledged_is_noticed_and_a_new_node_goes_on() {
+async fn server_rollback_is_detected_and_a_new_node_can_append() {
     let nats = alone();
     let mut world = World::on(&nats).await;
     world.settings.timeout = Duration::from_secs(3);
@@ -131,7 +131,7 @@ async fn a_server_that_lost_what_it_had_acknowledged_is_noticed_and_a_new_node_g
 
 /// As after the disk of a lane's only replica was replaced, or its end was lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_somebody_remembers_is_never_given_out_again() {
+async fn referenced_lsns_are_never_reused() {
     let nats = alone();
     let world = World::on(&nats).await;
     let (log, other) = (world.node().await, world.node().await);
@@ -156,7 +156,7 @@ async fn what_somebody_remembers_is_never_given_out_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_is_killed_again_and_again_loses_nothing_that_was_acknowledged() {
+async fn repeated_server_kills_lose_no_acknowledged_batch() {
     let nats =
         Nats::start(NatsOptions { sync_interval: Some("always".into()), ..NatsOptions::default() }).unwrap();
     let mut world = World::on(&nats).await;
@@ -202,7 +202,7 @@ async fn a_server_that_is_killed_again_and_again_loses_nothing_that_was_acknowle
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_that_lands_late_is_shut_out() {
+async fn late_frame_is_rejected() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -309,7 +309,7 @@ impl Led {
 /// A deposed leader that was frozen answers its queued messages from stale state, and the new leader receives the same
 /// messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_by_who_led_before_does_not_double_a_batch() {
+async fn rejection_by_a_deposed_leader_does_not_duplicate_a_batch() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     let mut led = Led::by_test(&log, 5).await;
@@ -327,7 +327,7 @@ async fn a_refusal_by_who_led_before_does_not_double_a_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_is_not_empty_because_who_led_before_never_saw_it() {
+async fn deposed_leader_cannot_make_a_shard_look_empty() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -357,7 +357,7 @@ async fn a_shard_is_not_empty_because_who_led_before_never_saw_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_that_was_refused_goes_again_also_if_more_happened_than_was_seen() {
+async fn rejected_batch_is_resent_even_after_missed_messages() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     let mut led = Led::by_test(&log, 5).await;
@@ -378,7 +378,7 @@ async fn a_batch_that_was_refused_goes_again_also_if_more_happened_than_was_seen
 
 /// As above, but the first rejection reports another message in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_that_found_others_under_way_goes_again_also_if_more_happened_than_was_seen() {
+async fn batch_is_resent_after_an_in_flight_conflict_and_missed_messages() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     let mut led = Led::with_copies(&log, 5, 3).await;
@@ -399,7 +399,7 @@ async fn a_batch_that_found_others_under_way_goes_again_also_if_more_happened_th
 
 /// One of three servers runs out of storage while it applies a committed message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_that_one_copy_has_no_room_for_is_not_called_refused() {
+async fn disk_full_rejection_is_final_only_with_one_replica() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     let why = "no space left on device";
@@ -430,7 +430,7 @@ async fn a_frame_that_one_copy_has_no_room_for_is_not_called_refused() {
 
 /// A leader of three replicas reports its last acknowledged message as in flight, once in a few hundred frames.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_that_finds_the_last_one_still_under_way_goes_again_at_once() {
+async fn frame_is_resent_at_once_after_an_in_flight_conflict() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     let mut led = Led::by_test(&log, 1).await;
@@ -452,7 +452,7 @@ async fn a_frame_that_finds_the_last_one_still_under_way_goes_again_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_that_finds_a_message_of_another_shard_before_it_goes_again_at_once() {
+async fn frame_is_resent_at_once_after_a_conflict_with_another_shard() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     let mut led = Led::by_test(&log, 1).await;
@@ -485,7 +485,7 @@ async fn a_frame_that_finds_a_message_of_another_shard_before_it_goes_again_at_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tails_do_not_go_back_when_everything_was_trimmed_and_all_start_again() {
+async fn tail_of_a_fully_trimmed_shard_survives_a_full_restart() {
     let nats = alone();
     let world = World::on(&nats).await;
     let log = world.node().await;
@@ -505,7 +505,7 @@ async fn tails_do_not_go_back_when_everything_was_trimmed_and_all_start_again() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_past_their_time_go_and_the_shard_goes_on_behind_them() {
+async fn retention_removes_expired_records_and_appends_continue() {
     let mut world = World::on(Nats::shared().unwrap()).await;
     let clock = Arc::new(AtomicU64::new(1_000_000));
     let now = Arc::clone(&clock);
@@ -528,7 +528,7 @@ async fn records_past_their_time_go_and_the_shard_goes_on_behind_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_whose_messages_all_went_by_age_while_nobody_was_there_does_not_go_back() {
+async fn tail_does_not_move_back_after_all_messages_expire_unobserved() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
@@ -548,7 +548,7 @@ async fn a_shard_whose_messages_all_went_by_age_while_nobody_was_there_does_not_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stamps_that_were_written_down_outlive_a_shard_that_went_by_age() {
+async fn snapshotted_stamps_survive_the_expiry_of_all_frames() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
@@ -565,7 +565,7 @@ async fn stamps_that_were_written_down_outlive_a_shard_that_went_by_age() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_shard_went_by_age_appends_on() {
+async fn running_node_appends_after_all_frames_expire() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();
@@ -578,7 +578,7 @@ async fn a_node_whose_shard_went_by_age_appends_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_that_no_server_has_any_more_is_reported_and_what_is_left_is_served() {
+async fn lost_frames_are_reported_and_the_rest_is_served() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -608,7 +608,7 @@ async fn a_frame_that_no_server_has_any_more_is_reported_and_what_is_left_is_ser
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_that_no_server_shows_yet_is_not_called_lost() {
+async fn frame_that_is_not_readable_yet_is_not_reported_as_lost() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -697,7 +697,7 @@ fn walk(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_message_costs_itself_and_the_shard_goes_on() {
+async fn damaged_message_is_a_gap_and_appends_continue() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -732,7 +732,7 @@ async fn a_damaged_message_costs_itself_and_the_shard_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trim_record_that_cannot_be_read_does_not_keep_a_shard_from_being_trimmed() {
+async fn unreadable_trim_record_does_not_block_trimming() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -746,7 +746,7 @@ async fn a_trim_record_that_cannot_be_read_does_not_keep_a_shard_from_being_trim
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_shard_is_taken_for_a_stranger_while_an_entry_cannot_be_read() {
+async fn no_shard_counts_as_unlisted_while_an_entry_is_unreadable() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();

@@ -104,7 +104,7 @@ async fn a_position_that_cannot_be_looked_up_is_an_estimate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_finds_out_how_much_there_was_before_it_came() {
+async fn new_node_measures_the_lag_of_earlier_appends() {
     let nats = alone();
     let world = World::on(&nats).await;
     let first = world.node().await;

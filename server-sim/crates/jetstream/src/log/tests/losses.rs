@@ -9,7 +9,7 @@ async fn gaps(log: &JetStreamLog, shard: u64) -> Vec<GapKind> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replacing_a_server_loses_only_the_shards_without_raised_replicas_and_readers_are_told() {
+async fn server_replacement_loses_only_unreplicated_shards_and_reports_it() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::default() }).unwrap();
     let mut world = World::on(&nats).await;
     world.settings.copies_interval = Duration::from_millis(200);

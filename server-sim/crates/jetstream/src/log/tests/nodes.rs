@@ -16,7 +16,7 @@ async fn two() -> (World, Arc<JetStreamLog>, Arc<JetStreamLog>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_node_does_the_others_see() {
+async fn appends_trims_and_deletions_are_visible_on_other_nodes() {
     let (world, one, other) = two().await;
     assert_eq!(other.tail(1), Ok(FIRST_LSN - 1));
     let mut watch = other.watch_tail(1).unwrap();
@@ -38,7 +38,7 @@ async fn what_one_node_does_the_others_see() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_catches_up_knows_everything_that_was_acknowledged_anywhere() {
+async fn catch_up_includes_all_acknowledged_appends_of_other_nodes() {
     let (_world, one, other) = two().await;
     for round in 0..200 {
         let (writer, asker) = if round % 2 == 0 { (&one, &other) } else { (&other, &one) };
@@ -49,7 +49,7 @@ async fn a_node_that_catches_up_knows_everything_that_was_acknowledged_anywhere(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_append_to_one_shard_lose_nothing_and_double_nothing() {
+async fn concurrent_appends_from_two_nodes_are_stored_exactly_once() {
     let (_world, one, other) = two().await;
     let appends = (0..1000u64).map(|number| {
         let log = if number % 2 == 0 { Arc::clone(&one) } else { Arc::clone(&other) };
@@ -79,7 +79,7 @@ async fn nodes_that_append_to_one_shard_lose_nothing_and_double_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_of_two_nodes_that_append_without_a_pause_is_shut_out() {
+async fn two_busy_nodes_do_not_starve_each_other() {
     let (_world, one, other) = two().await;
     let busy = |log: Arc<JetStreamLog>| async move {
         let mut worst = Duration::ZERO;
@@ -96,7 +96,7 @@ async fn neither_of_two_nodes_that_append_without_a_pause_is_shut_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_between_the_frames_of_a_row_neither_lose_nor_double_a_batch() {
+async fn interrupted_append_streaks_store_each_batch_once() {
     interrupted_rows(Nats::shared().unwrap(), spec).await;
 }
 
@@ -147,7 +147,7 @@ pub async fn interrupted_rows(nats: &Nats, spec: fn(u64) -> ShardSpec) {
 
 /// The other node learns of the deletion with a delay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_shard_takes_nothing_also_from_a_node_that_has_just_appended_a_lot() {
+async fn deleted_shard_refuses_appends_even_during_an_append_streak() {
     let (_world, one, other) = two().await;
     for _ in 0..30 {
         one.append(1, batch("x")).await.unwrap();
@@ -157,7 +157,7 @@ async fn a_deleted_shard_takes_nothing_also_from_a_node_that_has_just_appended_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_trimmed_is_no_loss_to_nodes_that_did_not_see_it() {
+async fn late_node_reports_an_earlier_trim_as_trimmed_not_lost() {
     let (world, one, _) = two().await;
     let mut last = 0;
     for text in ["a", "b", "c"] {
@@ -175,7 +175,7 @@ async fn what_was_trimmed_is_no_loss_to_nodes_that_did_not_see_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_at_another_node_is_a_repeat() {
+async fn retry_through_another_node_is_deduplicated() {
     let (world, one, other) = two().await;
     let mut stored = Vec::new();
     for sequence in 0..20 {
@@ -287,7 +287,7 @@ fn resident() -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copies_that_cannot_be_had_are_not_kept_and_the_shard_is_there() {
+async fn replica_count_is_clamped_on_a_standalone_server() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[ShardSpec { replicas: 3, ..spec(1) }, ShardSpec { replicas: 0, ..spec(2) }])
@@ -320,7 +320,7 @@ async fn a_read_of_few_batches_does_not_ask_for_the_frame_again() {
 
 /// Compares random histories of two nodes with a model: an ordered list of batches with a trimmed prefix.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_histories_end_as_a_simple_model_says() {
+async fn random_histories_match_the_model() {
     use rand::{Rng as _, SeedableRng as _};
     let world = World::on(Nats::shared().unwrap()).await;
     let nodes = [world.node().await, world.node().await];
@@ -401,7 +401,7 @@ async fn the_trim_point_is_known_after_a_catch_up() {
 
 /// As before the clock is synchronised after a boot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_clock_is_ahead_does_not_remove_what_all_have() {
+async fn fast_node_clock_does_not_expire_records_early() {
     let mut world = World::on(Nats::shared().unwrap()).await;
     let one = world.node().await;
     one.create_shards(&[ShardSpec { retention_secs: 7 * 86_400, ..spec(1) }]).await.unwrap();
@@ -415,7 +415,7 @@ async fn a_node_whose_clock_is_ahead_does_not_remove_what_all_have() {
 
 /// A message that is removed before delivery shows only through its replacement, which may follow the barrier.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_tail_is_known_after_a_catch_up_also_if_it_was_trimmed_before_it_came_by() {
+async fn catch_up_finds_the_tail_even_if_its_frame_was_trimmed_unseen() {
     let nats = alone();
     let world = World::on(&nats).await;
     let near = world.node().await;
@@ -448,7 +448,7 @@ async fn the_tail_is_known_after_a_catch_up_also_if_it_was_trimmed_before_it_cam
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_that_was_sent_before_a_higher_epoch_was_taken_never_lands() {
+async fn frame_sent_before_a_fence_is_never_stored() {
     let (world, one, other) = two().await;
     // Fence the shard once while it is empty and once with records.
     for epoch in [1, 3] {

@@ -63,7 +63,7 @@ async fn goes_on(nats: &Nats, log: &JetStreamLog) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_that_are_killed_and_stand_still_in_turn_cost_nothing_that_was_acknowledged() {
+async fn killed_and_paused_leaders_lose_no_acknowledged_batch() {
     let nats = three();
     let world = World::on(&nats).await;
     let nodes = vec![world.node().await, world.node().await];
@@ -105,12 +105,12 @@ async fn servers_that_are_killed_and_stand_still_in_turn_cost_nothing_that_was_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_between_the_frames_of_a_row_neither_lose_nor_double_a_batch_that_has_copies() {
+async fn interrupted_append_streaks_store_each_replicated_batch_once() {
     super::nodes::interrupted_rows(&three(), copied).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_that_lags_is_not_taken_for_a_gap() {
+async fn lagging_replica_causes_no_gap() {
     let nats = three();
     let world = World::on(&nats).await;
     let log = world.node().await;
@@ -165,7 +165,7 @@ async fn a_frozen_replica_delays_reads_only_briefly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_whose_servers_have_no_majority_takes_nothing_and_goes_on_when_they_have() {
+async fn appends_fail_without_a_quorum_and_resume_with_it() {
     let nats = three();
     let mut world = World::on(&nats).await;
     world.settings.timeout = Duration::from_secs(3);
@@ -192,7 +192,7 @@ async fn a_shard_whose_servers_have_no_majority_takes_nothing_and_goes_on_when_t
 
 /// Otherwise one server failure would take down all lanes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lanes_with_one_copy_are_spread_over_the_servers() {
+async fn single_replica_lanes_are_spread_over_the_servers() {
     let nats = three();
     let world = World::on(&nats).await;
     let nodes = [world.node().await, world.node().await];

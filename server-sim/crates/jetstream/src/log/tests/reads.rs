@@ -52,7 +52,7 @@ async fn readers_that_catch_up_are_not_cut_off_by_the_servers() {
 
 /// The data of a cancelled read still arrives.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_that_are_given_up_take_their_room_until_they_have_come() {
+async fn cancelled_reads_hold_their_budget_until_the_data_arrives() {
     let (nats, _link, far) = backlog().await;
     let limits = ReadLimits { max_batches: 100, max_bytes: 1 << 20 };
     for round in 0..10 {

@@ -20,7 +20,7 @@ fn copied(shard: ShardId) -> ShardSpec {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
+async fn missing_replicas_and_unreachable_lanes_are_reported() {
     let (nats, world) = three(String::new()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1), copied(2)]).await.unwrap();
@@ -51,7 +51,7 @@ async fn shards_without_a_server_are_told_and_new_ones_lie_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lane_without_shards_takes_some_again_when_the_servers_answer_again() {
+async fn empty_lane_is_usable_again_once_the_servers_answer() {
     let (nats, world) = three(String::new()).await;
     let log = world.node().await;
     (0..3).for_each(|peer| nats.pause(peer).unwrap());
@@ -79,7 +79,7 @@ async fn take_out(nats: &Nats, peer: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shards_are_created_with_fewer_copies_if_there_are_fewer_servers() {
+async fn shards_get_fewer_replicas_if_there_are_too_few_servers() {
     let further = "accounts { $SYS { users: [{ user: admin, password: b }] } }".to_owned();
     let (nats, world) = three(further).await;
     let log = world.node().await;
@@ -119,7 +119,7 @@ async fn a_timeout_does_not_reduce_the_replicas_of_a_new_lane() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lane_with_too_few_copies_gets_the_others_once_there_are_servers() {
+async fn under_replicated_lane_regains_its_replicas() {
     let (_nats, world) = three(String::new()).await;
     let log = world.node().await;
     log.create_shards(&[copied(1)]).await.unwrap();
@@ -136,7 +136,7 @@ async fn a_lane_with_too_few_copies_gets_the_others_once_there_are_servers() {
 
 /// The steps of `docs/jetstream.md` for a server that does not come back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copies_are_back_after_a_dead_server_was_replaced() {
+async fn replicas_recover_after_a_dead_server_is_replaced() {
     let (nats, world) = three(String::new()).await;
     let log = world.node().await;
     log.create_shards(&[copied(1)]).await.unwrap();

@@ -40,7 +40,7 @@ async fn snapshots_that_two_nodes_write_of_the_same_frames_do_not_mix() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stamps_that_a_server_does_not_show_yet_are_not_taken_for_gone() {
+async fn stamp_reload_waits_for_a_snapshot_that_is_not_readable_yet() {
     let world = World::on(Nats::shared().unwrap()).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -63,7 +63,7 @@ async fn stamps_that_a_server_does_not_show_yet_are_not_taken_for_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_could_not_read_stamps_back_does_not_keep_those_of_others_for_ever() {
+async fn failed_stamp_reload_stops_buffering_the_stamps_of_other_nodes() {
     let nats = alone();
     let mut world = World::on(&nats).await;
     let near = world.node().await;
@@ -87,7 +87,7 @@ async fn a_node_that_could_not_read_stamps_back_does_not_keep_those_of_others_fo
 /// The node that appended the last stamp was killed before its snapshot, and other nodes have since appended without
 /// stamps.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stamps_are_read_back_without_reading_everything_behind_them() {
+async fn stamp_reload_skips_later_unstamped_frames() {
     let nats = alone();
     let world = World::on(&nats).await;
     let killed = world.node().await;
@@ -111,7 +111,7 @@ async fn stamps_are_read_back_without_reading_everything_behind_them() {
 /// Nodes must snapshot the stamps that they loaded from a killed node's frames. Otherwise the producer is forgotten
 /// when those frames expire.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stamps_that_were_read_back_are_written_down() {
+async fn reloaded_stamps_are_snapshotted() {
     let world = World::on(Nats::shared().unwrap()).await;
     let killed = world.node().await;
     killed.create_shards(&[ShardSpec { retention_secs: 60, ..spec(1) }]).await.unwrap();

@@ -7,7 +7,7 @@ use hstream_query::engine::Dialect;
 use proptest::prelude::*;
 
 #[test]
-fn aggregates_give_what_standard_sql_does() {
+fn aggregate_results_match_standard_sql() {
     let mut wrong = Vec::new();
     for (call, values, expected) in [
         ("COUNT(x)", r#"[1, null, "a"]"#, "2"),

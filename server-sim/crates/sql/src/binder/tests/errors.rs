@@ -12,7 +12,7 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn errors_say_where_what_and_what_was_meant() {
+fn errors_give_the_position_the_cause_and_a_suggestion() {
     for (text, expected) in [
         (
             "SELECT a FORM s;",

@@ -6,7 +6,7 @@ use crate::functions::{ARRAY, BY_NAME};
 use crate::value::Value;
 
 #[test]
-fn functions_do_what_the_reference_says() {
+fn function_results_match_the_reference() {
     for (text, expected) in [
         ("SIN(0)", "0"),
         ("acos(1)", "0"),
@@ -80,7 +80,7 @@ fn functions_do_what_the_reference_says() {
 }
 
 #[test]
-fn operators_and_casts_do_what_the_reference_says() {
+fn operator_and_cast_results_match_the_reference() {
     for (text, expected) in [
         ("1 + 2 * 3", "7"),
         ("(1 + 2) * 3", "9"),
@@ -154,7 +154,7 @@ fn operators_and_casts_do_what_the_reference_says() {
 }
 
 #[test]
-fn results_are_not_far_larger_than_their_arguments() {
+fn oversized_results_are_refused() {
     let elements = Value::array(vec!["1"; 4000]);
     let separator = Value::text("x".repeat(2000));
     let join = BY_NAME["ARRAY_JOIN"];

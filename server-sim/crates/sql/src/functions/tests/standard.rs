@@ -22,7 +22,7 @@ fn check(cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn a_decision_wins_over_null_and_over_a_failure() {
+fn deciding_operand_wins_over_null_and_errors() {
     check(&[
         ("5 NOT BETWEEN NULL AND 3", "BOOLEAN TRUE"),
         ("2 BETWEEN NULL AND 3", "NULL NULL"),

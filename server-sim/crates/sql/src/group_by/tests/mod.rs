@@ -98,7 +98,7 @@ fn equal_numbers_and_nulls_are_one_group_each() {
 }
 
 #[test]
-fn what_fails_is_counted_and_leaves_the_rest() {
+fn failures_are_counted_and_do_not_affect_other_rows() {
     let long = format!(r#"{{"line": "{}", "delay": 1}}"#, "x".repeat(70_000));
     let records = [RIDES[0], r#"{"line": "U2", "delay": "late"}"#, r#"{"line": "U2", "delay": 0}"#, &long];
     let step = step(
@@ -173,7 +173,7 @@ fn final_results_come_once_and_without_rows() {
 }
 
 #[test]
-fn groups_without_a_window_go_after_a_time_without_rows() {
+fn idle_groups_expire_after_their_ttl() {
     let mut operator =
         operator("SELECT line, COUNT(*) AS n FROM rides GROUP BY line WITH (TTL = INTERVAL 1 MINUTE)");
     assert_eq!(at(&mut *operator, 1_000, &RIDES[..2]), ["U2: line=U2 n=1", "U3: line=U3 n=1"]);
@@ -187,7 +187,7 @@ fn groups_without_a_window_go_after_a_time_without_rows() {
 }
 
 #[test]
-fn windows_by_a_column_go_by_the_times_of_the_rows() {
+fn windows_over_a_time_column_use_event_time() {
     let text = "SELECT COUNT(*) AS n FROM SESSION(rides, at, INTERVAL 1 MINUTE) WHERE at IS NOT NULL EMIT FINAL WITH (IDLE_TIMEOUT = INTERVAL 2 MINUTES)";
     let mut operator = operator(text);
     // The rows' event times are far in the past.

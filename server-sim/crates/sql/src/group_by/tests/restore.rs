@@ -34,7 +34,7 @@ const RIDES: [&str; 3] = [
 ];
 
 #[test]
-fn groups_that_get_a_time_to_live_have_it_from_then_on() {
+fn added_ttl_starts_when_the_statement_is_replaced() {
     let text = "SELECT COUNT(*) AS n FROM rides GROUP BY line";
     let mut states = States::new();
     step(&mut *operator(text), &mut states, &RIDES);
@@ -45,7 +45,7 @@ fn groups_that_get_a_time_to_live_have_it_from_then_on() {
 }
 
 #[test]
-fn another_statement_goes_on_with_the_aggregates_that_it_shares() {
+fn replacement_keeps_the_state_of_shared_aggregates() {
     let mut states = States::new();
     let mut first = operator("SELECT line, SUM(delay) AS sum, COUNT(*) AS n FROM rides GROUP BY line");
     step(&mut *first, &mut states, &RIDES);
@@ -63,7 +63,7 @@ fn another_statement_goes_on_with_the_aggregates_that_it_shares() {
 }
 
 #[test]
-fn with_another_grouping_all_begins_anew() {
+fn changed_grouping_resets_the_state() {
     let mut states = States::new();
     step(&mut *operator("SELECT COUNT(*) AS n FROM rides GROUP BY line"), &mut states, &RIDES);
     for (text, expected) in [
@@ -118,7 +118,7 @@ fn stored(queries: &[&str], dialect: Dialect) -> String {
 const FORMATS: [&str; 2] = [include_str!("format-1.txt"), include_str!("format-2.txt")];
 
 #[test]
-fn states_are_written_as_this_release_does() {
+fn stored_states_match_the_current_format() {
     // To change the format, add a file and keep the others: queries must resume from the state of earlier releases.
     let stored = stored(&[&QUERIES[..], &STANDARD_QUERIES].concat(), Dialect::STANDARD);
     assert_eq!(stored, FORMATS[FORMATS.len() - 1]);

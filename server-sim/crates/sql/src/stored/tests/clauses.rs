@@ -86,7 +86,7 @@ fn a_row_counts_once_for_each_kind_of_failure() {
 }
 
 #[test]
-fn the_memory_limit_says_what_to_change() {
+fn memory_limit_error_gives_advice() {
     let (s, wide) = (numbers(3000), stream((0..3000).map(|n| format!(r#"{{"field {n}":1}}"#))));
     let run = |text| {
         Run::with(text, &Context::new(Dialect::STANDARD), 40_000).read(&[("s", &s), ("wide", &wide)], 50)

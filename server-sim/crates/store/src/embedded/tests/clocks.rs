@@ -34,7 +34,7 @@ async fn left(log: &SegmentLog, ms: u64) -> Lsn {
 }
 
 #[tokio::test]
-async fn batches_go_by_age_also_behind_one_with_a_time_that_is_ahead() {
+async fn retention_continues_past_a_future_dated_batch() {
     let (now, timed) = clocked();
     let disk = FaultDisk::new();
     let log = with_shard(&disk, &timed).await;
@@ -50,7 +50,7 @@ async fn batches_go_by_age_also_behind_one_with_a_time_that_is_ahead() {
 
 /// Up to release 0.6, all later batches inherited the future time.
 #[tokio::test]
-async fn a_directory_whose_times_are_all_ahead_goes_on_with_right_ones() {
+async fn fully_future_dated_directory_continues_with_correct_times() {
     let (now, timed) = clocked();
     let old = FaultDisk::new();
     now.store(NOW + YEARS, SeqCst);
@@ -78,7 +78,7 @@ async fn a_directory_whose_times_are_all_ahead_goes_on_with_right_ones() {
 }
 
 #[tokio::test]
-async fn a_time_that_is_behind_takes_no_younger_batches_with_it() {
+async fn backdated_batch_does_not_expire_younger_batches() {
     let (now, timed) = clocked();
     let log = with_shard(&FaultDisk::new(), &timed).await;
     for (ms, text) in [(100_000, "a"), (0, "behind"), (101_000, "b")] {
@@ -92,7 +92,7 @@ async fn a_time_that_is_behind_takes_no_younger_batches_with_it() {
 
 /// A machine with a dead clock battery boots with its firmware date.
 #[tokio::test]
-async fn a_trim_leaves_batches_with_right_times_although_the_clock_is_behind_now() {
+async fn trim_by_time_keeps_correctly_dated_batches_despite_a_slow_clock() {
     const DAY: u64 = 86_400_000;
     let (now, timed) = clocked();
     let log = with_shard(&FaultDisk::new(), &timed).await;

@@ -65,7 +65,7 @@ async fn sparse(rounds: u64) -> FaultDisk {
 }
 
 #[tokio::test]
-async fn what_is_kept_for_ever_does_not_keep_what_was_written_beside_it() {
+async fn compaction_frees_trimmed_batches_between_retained_ones() {
     let disk = sparse(40).await;
     let before = log_bytes(&disk);
     let store = open_with(&disk, mixed()).await.unwrap();
@@ -105,7 +105,7 @@ async fn retention_of_one_stream_frees_the_disk_although_another_is_kept() {
 }
 
 #[tokio::test]
-async fn a_power_loss_anywhere_in_a_compaction_loses_and_doubles_nothing() {
+async fn power_loss_during_compaction_causes_no_loss_or_duplicates() {
     let whole = sparse(12).await;
     for cuts in sample::every(3, 0..500) {
         let disk = whole.copy();
@@ -143,7 +143,7 @@ async fn a_power_loss_anywhere_in_a_compaction_loses_and_doubles_nothing() {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_a_compacted_log_is_never_served_and_never_passed_over_in_silence() {
+async fn flipped_bit_in_a_compacted_log_is_reported_and_never_served() {
     let disk = sparse(12).await;
     let before = log_bytes(&disk);
     let store = open_with(&disk, mixed()).await.unwrap();
@@ -176,7 +176,7 @@ async fn a_flipped_bit_in_a_compacted_log_is_never_served_and_never_passed_over_
 }
 
 #[tokio::test]
-async fn damage_is_found_before_it_is_copied_and_stays_where_it_is() {
+async fn compaction_detects_damage_and_keeps_the_damaged_segment() {
     let disk = sparse(12).await;
     let names: Vec<String> = disk.list().unwrap().into_iter().filter(|name| name.ends_with(".log")).collect();
     let name = names.iter().find(|name| {
@@ -207,7 +207,7 @@ async fn damage_is_found_before_it_is_copied_and_stays_where_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_notice_nothing_of_a_compaction() {
+async fn compaction_is_invisible_to_readers() {
     let disk = FaultDisk::new();
     let store = open_with(&disk, EmbeddedOptions { segment_bytes: 16 << 10, ..mixed() }).await.unwrap();
     let log = store.log();
@@ -250,7 +250,7 @@ async fn readers_notice_nothing_of_a_compaction() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_made_room_on() {
+async fn compaction_frees_space_on_a_full_disk() {
     let disk = FaultDisk::new();
     let full = EmbeddedOptions { reserve_bytes: 20_000, ..mixed() };
     let store = open_with(&disk, full).await.unwrap();

@@ -93,7 +93,7 @@ fn segments(disk: &FaultDisk) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_anywhere_is_never_served_and_never_passed_over_in_silence() {
+async fn flipped_bit_anywhere_is_reported_and_never_served() {
     for segment_bytes in [400, 1 << 20] {
         let disk = written(segment_bytes, true).await;
         for name in segments(&disk) {
@@ -147,7 +147,7 @@ async fn a_damaged_batch_in_the_middle_is_reported_and_the_rest_is_served() {
 }
 
 #[tokio::test]
-async fn batches_lost_behind_a_damaged_one_are_reported_and_their_ids_stay_theirs() {
+async fn batches_lost_after_a_damaged_one_are_reported_and_keep_their_lsns() {
     let disk = written(1 << 20, false).await;
     let name = newest_segment(&disk);
     let mut content = disk.content(&name).unwrap();
@@ -161,7 +161,7 @@ async fn batches_lost_behind_a_damaged_one_are_reported_and_their_ids_stay_their
 }
 
 #[tokio::test]
-async fn a_log_that_cannot_be_continued_where_it_ends_takes_batches_once_a_full_disk_has_room() {
+async fn log_with_a_damaged_end_accepts_batches_once_a_full_disk_has_room() {
     let disk = written(400, false).await;
     let names = segments(&disk);
     let [.., previous, newest] = &names[..] else { panic!("{names:?}") };
@@ -178,7 +178,7 @@ async fn a_log_that_cannot_be_continued_where_it_ends_takes_batches_once_a_full_
 }
 
 #[tokio::test]
-async fn a_damaged_segment_stays_until_nothing_that_was_in_it_is_wanted() {
+async fn damaged_segment_is_kept_until_all_its_batches_are_trimmed() {
     let disk = FaultDisk::new();
     let log = open_with(&disk, small()).await.unwrap().log();
     log.create_shards(&[spec(1), spec(2)]).await.unwrap();
@@ -200,7 +200,7 @@ async fn a_damaged_segment_stays_until_nothing_that_was_in_it_is_wanted() {
 }
 
 #[tokio::test]
-async fn ids_that_somebody_remembers_are_not_given_out_again_although_the_log_ends_before() {
+async fn referenced_lsns_beyond_the_end_of_the_log_are_not_reused() {
     let disk = FaultDisk::new();
     let log = open(&disk).await.log();
     log.create_shards(&[spec(1)]).await.unwrap();
@@ -248,7 +248,7 @@ async fn a_missing_segment_is_a_reported_loss() {
 }
 
 #[tokio::test]
-async fn bytes_of_a_user_never_pass_for_a_frame() {
+async fn payload_bytes_are_never_mistaken_for_a_frame() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let log = store.log();
@@ -282,7 +282,7 @@ proptest! {
 
     /// Runs random operations on three shards, then a power loss that keeps arbitrary parts of unsynced writes.
     #[test]
-    fn a_power_loss_at_any_point_keeps_what_was_acknowledged_and_a_prefix_of_the_rest(
+    fn power_loss_keeps_acknowledged_batches_and_a_prefix_of_the_rest(
         work in prop::collection::vec((1u64..4, 1usize..300), 1..60),
         unacked in prop::collection::vec((1u64..4, 1usize..300), 0..20),
         spared in prop::collection::vec(prop::option::of(0usize..4000), 1..8),

@@ -65,7 +65,7 @@ async fn a_power_loss_keeps_all_that_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_power_loss_leaves_a_prefix_of_what_was_not_acknowledged() {
+async fn power_loss_leaves_a_prefix_of_the_unacknowledged_batches() {
     for kept in sample::every(7 * 5, 0..1000) {
         let disk = FaultDisk::new();
         let store = open(&disk).await;
@@ -135,7 +135,7 @@ async fn appends_to_many_shards_at_once_mix_up_nothing() {
 }
 
 #[tokio::test]
-async fn what_gathers_during_a_sync_shares_the_next_one() {
+async fn appends_queued_during_a_sync_share_the_next_sync() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let log = store.log();
@@ -160,7 +160,7 @@ async fn what_gathers_during_a_sync_shares_the_next_one() {
 }
 
 #[tokio::test]
-async fn after_a_failed_sync_nothing_is_accepted_and_what_was_durable_can_be_read() {
+async fn failed_sync_refuses_writes_and_keeps_durable_batches_readable() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let log = store.log();
@@ -197,7 +197,7 @@ async fn after_a_torn_write_the_log_is_whole_again_at_the_next_start() {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_batches_stores_nothing_of_them_and_still_trims() {
+async fn full_disk_refuses_batches_cleanly_and_still_trims() {
     let disk = FaultDisk::new();
     let small = EmbeddedOptions { segment_bytes: 16 << 10, reserve_bytes: 4096, ..options() };
     let store = open_with(&disk, small).await.unwrap();
@@ -226,7 +226,7 @@ async fn a_full_disk_refuses_batches_stores_nothing_of_them_and_still_trims() {
 }
 
 #[tokio::test]
-async fn a_write_the_full_disk_cut_short_is_taken_back() {
+async fn partial_write_on_a_full_disk_is_rolled_back() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let log = store.log();
@@ -241,7 +241,7 @@ async fn a_write_the_full_disk_cut_short_is_taken_back() {
 }
 
 #[tokio::test]
-async fn a_process_with_too_many_open_files_goes_on_in_the_segment_it_has() {
+async fn appends_stay_in_the_current_segment_when_descriptors_run_out() {
     let disk = FaultDisk::new();
     let store = open_with(&disk, EmbeddedOptions { segment_bytes: 4096, ..options() }).await.unwrap();
     let log = store.log();
@@ -300,7 +300,7 @@ async fn a_deletion_ends_appends_that_wait_for_the_disk() {
 }
 
 #[tokio::test]
-async fn trims_and_deletions_do_not_wait_for_files_that_go_slowly() {
+async fn trims_and_deletions_do_not_wait_for_slow_file_removal() {
     let small = || EmbeddedOptions { segment_bytes: 4096, ..options() };
     let disk = FaultDisk::new();
     let store = open_with(&disk, small()).await.unwrap();
@@ -327,7 +327,7 @@ async fn trims_and_deletions_do_not_wait_for_files_that_go_slowly() {
 }
 
 #[tokio::test]
-async fn segments_go_once_nothing_in_them_is_wanted() {
+async fn fully_trimmed_segments_are_deleted() {
     let disk = FaultDisk::new();
     let store = open_with(&disk, EmbeddedOptions { segment_bytes: 4096, ..options() }).await.unwrap();
     let log = store.log();
@@ -356,7 +356,7 @@ async fn segments_go_once_nothing_in_them_is_wanted() {
 }
 
 #[tokio::test]
-async fn append_times_never_step_back_and_age_is_counted_by_them() {
+async fn append_times_never_step_back_and_determine_retention() {
     use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
     let now = Arc::new(AtomicU64::new(5_000));
     let clock = Arc::clone(&now);
@@ -408,7 +408,7 @@ async fn a_clock_that_is_ahead_for_a_moment_removes_nothing() {
 }
 
 #[tokio::test]
-async fn closing_writes_what_was_accepted_and_answers_everybody() {
+async fn close_completes_accepted_appends() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let log = store.log();

@@ -9,7 +9,7 @@ const DIRECTORY: &str = "HSTREAM_TEST_KILLED_STORE";
 
 /// The body of the child process, not a real test. Prints each acknowledged batch.
 #[tokio::test]
-#[ignore = "run by what_a_killed_process_acknowledged_is_there"]
+#[ignore = "run by acknowledged_batches_survive_a_process_kill"]
 async fn append_until_killed() {
     let Some(path) = std::env::var_os(DIRECTORY) else { return };
     let small = EmbeddedOptions { segment_bytes: 8192, ..options() };
@@ -26,7 +26,7 @@ async fn append_until_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_killed_process_acknowledged_is_there() {
+async fn acknowledged_batches_survive_a_process_kill() {
     let dir = tempfile::tempdir().unwrap();
     let mut acknowledged = FIRST_LSN - 1;
     for round in 0..6 {

@@ -223,7 +223,7 @@ async fn a_change_that_was_refused_or_failed_is_not_shown() {
 }
 
 #[tokio::test]
-async fn a_watch_that_lagged_says_so_and_shows_what_is_left() {
+async fn lagging_watch_reports_missed_changes_and_delivers_the_rest() {
     let store = open(&FaultDisk::new()).await;
     let meta = store.meta();
     let mut watch = meta.watch("k/");
@@ -287,7 +287,7 @@ async fn closed_metadata_say_so() {
 }
 
 #[tokio::test]
-async fn a_start_after_a_failed_sync_builds_on_nothing_that_the_disk_does_not_have() {
+async fn restart_after_a_failed_sync_relies_only_on_durable_data() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let key = |n: u32| format!("k/{n:02}");

@@ -76,7 +76,7 @@ async fn full_segments_are_not_read_to_open_the_log() {
 }
 
 #[tokio::test]
-async fn an_index_cut_or_altered_anywhere_costs_nothing_but_time() {
+async fn damaged_or_missing_index_loses_no_data_and_is_rebuilt() {
     let disk = indexed().await;
     let indexes = with_ending(&disk, ".idx");
     let whole: Vec<Vec<u8>> = indexes.iter().map(|name| disk.content(name).unwrap()).collect();
@@ -111,7 +111,7 @@ async fn an_index_cut_or_altered_anywhere_costs_nothing_but_time() {
 }
 
 #[tokio::test]
-async fn an_index_of_a_segment_that_was_longer_is_not_believed() {
+async fn index_of_a_truncated_segment_is_not_trusted() {
     let disk = indexed().await;
     let first = with_ending(&disk, ".log")[0].clone();
     let mut content = disk.content(&first).unwrap();
@@ -124,7 +124,7 @@ async fn an_index_of_a_segment_that_was_longer_is_not_believed() {
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_refused_unless_what_is_left_shall_be_served() {
+async fn missing_segment_is_refused_unless_serve_damaged_is_set() {
     let disk = indexed().await;
     let second = with_ending(&disk, ".log")[1].clone();
     disk.remove(&second).unwrap();
@@ -139,7 +139,7 @@ async fn a_missing_segment_is_refused_unless_what_is_left_shall_be_served() {
 }
 
 #[tokio::test]
-async fn a_power_loss_while_a_segment_is_made_is_no_damage_whatever_reached_the_disk() {
+async fn power_loss_during_segment_creation_does_not_count_as_damage() {
     let disk = indexed().await;
     let newest = newest_segment(&disk);
     let start = disk.content(&newest).unwrap();
@@ -165,7 +165,7 @@ async fn a_power_loss_while_a_segment_is_made_is_no_damage_whatever_reached_the_
 }
 
 #[tokio::test]
-async fn an_unfinished_write_is_no_damage_although_there_were_many_more_shards_before() {
+async fn torn_write_does_not_count_as_damage_after_many_shard_deletions() {
     let disk = FaultDisk::new();
     let options = EmbeddedOptions { segment_bytes: 16 << 10, ..quiet() };
     let log = opened(&disk, options.clone()).await.unwrap();
@@ -189,7 +189,7 @@ async fn an_unfinished_write_is_no_damage_although_there_were_many_more_shards_b
 }
 
 #[tokio::test]
-async fn what_was_not_read_to_open_the_log_is_checked_in_the_background() {
+async fn segments_skipped_at_open_are_verified_in_the_background() {
     let disk = indexed().await;
     let first = with_ending(&disk, ".log")[0].clone();
     let mut content = disk.content(&first).unwrap();

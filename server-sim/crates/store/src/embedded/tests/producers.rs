@@ -25,7 +25,7 @@ async fn a_repeat_gets_the_first_ids_also_after_a_power_loss() {
 }
 
 #[tokio::test]
-async fn a_repeat_of_a_batch_on_its_way_waits_until_that_is_durable() {
+async fn duplicate_of_a_batch_in_flight_waits_until_it_is_durable() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let log = store.log();
@@ -65,7 +65,7 @@ async fn a_batch_the_full_disk_refused_may_be_sent_again() {
 }
 
 #[tokio::test]
-async fn producers_of_one_shard_mean_nothing_on_another() {
+async fn producer_state_is_separate_for_each_shard() {
     let disk = FaultDisk::new();
     let store = open(&disk).await;
     let log = store.log();

@@ -54,7 +54,7 @@ fn repeated_and_unknown_ids_change_nothing() {
 }
 
 #[test]
-fn one_stuck_record_costs_one_entry_however_much_is_done_behind_it() {
+fn stuck_record_costs_one_entry_regardless_of_later_acks() {
     let (mut window, now) = window(&[(10, 1)]);
     for lsn in 11..100_000 {
         deliver(&mut window, lsn, 3, A, now);
@@ -135,7 +135,7 @@ fn a_slot_stays_small_and_a_drained_window_gives_its_memory_back() {
 }
 
 #[test]
-fn a_batch_in_parts_is_committed_after_the_last_of_them() {
+fn split_batch_is_committed_after_its_last_part() {
     let now = Instant::now();
     let later = now + Duration::from_secs(5);
     let mut window = AckWindow::new(9, now);
@@ -159,7 +159,7 @@ fn a_batch_in_parts_is_committed_after_the_last_of_them() {
 }
 
 #[test]
-fn acknowledged_records_before_open_ones_are_told() {
+fn acknowledged_ranges_before_open_records_are_listed() {
     let (mut window, now) = window(&[(10, 4), (11, 3), (12, 1)]);
     window.deliver(13, 0..2, A, now);
     window.deliver(13, 2..4, A, now);

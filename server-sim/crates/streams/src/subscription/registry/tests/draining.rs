@@ -5,7 +5,7 @@ use crate::subscription::state::Progress;
 use std::collections::HashSet;
 
 #[tokio::test]
-async fn the_deletion_of_a_stream_does_not_wait_for_subscriptions_of_others() {
+async fn stream_deletion_does_not_wait_for_subscriptions_of_other_streams() {
     let store = open_store().await;
     let side = Side::open(&store, FailpointStore::over(store.meta())).await;
     let mut deleted = Vec::new();

@@ -143,7 +143,7 @@ fn class<T: std::fmt::Debug>(outcome: Result<T>) -> Class {
 }
 
 #[tokio::test]
-async fn what_one_node_creates_archives_or_deletes_is_so_on_the_other_at_once() {
+async fn catalog_changes_are_visible_on_the_other_node_at_once() {
     let Nodes { a, b, .. } = &Nodes::open().await;
     for round in 0..20 {
         let stream = a.create("s").await.unwrap();
@@ -169,7 +169,7 @@ async fn what_one_node_creates_archives_or_deletes_is_so_on_the_other_at_once() 
 }
 
 #[tokio::test]
-async fn a_subscription_created_between_the_deleters_look_and_its_decision_saves_the_stream() {
+async fn subscription_created_during_a_deletion_keeps_the_stream() {
     for nodes in [Nodes::open().await, Nodes::unsettled().await] {
         let Nodes { a, b, .. } = &nodes;
         for force in [false, true] {
@@ -203,7 +203,7 @@ async fn a_subscription_created_between_the_deleters_look_and_its_decision_saves
 }
 
 #[tokio::test]
-async fn a_subscription_whose_stream_was_deleted_while_it_was_written_is_taken_back() {
+async fn subscription_is_rolled_back_if_its_stream_is_deleted_meanwhile() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     a.create("s").await.unwrap();
@@ -220,7 +220,7 @@ async fn a_subscription_whose_stream_was_deleted_while_it_was_written_is_taken_b
 }
 
 #[tokio::test]
-async fn a_stream_whose_data_went_before_its_name_is_none_to_subscribe_to() {
+async fn subscribing_to_a_half_deleted_stream_is_refused() {
     let nodes = Nodes::open().await;
     let Nodes { a, store, .. } = &nodes;
     a.create("s").await.unwrap();
@@ -236,7 +236,7 @@ async fn a_stream_whose_data_went_before_its_name_is_none_to_subscribe_to() {
 }
 
 #[tokio::test]
-async fn a_subscription_that_is_written_counts_before_it_is_answered() {
+async fn stored_subscription_blocks_deletion_before_its_creation_returns() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     let stream = a.create("s").await.unwrap();
@@ -254,7 +254,7 @@ async fn a_subscription_that_is_written_counts_before_it_is_answered() {
 }
 
 #[tokio::test]
-async fn a_deleter_that_died_after_asking_holds_nobody_up() {
+async fn abandoned_deletion_does_not_block_other_operations() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     for again in [false, true] {
@@ -278,7 +278,7 @@ async fn a_deleter_that_died_after_asking_holds_nobody_up() {
 }
 
 #[tokio::test]
-async fn a_decision_is_carried_out_by_whoever_finds_it() {
+async fn decided_deletion_is_completed_by_another_node() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     for read in [false, true] {
@@ -311,7 +311,7 @@ async fn a_decision_is_carried_out_by_whoever_finds_it() {
 }
 
 #[tokio::test]
-async fn a_decision_found_by_a_node_that_starts_is_carried_out() {
+async fn decided_deletion_is_completed_at_startup() {
     let nodes = Nodes::open().await;
     let Nodes { a, .. } = &nodes;
     let stream = a.create("s").await.unwrap();
@@ -327,7 +327,7 @@ async fn a_decision_found_by_a_node_that_starts_is_carried_out() {
 }
 
 #[tokio::test]
-async fn a_late_helper_does_not_bring_an_archived_stream_back() {
+async fn late_archive_write_does_not_revive_a_dropped_stream() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     a.create("s").await.unwrap();
@@ -345,7 +345,7 @@ async fn a_late_helper_does_not_bring_an_archived_stream_back() {
 }
 
 #[tokio::test]
-async fn of_two_creations_of_a_name_one_wins_and_the_other_leaves_nothing() {
+async fn concurrent_creations_have_one_winner_and_leave_no_orphans() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     let mut names = a.staged.stop(When::Before, Call::Put, "stream/s");
@@ -363,7 +363,7 @@ async fn of_two_creations_of_a_name_one_wins_and_the_other_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn of_two_deletions_one_finds_the_stream_gone() {
+async fn loser_of_concurrent_deletions_gets_stream_not_found() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     a.create("s").await.unwrap();
@@ -380,7 +380,7 @@ async fn of_two_deletions_one_finds_the_stream_gone() {
 }
 
 #[tokio::test]
-async fn the_last_readers_of_an_archived_stream_may_go_on_two_nodes_at_once() {
+async fn concurrent_deletion_of_the_last_subscriptions_drops_the_archive() {
     for nodes in [Nodes::open().await, Nodes::unsettled().await] {
         let Nodes { a, b, .. } = &nodes;
         a.create("s").await.unwrap();
@@ -403,7 +403,7 @@ async fn the_last_readers_of_an_archived_stream_may_go_on_two_nodes_at_once() {
 }
 
 #[tokio::test]
-async fn the_last_reader_may_go_while_the_stream_is_archived_for_it() {
+async fn deleting_the_last_subscription_during_archiving_drops_the_stream() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     a.create("s").await.unwrap();
@@ -442,7 +442,7 @@ async fn two_nodes_never_hand_out_the_same_identity() {
 }
 
 #[tokio::test]
-async fn a_subscription_to_a_stream_that_is_gone_is_removed_by_the_next_start() {
+async fn orphaned_subscription_is_removed_at_startup() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, .. } = &nodes;
     a.create("s").await.unwrap();
@@ -462,7 +462,7 @@ async fn a_subscription_to_a_stream_that_is_gone_is_removed_by_the_next_start() 
 }
 
 #[tokio::test]
-async fn checkpoints_of_a_subscription_created_while_a_node_starts_stay() {
+async fn startup_keeps_checkpoints_of_a_concurrently_created_subscription() {
     let nodes = Nodes::open().await;
     let Nodes { a, .. } = &nodes;
     a.create("s").await.unwrap();
@@ -483,7 +483,7 @@ async fn checkpoints_of_a_subscription_created_while_a_node_starts_stay() {
 }
 
 #[tokio::test]
-async fn a_policy_set_elsewhere_is_followed_and_a_change_or_end_elsewhere_ends_what_runs_here() {
+async fn remote_policy_change_applies_and_remote_seek_or_delete_ends_delivery() {
     let Nodes { a, b, .. } = &Nodes::open().await;
     a.create("s").await.unwrap();
     let definition = a.subscribe("sub", "s").await.unwrap();

@@ -114,21 +114,21 @@ async fn play(seed: u64, nodes: Nodes) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_two_nodes_do_at_once_leaves_a_catalogue_that_makes_sense() {
+async fn concurrent_operations_keep_the_catalog_consistent() {
     for seed in sample::every(4, 0..8) {
         play(seed, Nodes::open().await).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_on_an_engine_whose_watches_may_be_behind() {
+async fn concurrent_operations_keep_the_catalog_consistent_if_watches_lag() {
     for seed in sample::every(4, 8..12) {
         play(seed, Nodes::unsettled().await).await;
     }
 }
 
 #[tokio::test]
-async fn data_stay_for_as_long_as_somebody_reads_them() {
+async fn archived_records_stay_until_the_last_subscription_is_deleted() {
     let nodes = Nodes::open().await;
     let Nodes { a, b, store } = &nodes;
     let stream = a.create("s").await.unwrap();

@@ -56,7 +56,7 @@ impl Side {
 }
 
 #[tokio::test]
-async fn a_move_that_fails_half_way_leaves_a_subscription_that_can_be_read() {
+async fn failed_seek_leaves_the_subscription_readable() {
     let Nodes { store, a, .. } = &Nodes::open().await;
     let stream = a.create("s").await.unwrap();
     a.subscribe("sub", "s").await.unwrap();
@@ -88,7 +88,7 @@ async fn a_move_that_fails_half_way_leaves_a_subscription_that_can_be_read() {
 }
 
 #[tokio::test]
-async fn a_subscription_that_was_moved_without_an_answer_can_be_deleted() {
+async fn subscription_can_be_deleted_after_an_unanswered_seek() {
     let nodes = Nodes::open().await;
     let unaware = Side::open(&nodes.store, FailpointStore::silent(nodes.store.meta())).await;
     unaware.create("s").await.unwrap();
@@ -103,13 +103,13 @@ async fn a_subscription_that_was_moved_without_an_answer_can_be_deleted() {
 }
 
 #[tokio::test]
-async fn a_move_that_comes_late_does_not_undo_the_next_one() {
+async fn late_seek_does_not_undo_the_next_one() {
     comes_late(false).await;
 }
 
 /// The storage engine sent the write twice.
 #[tokio::test]
-async fn nor_does_a_copy_of_one_that_was_answered() {
+async fn late_duplicate_of_a_seek_does_not_undo_the_next_one() {
     comes_late(true).await;
 }
 
@@ -133,7 +133,7 @@ async fn comes_late(answered: bool) {
 
 /// Another node reads the checkpoint from the store if the owner seems to be down.
 #[tokio::test]
-async fn a_checkpoint_is_told_as_soon_as_the_store_has_it() {
+async fn checkpoint_is_reported_as_soon_as_it_is_stored() {
     let store = open_store().await;
     let side = Side::open(&store, FailpointStore::over(store.meta())).await;
     let shards: Vec<ShardId> = side.create("s").await.unwrap().shards.iter().map(|shard| shard.id).collect();
@@ -149,7 +149,7 @@ async fn a_checkpoint_is_told_as_soon_as_the_store_has_it() {
 }
 
 #[tokio::test]
-async fn a_store_that_is_silent_does_not_make_the_owner_silent() {
+async fn checkpoint_lookup_times_out_if_the_store_hangs() {
     let store = open_store().await;
     let side = Side::open(&store, FailpointStore::over(store.meta())).await;
     let shard = side.create("s").await.unwrap().shards[0].id;
@@ -166,18 +166,18 @@ async fn a_store_that_is_silent_does_not_make_the_owner_silent() {
 }
 
 #[tokio::test]
-async fn a_copy_of_a_checkpoint_that_comes_late_does_not_undo_the_next_one() {
+async fn late_duplicate_of_a_checkpoint_does_not_undo_the_next_one() {
     checkpoint_comes_late(None).await;
 }
 
 /// The node still holds the same claim when delivery restarts.
 #[tokio::test]
-async fn nor_does_it_after_delivery_has_begun_again() {
+async fn late_checkpoint_is_refused_after_delivery_restarts() {
     checkpoint_comes_late(Some(When::After)).await;
 }
 
 #[tokio::test]
-async fn nor_does_one_written_because_delivery_begins_again() {
+async fn late_checkpoint_written_by_a_delivery_restart_is_refused() {
     checkpoint_comes_late(Some(When::Before)).await;
 }
 
@@ -209,7 +209,7 @@ async fn checkpoint_comes_late(begins_again: Option<When>) {
 }
 
 #[tokio::test]
-async fn a_move_without_an_answer_does_not_come_over_consumers_that_have_gone_on() {
+async fn unanswered_seek_is_refused_once_consumers_have_advanced() {
     let (store, side) = sharing().await;
     let shard = side.create("s").await.unwrap().shards[0].id;
     side.subscribe("sub", "s").await.unwrap();
@@ -244,7 +244,7 @@ async fn a_deletion_that_loses_its_claim_deletes_nothing() {
 }
 
 #[tokio::test]
-async fn a_late_answer_does_not_bring_an_older_definition_back() {
+async fn late_response_does_not_restore_an_older_definition() {
     let (store, side) = sharing().await;
     side.create("s").await.unwrap();
     let first = side.subscribe("sub", "s").await.unwrap();

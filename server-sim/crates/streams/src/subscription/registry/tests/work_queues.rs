@@ -76,7 +76,7 @@ async fn a_creation_that_loses_a_race_leaves_no_settings() {
 }
 
 #[tokio::test]
-async fn the_maker_of_a_dead_letter_stream_is_stored_beside_the_definition_until_the_deletion() {
+async fn dead_letter_maker_is_stored_separately_until_the_deletion() {
     let Nodes { store, a, b } = &Nodes::open().await;
     a.create("s").await.unwrap();
     a.create("dead").await.unwrap();

@@ -184,7 +184,7 @@ impl Sim {
 }
 
 #[test]
-fn batches_arrive_in_order_as_soon_as_somebody_is_there() {
+fn batches_arrive_in_order_once_a_consumer_attaches() {
     let mut sim = Sim::new(1000, 2);
     for _ in 0..150 {
         sim.append(1, 1);
@@ -277,7 +277,7 @@ fn small_batches_wait_behind_a_part_of_a_large_one_for_a_moment_only() {
 }
 
 #[test]
-fn only_open_records_come_again_and_only_after_the_timeout() {
+fn only_unacked_records_are_redelivered_and_only_after_the_timeout() {
     let mut sim = Sim::new(100, 1);
     sim.append(1, 4);
     let consumer = sim.attach("a");
@@ -296,7 +296,7 @@ fn only_open_records_come_again_and_only_after_the_timeout() {
 }
 
 #[test]
-fn what_still_waits_to_leave_is_not_sent_twice() {
+fn batch_still_in_the_outbox_is_not_redelivered() {
     let mut sim = Sim::new(100, 1);
     sim.append(1, 1);
     let consumer = sim.attach("a");
@@ -327,7 +327,7 @@ fn a_departed_consumers_batches_go_to_the_next_one() {
 }
 
 #[test]
-fn who_leaves_in_order_and_has_a_name_of_its_own_keeps_nothing() {
+fn orderly_leave_with_an_instance_id_returns_records_at_once() {
     let mut sim = Sim::new(100, 1);
     let settings = ConsumerSettings { instance: Some("one".into()), ..settings("a") };
     let (a, outbox) = sim.state.attach(settings, sim.now).unwrap();
@@ -349,7 +349,7 @@ fn who_leaves_in_order_and_has_a_name_of_its_own_keeps_nothing() {
 }
 
 #[test]
-fn a_consumer_that_takes_so_many_records_gets_them_at_once_and_has_them_after_it_went() {
+fn record_limited_consumer_keeps_its_records_after_disconnecting() {
     let mut sim = Sim::new(10_000, 1);
     sim.state.rules.redeliver_on_disconnect = true;
     sim.append(1, 10);
@@ -371,7 +371,7 @@ fn a_consumer_that_takes_so_many_records_gets_them_at_once_and_has_them_after_it
 }
 
 #[test]
-fn restarts_of_consumers_do_not_bury_what_nobody_has_looked_at() {
+fn consumer_restarts_do_not_dead_letter_unprocessed_records() {
     let mut sim = Sim::new(100, 1);
     sim.state.rules.max_deliveries = 2;
     sim.append(1, 1);
@@ -387,7 +387,7 @@ fn restarts_of_consumers_do_not_bury_what_nobody_has_looked_at() {
 }
 
 #[test]
-fn what_several_left_behind_comes_in_order() {
+fn batches_returned_by_successive_consumers_stay_in_order() {
     let mut sim = Sim::new(10_000, 1);
     // More than an outbox holds.
     for _ in 0..500 {
@@ -407,7 +407,7 @@ fn what_several_left_behind_comes_in_order() {
 }
 
 #[test]
-fn a_moved_shard_waits_a_moment_for_what_its_old_owner_has() {
+fn moved_shard_waits_briefly_for_the_acks_of_its_previous_consumer() {
     let moved = |sim: &mut Sim| {
         let a = sim.attach("a");
         sim.append(2, 2);
@@ -440,7 +440,7 @@ fn a_moved_shard_waits_a_moment_for_what_its_old_owner_has() {
 }
 
 #[test]
-fn a_consumer_that_takes_nothing_stalls_nobody_else() {
+fn stalled_consumer_does_not_block_other_consumers() {
     let mut sim = Sim::new(1_000_000, 2);
     let slow = sim.attach("slow");
     let fast = sim.attach("fast");
@@ -457,7 +457,7 @@ fn a_consumer_that_takes_nothing_stalls_nobody_else() {
 }
 
 #[test]
-fn gaps_count_as_acknowledged_and_reading_goes_on_behind_them() {
+fn gaps_count_as_acknowledged_and_reading_continues() {
     for kind in [GapKind::Trimmed, GapKind::DataLoss] {
         let mut sim = Sim::new(100, 1);
         let consumer = sim.attach("a");
@@ -472,7 +472,7 @@ fn gaps_count_as_acknowledged_and_reading_goes_on_behind_them() {
 }
 
 #[test]
-fn a_read_that_finds_nothing_below_the_tail_is_repeated_later_not_at_once() {
+fn empty_read_below_the_tail_is_retried_after_a_delay() {
     let mut sim = Sim::new(100, 1);
     sim.attach("a");
     sim.state.tail(1, 5);
@@ -483,7 +483,7 @@ fn a_read_that_finds_nothing_below_the_tail_is_repeated_later_not_at_once() {
 }
 
 #[test]
-fn what_was_trimmed_while_in_flight_is_done() {
+fn batch_trimmed_in_flight_counts_as_acknowledged() {
     let mut sim = Sim::new(100, 1);
     let consumer = sim.attach("a");
     sim.append(1, 2);
@@ -506,7 +506,7 @@ fn names_are_unique_among_attached_consumers() {
 }
 
 #[test]
-fn a_consumer_that_calls_again_takes_the_place_of_its_first_call() {
+fn reconnecting_consumer_replaces_its_previous_session() {
     let mut sim = Sim::new(100, 1);
     let called = |instance: &str| ConsumerSettings { instance: Some(instance.into()), ..settings("a") };
     let (first, dead) = sim.state.attach(called("one"), sim.now).unwrap();
@@ -636,7 +636,7 @@ fn a_silent_consumer_leaves_room_for_the_others() {
 }
 
 #[test]
-fn a_large_batch_that_is_not_acknowledged_leaves_others_their_part() {
+fn unacknowledged_large_batch_leaves_other_consumers_their_share() {
     let mut sim = Sim::new(10, 3);
     for name in ["a", "b", "c"] {
         sim.attach(name);
@@ -670,7 +670,7 @@ fn a_large_batch_that_is_not_acknowledged_leaves_others_their_part() {
 }
 
 #[test]
-fn what_a_departed_consumer_has_goes_to_others_at_once_if_asked_for() {
+fn records_are_redelivered_on_disconnect_if_the_policy_is_set() {
     for at_once in [false, true] {
         let mut sim = Sim::new(100, 1);
         sim.state.set_policy(at_once, 0);
@@ -687,7 +687,7 @@ fn what_a_departed_consumer_has_goes_to_others_at_once_if_asked_for() {
 }
 
 #[test]
-fn what_was_delivered_often_enough_is_buried_instead() {
+fn records_are_dead_lettered_after_the_maximum_deliveries() {
     let mut sim = Sim::new(100, 1);
     sim.state.set_policy(false, 3);
     let consumer = sim.attach("a");
@@ -709,7 +709,7 @@ fn what_was_delivered_often_enough_is_buried_instead() {
 }
 
 #[test]
-fn consumers_that_ask_hear_of_durable_checkpoints() {
+fn consumers_that_opt_in_are_notified_of_durable_checkpoints() {
     let mut sim = Sim::new(100, 2);
     sim.state.saved(2, 7);
     let asks = ConsumerSettings { confirm: true, ..settings("asks") };
@@ -728,7 +728,7 @@ fn consumers_that_ask_hear_of_durable_checkpoints() {
 }
 
 #[test]
-fn acknowledgements_of_a_consumer_that_comes_back_spare_it_what_they_are_for() {
+fn early_acknowledgements_prevent_redelivery() {
     let mut sim = Sim::new(1000, 1);
     for records in [2, 3, 1, 4] {
         sim.append(1, records);
@@ -760,7 +760,7 @@ fn early_acknowledgements_need_a_consumer_that_knows_the_incarnation() {
 }
 
 #[test]
-fn early_acknowledgements_cost_no_delivery_where_those_are_limited() {
+fn early_acknowledgements_do_not_use_up_the_delivery_limit() {
     let mut sim = Sim::new(1000, 1);
     sim.state.set_policy(false, 1);
     sim.append(1, 3);
@@ -772,7 +772,7 @@ fn early_acknowledgements_cost_no_delivery_where_those_are_limited() {
 }
 
 #[test]
-fn early_acknowledgements_reach_the_parts_that_come_later() {
+fn early_acknowledgements_apply_to_later_parts_of_a_batch() {
     let mut sim = Sim::new(8, 1);
     sim.append(1, 12);
     sim.append(1, 1);
@@ -791,7 +791,7 @@ fn early_acknowledgements_reach_the_parts_that_come_later() {
 }
 
 #[test]
-fn every_part_of_a_batch_has_its_own_timeout_and_its_own_deliveries() {
+fn each_part_of_a_batch_has_its_own_timeout_and_delivery_count() {
     let mut sim = Sim::new(4, 1);
     sim.state.set_policy(false, 2);
     sim.append(1, 6);
@@ -814,7 +814,7 @@ fn every_part_of_a_batch_has_its_own_timeout_and_its_own_deliveries() {
 }
 
 #[test]
-fn what_is_left_of_a_batch_that_was_trimmed_counts_as_acknowledged() {
+fn rest_of_a_trimmed_batch_counts_as_acknowledged() {
     let mut sim = Sim::new(4, 1);
     sim.append(1, 6);
     sim.append(1, 1);
@@ -829,7 +829,7 @@ fn what_is_left_of_a_batch_that_was_trimmed_counts_as_acknowledged() {
 }
 
 #[test]
-fn large_batches_that_wait_are_given_back_and_come_all_the_same() {
+fn batches_evicted_from_the_read_ahead_buffer_are_still_delivered() {
     let mut sim = Sim::new(100, 20);
     for shard in 1..=20 {
         // Together these batches exceed the read-ahead buffer.
@@ -878,7 +878,7 @@ fn the_shards_of_a_consumer_take_turns() {
 }
 
 #[test]
-fn one_that_went_without_a_word_makes_room_for_the_next_of_its_name() {
+fn disconnected_consumer_frees_its_name() {
     let mut sim = Sim::new(100, 1);
     sim.append(1, 2);
     let first = sim.attach("a");
