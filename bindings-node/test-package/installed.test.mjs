@@ -36,7 +36,7 @@ test('npm installs the client and the library of this platform, and runs no scri
   assert.ok(Object.keys(optionalDependencies).length > 2)
 })
 
-test('entries and types are found by every way to resolve them', async () => {
+test('entries and types resolve in every module resolution mode', async () => {
   const bytes = readFileSync(project.client)
   const tarball = bytes.buffer.slice(bytes.byteOffset, bytes.byteOffset + bytes.byteLength)
   const { messages, pkg } = await publint({ pack: { tarball }, strict: true })
@@ -89,7 +89,7 @@ test('an error of one entry is an instance of the classes of the other', async (
   assert.equal(await project.node('both.mjs'), 'true true\n0 true\n')
 })
 
-test('without its library the client says which package is missing and what to do', async () => {
+test('a missing native library fails with the package name and install advice', async () => {
   const installed = path.join(project.folder, 'node_modules', '@hstreamdb', `client-${platform}`)
   const away = path.join(project.scratch, 'away')
   const load = () => project.node('--input-type=module', '--eval', "import 'hstreamdb'")
@@ -153,7 +153,7 @@ test('a bundle of esbuild with hstreamdb and a copy of the library runs without 
   assert.equal(written, 'true written to complete\n')
 })
 
-test('a bundle whose library is missing says what to do', async () => {
+test('a bundle without its native library fails with bundler advice', async () => {
   // Without any option the build fails already, and names the file.
   await assert.rejects(bundle('plain', {}), /No loader is configured for "\.node" files: .*hstreamdb\.node/)
   await bundle('alone', { external: ['*.node'] })

@@ -7,7 +7,7 @@ import { platformManifests } from '../npm/pack.mjs'
 
 const read = (file) => readFileSync(new URL(file, import.meta.url), 'utf8')
 
-test('the client loads and the release builds what is published, and nothing else', () => {
+test('the loader and the release workflow list exactly the published platforms', () => {
   const packages = Object.values(platformManifests).map(({ name }) => name)
   const loaded = [...read('../ts/library.ts').matchAll(/require\('(.+)\/hstreamdb\.node'\)/g)].map(([, name]) => name)
   assert.deepEqual(loaded, packages)

@@ -45,7 +45,7 @@ test('answers have the types that their declarations say', async () => {
   assert.match(await client.adminCommand('server stats stream_counter append_total'), /counted/)
 })
 
-test('what one node cannot answer is an error among the answers', async () => {
+test('statistics of an unreachable node yield an HStreamError', async () => {
   const gone = await startServer()
   await gone.stop()
   const { failures } = await client
@@ -72,7 +72,7 @@ test('arguments are refused with their names', async () => {
   for (const [call, message] of refused) await assert.rejects(call, { name: 'InvalidArgumentError', message })
 })
 
-test('one signal for many calls and consumers is no leak', async () => {
+test('sharing one signal among many calls and consumers emits no leak warning', async () => {
   await client.createStream('signalled')
   await client.createSubscription('signalled', 'signalled')
   const warnings = []
@@ -101,7 +101,7 @@ test('one signal for many calls and consumers is no leak', async () => {
   assert.deepEqual(warnings, [])
 })
 
-test('what calls give can be written as JSON and sent to another thread', async () => {
+test('call results support JSON.stringify and structuredClone', async () => {
   await client.createStream('told')
   await client.createSubscription('told', 'told', { offset: 'earliest' })
   const [shard] = await client.listShards('told')
@@ -144,7 +144,7 @@ test('a signal and a timeout end a call on the wire', async () => {
   }
 })
 
-test('a call that is ended says whether it may have changed something', async () => {
+test('an aborted or timed-out call sets mayHaveBeenApplied only for writes', async () => {
   const frozen = await testing.startServer({ binary: serverBinary() })
   try {
     const patient = await connect(frozen.url, { requestTimeoutMs: 60_000, silenceTimeoutMs: 0 })
@@ -240,7 +240,7 @@ test('names are resolved by a function', async () => {
   })
 })
 
-test('a client tells about its nodes and counts what it does', async () => {
+test('a client emits connection events and counts its calls', async () => {
   const other = await connect(server.url)
   const closed = once(other, 'closed')
   const connected = once(other, 'connected')

@@ -183,7 +183,7 @@ test('a batch handler that fails on an invalid value is not retried', async () =
   assert.equal(consumer.stats.handlerFailures, 1)
 })
 
-test('a test record has a value, notes what a handler does, and can be appended', async () => {
+test('a test record has a value, tracks its settlements, and can be appended', async () => {
   const value = { at: new Date(0), tags: new Set(['a']) }
   const record = testRecord(value, { key: 'k', attributes: { b: '2', a: '1' }, deliveryCount: 3 })
   assert.equal(record.value, value)

@@ -63,7 +63,7 @@ test('handlers get every batch, several at a time, and acknowledge by returning'
   assert.deepEqual(reached, last, 'all is acknowledged')
 })
 
-test('a handler that throws is tried again, and then the run rejects with what it has thrown', async () => {
+test('a throwing handler is retried, and then the run rejects with its exception as the cause', async () => {
   await filled('failing', ['a', 'b'])
   const consumer = await client.consumer('failing', { signal: AbortSignal.timeout(LONG) })
   const tries = []
@@ -115,7 +115,7 @@ test('the application may decide about each failure', async () => {
   await next.stop()
 })
 
-test('handlers see the end coming', async () => {
+test('stop aborts the signal of a running handler', async () => {
   await filled('ending', ['x'])
   const consumer = await client.consumer('ending')
   const run = consumer.run(async (_, { signal }) => {
@@ -161,7 +161,7 @@ test('a handler stops its consumer or closes the client without waiting for itse
   await next.stop()
 })
 
-test('a paused consumer takes nothing until it goes on', async () => {
+test('a paused consumer delivers no batch until it resumes', async () => {
   await filled('paused', ['a', 'b'])
   const consumer = await client.consumer('paused', { signal: AbortSignal.timeout(LONG) })
   const first = await consumer.nextBatch()
@@ -174,7 +174,7 @@ test('a paused consumer takes nothing until it goes on', async () => {
   await consumer.stop()
 })
 
-test('a wait that is given up loses no batch', async () => {
+test('an aborted nextBatch loses no batch', async () => {
   await filled('given-up', [])
   const consumer = await client.consumer('given-up', { signal: AbortSignal.timeout(LONG) })
   const abort = new AbortController()
@@ -189,7 +189,7 @@ test('a wait that is given up loses no batch', async () => {
   await consumer.stop()
 })
 
-test('events tell about the state and about records that come again', async () => {
+test('a consumer emits state and redelivery events', async () => {
   await filled('told', ['x'], { ackTimeoutSecs: 1 })
   const consumer = await client.consumer('told', { signal: AbortSignal.timeout(LONG) })
   const states = []

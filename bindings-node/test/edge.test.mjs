@@ -204,7 +204,7 @@ test('no rejection goes unhandled when the application handles its own', async (
   assert.deepEqual([code, all], [0, 'ready\nfailed true\n'])
 })
 
-test('a process may be told not to wait for pending calls', async () => {
+test('unref lets a process exit with pending calls', async () => {
   await client.createStream('waiting')
   await client.createSubscription('waiting', 'waiting', { offset: 'earliest' })
   const left = await runScript(
@@ -229,7 +229,7 @@ test('a process may be told not to wait for pending calls', async () => {
   assert.deepEqual(await waiting.ended, { code: 0, signal: null, output: 'waits\n1\n' })
 })
 
-test('opening, appending and closing again and again takes no more memory', { timeout: 3_600_000 }, async () => {
+test('repeated connect, append and close cycles leak no memory', { timeout: 3_600_000 }, async () => {
   await client.createStream('cycles')
   const { code, output } = await runScript(
     server.url,

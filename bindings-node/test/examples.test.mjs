@@ -62,7 +62,7 @@ function start(name, ...args) {
   return example
 }
 
-test('a service writes events, a worker handles them, and a replay reads what is new', async () => {
+test('a service writes events, a worker handles the events, and a replay reads only new ones', async () => {
   const service = start('service')
   const [, port] = await service.line(/listening on port (\d+)/)
   const post = async (customer, event) => {

@@ -17,7 +17,7 @@ after(() => server?.stop())
 
 const script = (body) => runScript(server.url, body)
 
-test('closing twice is fine and everything after it is a closed error', async () => {
+test('close is idempotent and later calls fail with a closed error', async () => {
   const client = await connect(server.url)
   await client.createStream('closing')
   await client.createSubscription('closing', 'closing', { offset: 'earliest' })
@@ -75,7 +75,7 @@ test('connecting can be aborted', async () => {
   silent.close()
 })
 
-test('a wrong url is one clear sentence', async () => {
+test('an invalid url is an InvalidArgumentError', async () => {
   await assert.rejects(connect('ftp://example'), { name: 'InvalidArgumentError' })
   await assert.rejects(connect(''), { name: 'InvalidArgumentError' })
 })

@@ -26,7 +26,7 @@ async function stored(stream) {
   return payloads
 }
 
-test('a producer that is full says so, and when there is room again', async () => {
+test('tryAppend refuses records while the producer is full, and drain signals capacity', async () => {
   await client.createStream('room')
   const producer = await client.producer('room', { batchMaxAgeMs: 1, flowControlRecords: 10 })
   const appends = []
@@ -80,7 +80,7 @@ test('with a listener for errors, promises that nothing awaits may reject', asyn
   await producer.close()
 })
 
-test('an append that waits for room can be taken back', async () => {
+test('an append that waits for capacity can be aborted', async () => {
   const doomed = await startServer()
   const other = await connect(doomed.url, { requestTimeoutMs: 500 })
   await other.createStream('revoked')

@@ -28,7 +28,7 @@ async function filled(stream, payloads) {
 
 const texts = (batches) => batches.flatMap((batch) => batch.records.map(({ payload }) => payload.toString()))
 
-test('a reader goes on where another one stopped', async () => {
+test('a reader resumes at the position of another reader', async () => {
   const { ids } = await filled('resumed', ['a', 'b', 'c', 'd'])
   const first = await client.streamReader('resumed')
   assert.deepEqual(texts([await first.nextBatch(), await first.nextBatch()]), ['a', 'b'])
@@ -75,7 +75,7 @@ test('several batches are read at once, and none at the end', async () => {
   }
 })
 
-test('what is missing is told', async () => {
+test('trimmed records are reported as a gap', async () => {
   const { ids, shard } = await filled('trimmed', ['a', 'b', 'c'])
   const reader = await client.shardReader('trimmed', shard, { from: ids[0], prefetchBatches: 1 })
   assert.deepEqual([reader.gaps, reader.gapCount], [[], 0])
@@ -89,7 +89,7 @@ test('what is missing is told', async () => {
   await late.close()
 })
 
-test('a signal ends a wait, and the reader goes on', async () => {
+test('a reader stays usable after an aborted wait', async () => {
   const { shard } = await filled('quiet', ['a'])
   const reader = await client.shardReader('quiet', shard)
   assert.deepEqual(texts([await reader.nextBatch()]), ['a'])

@@ -50,7 +50,7 @@ test('the context has classes of its own', () => {
   for (const name of ['Error', 'Date', 'Uint8Array', 'Object']) assert.notEqual(run(name), globalThis[name], name)
 })
 
-test('errors of the native half have the class of their kind', async () => {
+test('native errors are instances of the class of their kind', async () => {
   const missing = await client.getStream('missing').then(assert.fail, (error) => error)
   assert.ok(missing instanceof hstreamdb.NotFoundError)
   assert.ok(missing instanceof run('Error'))
@@ -66,7 +66,7 @@ test('errors of the native half have the class of their kind', async () => {
   assert.equal(partly.ids[1], null)
 })
 
-test('bytes, times, objects and ids of both contexts are taken', async () => {
+test('bytes, times, objects and ids of both contexts are accepted', async () => {
   const here = { bytes: Uint8Array.of(1, 2), plain: { n: 1 }, attributes: { unit: 'm' }, epoch: new Date(0) }
   const there = run("({ bytes: Uint8Array.of(1, 2), plain: { n: 1 }, attributes: { unit: 'm' }, epoch: new Date(0) })")
   await client.createStream('realms')
@@ -93,7 +93,7 @@ test('bytes, times, objects and ids of both contexts are taken', async () => {
   await assert.rejects(hstreamdb.connect(server.url, { metadata: run("({ 'x team': 'blue' })") }), /x team/)
 })
 
-test('ids of another copy of the package are ids', async () => {
+test('ids from another copy of the package are accepted', async () => {
   const { RecordId } = context().hstreamdb
   await client.createStream('copies')
   await client.createSubscription('copies', 'copies', { offset: 'earliest' })

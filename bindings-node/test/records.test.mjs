@@ -269,7 +269,7 @@ test('readers read to their end without a subscription', async () => {
   }
 })
 
-test('errors carry what the server said', async () => {
+test('errors of missing resources have the kind not_found and name the resource', async () => {
   const missing = fresh('missing')
   await assert.rejects(client.producer(missing), (error) => {
     assert.ok(error instanceof HStreamError)

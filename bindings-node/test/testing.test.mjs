@@ -48,7 +48,7 @@ test('a server keeps port and data while it is killed, paused and started again'
   await assert.rejects(server.kill(), /it was stopped/)
 })
 
-test('an error says why a server does not start', async () => {
+test('a start failure reports its cause', async () => {
   await assert.rejects(startServer({ binary, args: ['--bogus'] }), /unexpected argument '--bogus'/)
   await assert.rejects(startServer({ binary, dataDir: '/dev/null' }), /ended before it served[^]*\/dev\/null/)
   await assert.rejects(startServer({ binary: '/nowhere' }), /cannot start \/nowhere: .*HSTREAM_SERVER_BINARY/)

@@ -101,7 +101,7 @@ test('a value that JSON would change is refused with its path', async () => {
   assert.deepEqual(await recordsOf('refused'), [])
 })
 
-test('a refused value fails its own record, and a listener for errors hears of it', async () => {
+test('a refused value fails only its own record and emits an error event', async () => {
   const producer = await producerOf('alone')
   const errors = []
   producer.on('error', (error) => errors.push(error.message))

@@ -19,14 +19,14 @@ class Results(ServerTestCase):
         self.stream = self.unique()
         self.client.create_stream(self.stream, shard_count=2)
 
-    def test_a_shard_says_whose_it_is(self):
+    def test_shards_have_their_stream_name_and_hash_range(self):
         shards = self.client.list_shards(self.stream)
         self.assertEqual([shard.stream_name for shard in shards], [self.stream] * 2)
         self.assertEqual((shards[0].start, shards[0].end + 1, shards[1].end), (0, shards[1].start, 2**128 - 1))
         self.assertIsInstance(shards[0], hstreamdb.Shard)
         self.assertIn(self.client.shard_for_key(self.stream, "k"), shards)
 
-    def test_trims_are_told_by_shard(self):
+    def test_trim_shards_returns_trim_points_by_shard(self):
         ids = self.client.append_many(self.stream, [b"x"] * 20, keys=["%d" % number for number in range(20)])
         first = {}
         for id in ids:
@@ -50,7 +50,7 @@ class Results(ServerTestCase):
 
 
 class Connectors(unittest.TestCase):
-    def test_what_a_program_reports_comes_as_dicts(self):
+    def test_connector_offsets_are_dicts(self):
         program = os.path.join(ROOT, "server-sim", "tests", "connectors", "fixtures", "source.py")
         if not os.path.exists(program):
             self.skipTest("not in a checkout")

@@ -166,7 +166,7 @@ class Errors(unittest.TestCase):
             with self.assertRaises(hstreamdb.InvalidArgumentError, msg=url):
                 run(main(url))
 
-    def test_errors_survive_pickling_with_all_they_say(self):
+    def test_errors_keep_class_and_attributes_when_pickled(self):
         async def main():
             await hstreamdb.connect("ftp://x")
 
@@ -186,7 +186,7 @@ class Errors(unittest.TestCase):
             self.assertIsInstance(published, each)
             self.assertEqual(published.args, ("x",))
 
-    def test_a_call_outside_of_an_event_loop_says_so(self):
+    def test_connect_without_an_event_loop_suggests_the_sync_api(self):
         with self.assertRaises(RuntimeError) as caught:
             hstreamdb.connect("hstream://127.0.0.1:1")
         self.assertIn("hstreamdb.sync", str(caught.exception))
@@ -226,7 +226,7 @@ class Closing(ServerTestCase):
 
         run(main())
 
-    def test_a_handle_that_is_not_open_says_how_to_open_it(self):
+    def test_unopened_handle_error_names_the_open_method(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 producer = client.producer("x")
@@ -241,7 +241,7 @@ class Closing(ServerTestCase):
 
         run(main())
 
-    def test_leaving_the_block_waits_for_what_is_in_flight(self):
+    def test_leaving_the_block_waits_for_in_flight_appends(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()
@@ -270,7 +270,7 @@ class Closing(ServerTestCase):
 
 
 class Restart(unittest.TestCase):
-    def test_what_was_stored_before_a_kill_is_read_after_it(self):
+    def test_stored_records_survive_a_server_kill(self):
         server = Server()
         self.addCleanup(server.stop)
 

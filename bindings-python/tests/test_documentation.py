@@ -41,7 +41,7 @@ class Docstrings(ServerTestCase):
                         if getattr(value, "__doc__", None):
                             yield "%s.%s.%s" % (module.__name__, name, method), value.__doc__
 
-    def test_every_example_holds(self):
+    def test_docstring_examples_pass(self):
         parser, seen = doctest.DocTestParser(), set()
         runner = doctest.DocTestRunner(verbose=False, optionflags=doctest.NORMALIZE_WHITESPACE)
         for name, text in self.documented():
@@ -58,7 +58,7 @@ class Docstrings(ServerTestCase):
 
 
 class Readme(ServerTestCase):
-    def test_every_program_in_it_runs(self):
+    def test_readme_programs_run(self):
         if not os.path.exists(README):
             self.skipTest("not in a checkout")
         with open(README, encoding="utf-8") as file:

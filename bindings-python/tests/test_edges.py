@@ -61,7 +61,7 @@ class Scripts(ServerTestCase):
 
 
 class Processes(Scripts):
-    def test_multiprocessing_by_fork_while_everything_is_in_use(self):
+    def test_multiprocessing_by_fork_with_open_handles(self):
         done = self.script(
             """
             import gc, multiprocessing, sys
@@ -196,7 +196,7 @@ class Processes(Scripts):
         )
         self.assert_prints(done, "interrupted\n")
 
-    def test_ctrl_c_tells_handlers_in_threads_to_stop(self):
+    def test_ctrl_c_stops_handlers_in_threads(self):
         done = self.script(
             """
             import os, signal, sys, threading, time
@@ -226,7 +226,7 @@ class Processes(Scripts):
         )
         self.assert_prints(done, "False\nTrue\ninterrupted\n")
 
-    def test_a_subinterpreter_is_refused_with_words(self):
+    def test_import_in_a_subinterpreter_raises_import_error(self):
         done = self.script(
             """
             import os
@@ -289,7 +289,7 @@ class Loops(ServerTestCase):
 
         run(close())
 
-    def test_a_loop_may_begin_while_another_one_looks_for_closed_ones(self):
+    def test_a_loop_can_start_during_the_scan_for_closed_loops(self):
         client, kept = run(connect(self.url)), []
 
         def begin(kind=asyncio.SelectorEventLoop):
@@ -374,7 +374,7 @@ class Loops(ServerTestCase):
         finally:
             loop.close()
 
-    def test_a_loop_that_is_closed_while_batches_are_on_their_way_loses_none(self):
+    def test_closing_a_loop_loses_no_in_flight_batch(self):
         client = hstreamdb.sync.connect(self.url)
         stream, subscription = self.unique(), self.unique("sub")
         client.create_stream(stream)
@@ -528,7 +528,7 @@ class Logs(unittest.TestCase):
             self.entered.set()
             self.let_go.wait(30)
 
-    def test_log_lines_of_the_client_arrive_and_a_slow_handler_holds_up_nothing(self):
+    def test_core_logs_arrive_and_a_slow_log_handler_blocks_no_call(self):
         server = Server()
         self.addCleanup(server.stop)
         handler, logger = self.Slow(), logging.getLogger("hstreamdb")
@@ -554,7 +554,7 @@ class Logs(unittest.TestCase):
 
 
 class Leaks(ServerTestCase):
-    def test_opening_and_closing_leaves_nothing_behind(self):
+    def test_open_and_close_cycles_leak_no_memory(self):
         from soak import cycle
 
         stream = self.unique()
@@ -610,7 +610,7 @@ class Leaks(ServerTestCase):
 
         self.assert_collected([weakref.ref(Application())])
 
-    def test_a_callback_is_let_go_of_when_its_handle_is_closed(self):
+    def test_closing_a_handle_releases_its_callback(self):
         class Callback:
             def __call__(self, _):
                 pass

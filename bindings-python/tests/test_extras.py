@@ -83,7 +83,7 @@ class Extras(ServerTestCase):
         self.client.trim_stream(self.stream, number + 60_000)
         self.assertEqual(self.batches(), [])
 
-    def test_whole_numbers_are_one_key_in_every_column(self):
+    def test_whole_number_keys_are_equal_across_column_types(self):
         frames, arrow = self.extra("frames"), self.extra("arrow")
         import pandas as pd
         import pyarrow as pa

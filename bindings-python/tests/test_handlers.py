@@ -88,7 +88,7 @@ class Handlers(ServerTestCase):
 
         run(main())
 
-    def test_a_wrong_decision_stops_and_says_so(self):
+    def test_invalid_on_failure_result_stops_the_consumer(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 subscription = await self.prepared(client, [b"1"])
@@ -127,7 +127,7 @@ class Handlers(ServerTestCase):
 
         run(main())
 
-    def test_a_handler_that_does_not_end_is_given_up_when_the_consumer_stops(self):
+    def test_stop_cancels_a_hanging_handler_after_its_timeout(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 subscription = await self.prepared(client, [b"1"])
@@ -191,7 +191,7 @@ class Handlers(ServerTestCase):
 
 
 class Callbacks(ServerTestCase):
-    def test_batches_and_consumers_tell_what_happens_on_the_event_loop(self):
+    def test_batch_and_event_callbacks_run_on_the_event_loop(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream, subscription = self.unique(), self.unique("sub")
@@ -306,7 +306,7 @@ class Callbacks(ServerTestCase):
 
 
 class Events(unittest.TestCase):
-    def test_a_client_tells_about_its_nodes(self):
+    def test_client_reports_node_states_and_events(self):
         server = Server()
         self.addCleanup(server.stop)
 

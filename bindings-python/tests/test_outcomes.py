@@ -79,7 +79,7 @@ class UncheckedAppends(SubscriptionCase):
                 raise KeyError("x")
         self.assertIn("1 record failed", logs.output[0])
 
-    def test_asyncio_raises_only_what_no_task_has_awaited(self):
+    def test_asyncio_block_raises_only_unchecked_failures(self):
         name = self.subscribe()
 
         async def checked(producer):

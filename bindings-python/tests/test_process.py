@@ -104,7 +104,7 @@ class Process(ServerTestCase):
                 done = self.script(script, self.url, self.stream(), kind)
                 self.assertEqual((done.returncode, done.stdout), (0, "end\n"), done.stderr)
 
-    def test_exit_does_not_wait_for_a_callback_that_waits(self):
+    def test_exit_does_not_wait_for_a_blocked_callback(self):
         done = self.script(
             """
             import sys, threading, time
@@ -167,7 +167,7 @@ class Process(ServerTestCase):
         self.assertEqual((done.returncode, done.stdout), (0, "child\nparent\n"), done.stderr)
 
     @unittest.skipUnless(hasattr(os, "fork"), "there is no fork here")
-    def test_a_receipt_of_the_parent_keeps_no_child_waiting(self):
+    def test_pending_receipt_of_the_parent_fails_in_a_forked_child(self):
         done = self.script(
             """
             import os, sys
@@ -251,7 +251,7 @@ class Process(ServerTestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
 
     @unittest.skipUnless(hasattr(os, "fork"), "there is no fork here")
-    def test_a_forked_child_leaves_what_the_parent_made_alone(self):
+    def test_forked_child_does_not_drop_inherited_handles(self):
         # Dropping it takes locks of the runtime that a thread of the parent may have held. A function that only
         # the core still holds shows whether it was dropped.
         done = self.script(

@@ -76,7 +76,7 @@ class PublishedBugs(ServerTestCase):
 
         run(main())
 
-    def test_p01_a_producer_compresses_when_it_is_told_to(self):
+    def test_p01_producer_applies_the_configured_compression(self):
         async def scenario(client):
             stream, sizes = self.unique(), {}
             await client.create_stream(stream)
@@ -119,7 +119,7 @@ class PublishedBugs(ServerTestCase):
 
         self.published(scenario)
 
-    def test_p03_a_producer_goes_on_after_a_batch_that_failed(self):
+    def test_p03_producer_continues_after_a_failed_batch(self):
         async def scenario(client):
             stream, reports = self.unique(), Reports()
             await client.create_stream(stream)
@@ -158,7 +158,7 @@ class PublishedBugs(ServerTestCase):
 
         self.published(scenario)
 
-    def test_p06_what_is_acknowledged_after_stop_in_the_same_call_does_not_come_again(self):
+    def test_p06_acks_after_stop_in_the_same_callback_take_effect(self):
         async def scenario(client):
             stream, subscription = self.unique(), self.unique("sub")
             await client.create_stream(stream)
@@ -172,7 +172,7 @@ class PublishedBugs(ServerTestCase):
 
         self.published(scenario)
 
-    def test_p07_a_stream_that_was_made_again_is_found(self):
+    def test_p07_append_finds_a_recreated_stream(self):
         async def scenario(client):
             stream = self.unique()
             await client.create_stream(stream)
@@ -281,7 +281,7 @@ class PublishedBugs(ServerTestCase):
 
         self.published(scenario)
 
-    def test_p13_what_is_refused_for_good_is_not_sent_again_and_again(self):
+    def test_p13_permanently_refused_batch_is_not_retried(self):
         async def scenario(client):
             stream, reports = self.unique(), Reports()
             await client.create_stream(stream)
@@ -345,7 +345,7 @@ class Shapes(ServerTestCase):
 
         run(main())
 
-    def test_cancelling_a_consumer_ends_it_in_order(self):
+    def test_cancelled_consumer_stops_cleanly(self):
         async def main():
             async with await hstreamdb.insecure_client(url=self.url) as client:
                 stream, subscription = self.unique(), self.unique("sub")
@@ -369,7 +369,7 @@ class Shapes(ServerTestCase):
 
         run(main())
 
-    def test_an_exception_of_the_function_ends_the_consumer_and_comes_out(self):
+    def test_callback_exception_stops_the_consumer_and_propagates(self):
         async def main():
             async with await hstreamdb.insecure_client(url=self.url) as client:
                 stream, subscription = self.unique(), self.unique("sub")

@@ -32,7 +32,7 @@ class Appending(ServerTestCase):
 
         self.published(scenario)
 
-    def test_a_key_that_is_none_costs_only_its_own_record(self):
+    def test_invalid_key_fails_only_its_own_record(self):
         async def scenario(client, stream, producer, reports):
             await producer.append(stream, b"before", key="k")
             with self.assertRaises(TypeError):
@@ -48,7 +48,7 @@ class Appending(ServerTestCase):
 
         self.published(scenario)
 
-    def test_records_that_come_with_pauses_wait_for_room_too(self):
+    def test_flow_control_applies_to_appends_between_pauses(self):
         server = Server()
         self.addCleanup(server.stop)
 
@@ -72,7 +72,7 @@ class Appending(ServerTestCase):
 
         self.published(scenario, server)
 
-    def test_what_comes_too_late_is_told_so(self):
+    def test_append_overtaken_by_close_raises_closed_error(self):
         async def scenario(client, stream, producer, reports):
             first = asyncio.ensure_future(producer.append(stream, b"x"))
             await asyncio.sleep(0)
@@ -83,7 +83,7 @@ class Appending(ServerTestCase):
 
         self.published(scenario)
 
-    def test_nothing_is_sent_where_its_outcome_could_not_be_told(self):
+    def test_post_outside_of_an_event_loop_sends_no_record(self):
         async def scenario(client, stream, producer, reports):
             async with client.client.producer(stream) as new:
                 loop = asyncio.get_event_loop()

@@ -159,7 +159,7 @@ class Warnings(WithStream):
 
 
 class Lifetime(WithStream):
-    def test_a_query_sees_what_is_appended_after_the_call(self) -> None:
+    def test_query_sees_records_appended_after_the_call(self) -> None:
         sql = "SELECT n FROM %s EMIT CHANGES LIMIT 1" % self.stream
 
         async def main() -> None:

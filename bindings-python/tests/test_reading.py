@@ -10,7 +10,7 @@ from server_process import ServerTestCase, run
 
 
 class Positions(ServerTestCase):
-    def test_a_reader_goes_on_where_another_one_was(self):
+    def test_reader_resumes_from_a_pickled_position(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()
@@ -35,7 +35,7 @@ class Positions(ServerTestCase):
 
         run(main())
 
-    def test_a_position_is_not_ahead_of_what_the_application_has(self):
+    def test_position_excludes_undelivered_batches(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()
@@ -58,7 +58,7 @@ class Positions(ServerTestCase):
 
         run(main())
 
-    def test_what_was_trimmed_is_told(self):
+    def test_trimmed_records_are_reported_as_a_gap(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()
@@ -74,7 +74,7 @@ class Positions(ServerTestCase):
 
         run(main())
 
-    def test_times_are_places_too(self):
+    def test_times_are_accepted_as_offsets(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()
@@ -115,7 +115,7 @@ class Positions(ServerTestCase):
 
 
 class Polled(ServerTestCase):
-    def test_a_polled_reader_gives_everything_once(self):
+    def test_polled_reader_returns_each_batch_once(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()
@@ -195,7 +195,7 @@ class Columns(ServerTestCase):
 
 
 class Resources(unittest.TestCase):
-    def test_streams_and_subscriptions_are_the_published_tuples_with_more(self):
+    def test_streams_and_subscriptions_extend_the_upstream_tuples(self):
         stream = hstreamdb.Stream("s", 3, 60, 4, 1000)
         name, factor = stream
         self.assertEqual((name, factor), ("s", 3))
@@ -242,7 +242,7 @@ class Managing(ServerTestCase):
 
         run(main())
 
-    def test_what_the_server_does_not_have_says_so(self):
+    def test_unsupported_calls_raise_unimplemented_error(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 schema = hstreamdb.Schema("s", [hstreamdb.Column(0, "a", "INTEGER", True, False)])

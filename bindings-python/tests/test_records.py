@@ -176,7 +176,7 @@ class Consume(ServerTestCase):
 
         run(main())
 
-    def test_what_is_kept_of_a_consumer_that_was_left_does_not_keep_it_attached(self):
+    def test_retained_batch_does_not_keep_its_consumer_attached(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream, subscription = self.unique(), self.unique("sub")
@@ -247,10 +247,10 @@ class Arrival(unittest.TestCase):
         run(main())
         return returned
 
-    def test_a_result_that_a_cancelled_task_cannot_take_goes_back(self):
+    def test_result_for_a_cancelled_task_is_put_back(self):
         self.assertEqual(self.lost(lambda future: future.set_result("batch")), ["batch"])
 
-    def test_an_error_that_a_cancelled_task_cannot_take_goes_back(self):
+    def test_error_for_a_cancelled_task_is_put_back(self):
         error = hstreamdb.HStreamError("gone")
         self.assertEqual(self.lost(lambda future: future.set_exception(error)), [error])
 
@@ -259,7 +259,7 @@ class Arrival(unittest.TestCase):
 
 
 class Read(ServerTestCase):
-    def test_readers_give_what_was_appended(self):
+    def test_readers_return_appended_records(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
                 stream = self.unique()

@@ -132,7 +132,7 @@ class Leaving(ServerTestCase):
         self.assertEqual(self.handled, [b"1", b"2", b"3", b"4"])
         self.left(b"5")
 
-    def test_callbacks_close_what_calls_them(self):
+    def test_callbacks_can_close_their_own_handle(self):
         self.append(b"1")
         done = threading.Event()
 

@@ -33,7 +33,7 @@ class Sync(ServerTestCase):
 
 
 class Calls(Sync):
-    def test_what_is_appended_is_received_and_acknowledged(self):
+    def test_appended_records_are_received_and_acknowledged(self):
         stream, subscription = self.stream(shard_count=2)
         with self.client.producer(stream) as producer:
             first = producer.append(b"1", key="k", attributes={"unit": "m"})
@@ -98,14 +98,14 @@ class Calls(Sync):
                 receipt.result(30)
             self.assertIs(receipt.exception(), raised.exception)
 
-    def test_append_nowait_refuses_what_has_no_room(self):
+    def test_append_nowait_raises_overloaded_when_full(self):
         stream, _ = self.stream()
         with self.client.producer(stream, flow_control_records=1, batch_max_age_ms=60000) as producer:
             producer.append_nowait(b"x")
             with self.assertRaises(hstreamdb.OverloadedError):
                 producer.append_nowait(b"y")
 
-    def test_a_handle_that_is_not_open_says_how_to_open_it(self):
+    def test_unopened_handle_error_names_the_open_method(self):
         stream, subscription = self.stream()
         producer, consumer = self.client.producer(stream), self.client.consumer(subscription)
         for use, opener in ((lambda: producer.append(b"x"), "producer.open"), (consumer.next_batch, "consumer.start")):
@@ -132,7 +132,7 @@ class Calls(Sync):
             with self.assertRaises(hstreamdb.InvalidArgumentError):
                 receipt.result()
 
-    def test_readers_iterate_and_know_where_they_are(self):
+    def test_readers_iterate_and_track_their_position(self):
         stream, _ = self.stream()
         ids = self.client.append_many(stream, [b"%d" % n for n in range(50)], compression="gzip")
         with self.client.single_shard_reader(stream, from_="earliest", until="latest") as reader:
@@ -239,7 +239,7 @@ class Threads(Sync):
 
 
 class Interrupt(Sync):
-    def test_ctrl_c_ends_every_wait_and_the_client_goes_on(self):
+    def test_ctrl_c_interrupts_every_wait_and_the_client_stays_usable(self):
         script = """
             import os, signal, sys, threading, time
             import hstreamdb, hstreamdb.sync
@@ -299,7 +299,7 @@ class Interrupt(Sync):
                     producer.append(b"%d" % number)
                     self.assertEqual(consumer.next_batch().payloads, [b"%d" % number])
 
-    def test_a_batch_that_comes_behind_a_signal_is_not_lost(self):
+    def test_batch_arriving_after_a_signal_is_not_lost(self):
         if threading.current_thread() is not threading.main_thread():
             self.skipTest("signals go to the main thread")
         stream, _ = self.stream()
@@ -347,7 +347,7 @@ class Parity(unittest.TestCase):
 
     PAIRS = ("Client", "Producer", "Consumer", "Reader", "PolledReader", "Rows", "Events")
 
-    def test_both_have_the_same_methods(self):
+    def test_sync_and_async_classes_have_the_same_methods(self):
         for name in self.PAIRS:
             here, there = getattr(_native, name), getattr(_native, "Sync" + name)
             public = [set(dir(each)) - set(dir(object)) for each in (here, there)]
@@ -359,7 +359,7 @@ class Parity(unittest.TestCase):
             self.assertEqual(there.__module__, "hstreamdb.sync")
             self.assertIs(getattr(hstreamdb.sync, "Sync" + name), there)
 
-    def test_stubs_differ_in_what_is_awaited_only(self):
+    def test_sync_and_async_stubs_differ_only_in_awaitables(self):
         package = os.path.dirname(hstreamdb.__file__)
         classes = self.classes_of(os.path.join(package, "_native.pyi"))
         calls = self.classes_of(os.path.join(package, "_calls.pyi"))

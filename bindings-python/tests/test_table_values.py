@@ -183,7 +183,7 @@ class Inference(TableCase):
                 pa.table(self.reader().as_table(infer_records=2))
             self.assertEqual(pa.table(self.reader().as_table(infer_records=None)).num_rows, 3)
 
-    def test_names_that_are_data_need_a_map(self):
+    def test_too_many_field_names_require_a_map_column(self):
         self.new_stream([{"votes": {"user-%d" % n: n}} for n in range(2000)])
         with self.assertRaisesRegex(hstreamdb.CodecError, "more than 2000 different fields"):
             pa.table(self.reader())
@@ -244,7 +244,7 @@ class GivenSchema(TableCase):
                 with self.assertRaisesRegex(pa.ArrowInvalid, message):
                     pa.table(reader, schema=pa.schema({"x": type}))
 
-    def test_records_that_are_no_rows_are_named(self):
+    def test_invalid_row_error_names_the_record_and_reason(self):
         schema = pa.schema([pa.field("x", pa.int64(), nullable=False)])
         for record, reason in [
             (b"\xff", "neither structured nor a JSON object"),

@@ -30,7 +30,7 @@ def runs(pid):
 
 
 class Testing(unittest.TestCase):
-    def test_a_server_keeps_port_and_data_while_it_is_killed_paused_and_started_again(self):
+    def test_server_keeps_port_and_data_across_kill_pause_and_restart(self):
         with Server(args=["--max-record-size", "4096"]) as server:
             url, pid = server.url, server.pid
             with hstreamdb.sync.connect(url, request_timeout_ms=20000) as client:
@@ -56,7 +56,7 @@ class Testing(unittest.TestCase):
         with self.assertRaisesRegex(ServerError, "it was stopped"):
             server.kill()
 
-    def test_an_error_says_why_a_server_does_not_start(self):
+    def test_start_failure_reports_its_cause(self):
         with self.assertRaisesRegex(ServerError, "unexpected argument '--bogus'"):
             Server(args=["--bogus"])
         with self.assertRaisesRegex(ServerError, "ended before it served(.|\n)*/dev/null"):
@@ -66,7 +66,7 @@ class Testing(unittest.TestCase):
         with Server() as server, self.assertRaisesRegex(ServerError, "port %d" % server.port):
             Server(port=server.port)
 
-    def test_nothing_is_left_of_a_test_that_was_killed(self):
+    def test_killed_test_leaves_no_server_or_data_directory(self):
         # The hardest case: a paused server cannot react, and the forked process keeps all pipes open.
         program = """
             import os, time
@@ -89,7 +89,7 @@ class Testing(unittest.TestCase):
             finally:
                 os.kill(int(forked), signal.SIGKILL)
 
-    def test_the_environment_of_the_program_is_not_that_of_the_server(self):
+    def test_server_ignores_inherited_hstream_variables(self):
         before = dict(os.environ)
         os.environ.update(HSTREAM_SERVER_ID="none", HSTREAM_DATA_DIR="/dev/null")
         try:

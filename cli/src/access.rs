@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_web_server_is_told_from_a_proxy_without_a_server() {
+    fn http_server_is_distinguished_from_a_proxy_without_backend() {
         let answer =
             "received message with invalid compression flag: 123 while receiving response with status: ";
         assert!(speaks_http(&format!("{answer}404 Not Found")));

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_stay_words() {
+    fn command_line_quotes_arguments_and_adds_server_prefix() {
         let line = |words: &[&str]| command(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
         assert_eq!(line(&["sub", "lag", "my sub"]).unwrap(), "server sub lag 'my sub'");
         assert_eq!(line(&["server", "status"]).unwrap(), "server status");

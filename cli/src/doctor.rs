@@ -305,13 +305,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_address_of_a_url_is_looked_at() {
+    fn url_yields_every_address_with_default_ports() {
         assert_eq!(addresses("hstream://a,b:7000, [::1]:1/"), ["a:6570", "b:7000", "[::1]:1"]);
         assert_eq!(addresses("hstreams://[::1]"), ["[::1]:6570"]);
     }
 
     #[test]
-    fn certificates_are_told_from_other_errors() {
+    fn only_certificate_errors_get_certificate_advice() {
         for (text, says) in [
             ("invalid peer certificate: UnknownIssuer", "--tls-ca"),
             ("invalid peer certificate: certificate expired: verification time 1", "clock"),

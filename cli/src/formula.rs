@@ -127,7 +127,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_text_comes_back(text in "['\"=+@\t\n;|, 1a＝-]{0,8}") {
+        fn formula_guard_round_trips_any_text(text in "['\"=+@\t\n;|, 1a＝-]{0,8}") {
             let cell = guarded(&text);
             prop_assert_eq!(&unguarded(&cell), &text);
             for part in cell.split(OTHER_SEPARATORS).skip(1) {

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_runs_when_all_nodes_do_and_there_are_enough() {
+    fn check_running_requires_all_nodes_and_the_minimum_count() {
         let running = [node(1, NodeState::Running), node(2, NodeState::Running)];
         assert_eq!(check_running(&running, 2).unwrap(), "All 2 nodes in the cluster are running.");
         assert_eq!(
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_is_shown_alone_and_an_unknown_one_refused_with_the_known_ones() {
+    fn status_filters_by_node_and_refuses_unknown_ids() {
         let nodes = [node(1, NodeState::Running), node(2, NodeState::Dead)];
         let both = status(&nodes, None).unwrap();
         assert!(both.contains("Running") && both.contains("Dead"), "{both}");

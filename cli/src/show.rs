@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_look_as_published_tools_show_them() {
+    fn stream_table_matches_the_upstream_tools() {
         let Some(call) = call_table().iter().find(|call| call.name == "get_stream") else { panic!("a call") };
         let Shape::Struct(spec) = call.answer else { panic!("a struct") };
         let values: Vec<Value> =

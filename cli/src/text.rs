@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_gets_no_orders() {
+    fn terminal_control_characters_are_escaped() {
         assert_eq!(plain("grün\tis\nfine"), "grün\tis\nfine");
         assert_eq!(plain("\u{1b}[2Jgone\r\u{9b}A"), "\\u{1b}[2Jgone\\r\\u{9b}A");
     }

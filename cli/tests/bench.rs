@@ -6,7 +6,7 @@ use cluster::Cluster;
 use serde_json::Value;
 
 #[test]
-fn each_measurement_counts_what_it_did_and_deletes_its_streams() {
+fn each_benchmark_reports_results_and_deletes_its_streams() {
     let cluster = Cluster::start(&[]);
     let size = ["--record-size", "100", "--ordering-keys", "3"];
     let writing = [

@@ -26,7 +26,7 @@ fn server(flags: &[&str]) -> (ServerProcess, tempfile::TempDir) {
 }
 
 #[test]
-fn a_single_node_is_listed_runs_and_takes_init_as_often_as_one_likes() {
+fn single_node_is_listed_as_running_and_init_is_idempotent() {
     let (server, _dir) = server(&["--server-id", "7"]);
     let port = server.port().to_string();
     let address = format!("127.0.0.1:{port}");
@@ -55,7 +55,7 @@ fn a_single_node_is_listed_runs_and_takes_init_as_often_as_one_likes() {
 }
 
 #[test]
-fn operators_ask_servers_and_get_tables_sentences_and_errors() {
+fn admin_commands_print_tables_help_and_errors() {
     let (server, _dir) = server(&["--server-id", "7"]);
     let url = server.url();
     let admin = |words: &[&str]| hstream(&[&["admin", "--service-url", &url], words].concat());
@@ -94,7 +94,7 @@ fn too_few_nodes_and_unknown_nodes_are_failures_with_a_reason() {
 }
 
 #[test]
-fn a_server_with_tokens_lets_nobody_in_without_one() {
+fn server_with_tokens_refuses_unauthenticated_commands() {
     let (server, _dir) = server(&["--token", "aHN0cmVhbTpoc3RyZWFt"]);
     let url = server.url();
     let output = hstream(&["node", "list", "--service-url", &url]);
@@ -110,7 +110,7 @@ fn a_server_with_tokens_lets_nobody_in_without_one() {
 }
 
 #[test]
-fn no_server_is_a_failure_that_says_where_it_looked() {
+fn unreachable_server_error_names_the_address() {
     let output = hstream(&["node", "list", "--port", "1", "--retry-timeout", "0"]);
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
@@ -119,7 +119,7 @@ fn no_server_is_a_failure_that_says_where_it_looked() {
 }
 
 #[test]
-fn a_server_that_comes_late_is_waited_for() {
+fn command_retries_until_the_server_starts() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let mut waiting = Command::new(env!("CARGO_BIN_EXE_hstream"))
@@ -138,7 +138,7 @@ fn a_server_that_comes_late_is_waited_for() {
 }
 
 #[test]
-fn a_wrong_command_line_has_exit_code_2_and_says_what_is_wrong() {
+fn usage_error_exits_with_code_2_and_a_reason() {
     for (words, says) in [
         (&[][..], "Usage: hstream"),
         (&["fly"], "unrecognized subcommand 'fly'"),

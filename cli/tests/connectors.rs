@@ -59,7 +59,7 @@ impl Programs {
 }
 
 #[test]
-fn a_create_returns_when_there_is_nothing_to_wait_for() {
+fn create_returns_early_when_no_records_are_expected() {
     let programs = Programs::start(&[("empty", 1)]);
     let cluster = &programs.cluster;
     for (words, says) in [

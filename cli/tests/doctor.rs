@@ -31,7 +31,7 @@ fn is_one(problems: &[(String, String)], step: &str, says: &str) {
 }
 
 #[test]
-fn each_cause_is_told_from_the_others() {
+fn doctor_identifies_each_connection_problem() {
     // A label longer than 63 characters fails to resolve without a DNS query.
     let unknown = "a".repeat(70);
     let http = free_port().to_string();

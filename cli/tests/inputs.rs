@@ -18,7 +18,7 @@ fn appended(name: &str, bytes: impl AsRef<[u8]>, more: &[&str]) -> (Option<i32>,
 }
 
 #[test]
-fn json_makes_the_same_records_however_it_is_laid_out() {
+fn json_layout_does_not_affect_the_records() {
     let objects = "{\"id\":1,\"a\":{\"b\":[\"x y\",2.50]}}\n{\"id\":2}\n";
     for text in [
         objects,
@@ -47,7 +47,7 @@ fn json_makes_the_same_records_however_it_is_laid_out() {
 }
 
 #[test]
-fn a_line_of_json_that_was_cut_off_costs_one_record_and_a_list_its_rest() {
+fn truncated_json_fails_one_line_or_the_rest_of_its_list() {
     let (code, records, stderr) = appended("o.ndjson", "{\"a\":\n{\"a\":1}\n{\"b\":\n{\"a\":2}", &[]);
     assert_eq!((code, records.as_str()), (Some(1), "{\"a\":1}\n{\"a\":2}\n"));
     assert!(stderr.contains("--lines 1,3 appends what is missing"), "{stderr}");
@@ -68,7 +68,7 @@ fn a_line_of_json_that_was_cut_off_costs_one_record_and_a_list_its_rest() {
 }
 
 #[test]
-fn mistakes_of_json_are_told_with_what_is_right() {
+fn trailing_commas_are_accepted_and_nan_gets_advice() {
     // Lines copied from a JSON array, with trailing commas.
     let (code, records, stderr) = appended("o.ndjson", "{\"a\":1},\n{\"a\":2}, \n{\"a\":3}\n", &[]);
     assert_eq!((code, records.as_str(), stderr.as_str()), (Some(0), "{\"a\":1}\n{\"a\":2}\n{\"a\":3}\n", ""));
@@ -80,7 +80,7 @@ fn mistakes_of_json_are_told_with_what_is_right() {
 }
 
 #[test]
-fn what_is_not_text_is_refused_with_advice() {
+fn binary_input_is_refused_with_advice() {
     for (name, start, advice) in [
         ("o.csv.gz", &b"\x1f\x8b\x08\0"[..], "zcat o.csv.gz | hstream append STREAM --format csv"),
         ("o", b"\x28\xb5\x2f\xfd", "zstdcat o | hstream append STREAM"),
@@ -104,7 +104,7 @@ fn what_is_not_text_is_refused_with_advice() {
 }
 
 #[test]
-fn lines_end_as_on_any_system() {
+fn lf_crlf_and_cr_line_endings_are_accepted() {
     for end in ["\n", "\r\n", "\r"] {
         let rows = ["id,name", "1,\"a\nb\"", "", "2,b"].join(end);
         for text in [rows.clone(), format!("{rows}{end}"), format!("sep=,{end}{rows}")] {
@@ -147,7 +147,7 @@ fn rows_without_a_value_make_no_record() {
 }
 
 #[test]
-fn a_blank_behind_each_comma_is_not_a_part_of_the_cells() {
+fn space_after_each_comma_is_stripped_from_cells() {
     let text = "id, name, \"full name\"\n1, Ann, \"Bob, jr\"\n2,b ,  c\n";
     let expected = "{\"full name\":\"Bob, jr\",\"id\":\"1\",\"name\":\"Ann\"}\n{\"full name\":\"c\",\"id\":\"2\",\"name\":\"b \"}\n";
     assert_eq!(appended("o.csv", text, &[]), (Some(0), expected.to_owned(), String::new()));
@@ -156,7 +156,7 @@ fn a_blank_behind_each_comma_is_not_a_part_of_the_cells() {
 }
 
 #[test]
-fn a_title_above_the_names_of_the_columns_is_not_taken_for_them() {
+fn title_line_is_not_mistaken_for_the_header() {
     let table = "{\"id\":\"1\",\"name\":\"a\"}\n{\"id\":\"2\",\"name\":\"b\"}\n";
     for (text, header) in [
         ("Sales,\nid,name\n1,a\n2,b\n", "2"),
@@ -180,7 +180,7 @@ fn a_title_above_the_names_of_the_columns_is_not_taken_for_them() {
 }
 
 #[test]
-fn names_that_make_no_record_are_told_without_useless_advice() {
+fn header_errors_are_reported_without_lines_advice() {
     for (text, more, reason) in [
         ("id,a,a\n1,2,3\n", &[][..], "line 1 names two columns \"a\"; rename one of them"),
         ("id,a\n1,2\n", &["--header", "3"], "--header 3: nothing is in that line or behind it"),
@@ -203,7 +203,7 @@ fn names_that_make_no_record_are_told_without_useless_advice() {
 }
 
 #[test]
-fn a_key_is_a_value_and_not_its_spelling() {
+fn equal_numbers_give_the_same_key() {
     let cluster = Cluster::start(&[("s", 4)]);
     cluster
         .file("a.ndjson", "{\"id\":7,\"n\":1}\n{\"id\":7.0,\"n\":2}\n{\"id\":7e0,\"n\":3}\n{\"id\":1e3}\n");
@@ -216,7 +216,7 @@ fn a_key_is_a_value_and_not_its_spelling() {
 }
 
 #[test]
-fn a_tab_can_be_written_and_a_separator_that_is_nowhere_is_told() {
+fn separator_accepts_escaped_tab_and_warns_if_unused() {
     let cluster = Cluster::start(&[("s", 1)]);
     for words in [&["append", "s"][..], &["stream", "append", "s"]] {
         let (code, _, stderr) = cluster.with_input(&[words, &["--separator", "\\t"]].concat(), b"k1\tbody\n");

@@ -81,7 +81,7 @@ fn a_work_queue_is_created_measured_moved_and_redriven() {
 }
 
 #[test]
-fn numbers_owners_and_every_other_call_are_there_for_programs() {
+fn stats_lookups_and_generic_calls_print_json() {
     let cluster = Cluster::start(&[("s", 1)]);
     cluster.with_input(&["append", "s"], b"a\nb\n");
     let stats = json(&cluster, &["stats"]);
@@ -106,7 +106,7 @@ fn numbers_owners_and_every_other_call_are_there_for_programs() {
 }
 
 #[test]
-fn a_context_stands_for_an_address_and_its_token() {
+fn context_supplies_address_and_token() {
     let cluster = Cluster::start_with(&["--token", "c2VjcmV0"], &[]);
     let hstream = |words: &[&str]| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hstream"));

@@ -7,7 +7,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::time::{Duration, Instant};
 
 #[test]
-fn lines_come_out_as_they_went_in_whatever_the_editor() {
+fn lines_round_trip_in_every_encoding() {
     let cluster = Cluster::start(&[("s", 1)]);
     let text = "Grün\r\n\r\n two \nlast";
     let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
@@ -62,7 +62,7 @@ fn keys_come_from_fields_columns_and_separators() {
 }
 
 #[test]
-fn lines_that_are_not_stored_are_told_with_their_numbers_and_can_be_appended_later() {
+fn failed_lines_are_reported_by_number_and_can_be_retried() {
     let cluster = Cluster::start(&[("s", 1)]);
     let long = format!("{{\"a\":\"{}\"}}", "x".repeat(9 << 20));
     let lines =
@@ -107,7 +107,7 @@ fn lines_that_are_not_stored_are_told_with_their_numbers_and_can_be_appended_lat
 }
 
 #[test]
-fn every_output_holds_what_its_readers_need() {
+fn output_formats_preserve_record_contents() {
     let cluster = Cluster::start(&[("s", 1), ("copy", 1), ("text", 1)]);
     cluster.file("a.ndjson", "{\"x\":1,\"y\":\"a,b\"}\n{\"x\":[2],\"z\":true}\n");
     cluster.printed(&["append", "s", "a.ndjson", "--key", "k"]);
@@ -136,7 +136,7 @@ fn every_output_holds_what_its_readers_need() {
 }
 
 #[test]
-fn reading_begins_and_ends_where_it_is_told() {
+fn read_honours_range_limit_and_shard_options() {
     let cluster = Cluster::start(&[("s", 2)]);
     cluster.with_input(&["append", "s", "--separator", "@"], b"a@1\nb@2\nc@3\nd@4\n");
     assert_eq!(cluster.printed(&["read", "s", "--from", "-10m"]).lines().count(), 4);
@@ -157,7 +157,7 @@ fn reading_begins_and_ends_where_it_is_told() {
 }
 
 #[test]
-fn following_shows_what_is_new_and_ends_at_an_interrupt_and_when_a_pipe_closes() {
+fn follow_prints_new_records_until_interrupt_or_closed_pipe() {
     let cluster = Cluster::start(&[("s", 2)]);
     cluster.with_input(&["append", "s", "--separator", "@"], b"k@old\nother@old\n");
     for words in [&["tail", "-f", "s", "--key", "k"][..], &["read", "-f", "s", "--key", "k"]] {
@@ -186,7 +186,7 @@ fn following_shows_what_is_new_and_ends_at_an_interrupt_and_when_a_pipe_closes()
 }
 
 #[test]
-fn an_interrupted_append_says_how_far_it_came() {
+fn interrupted_append_reports_the_remaining_lines() {
     let cluster = Cluster::start(&[("s", 1)]);
     let mut child = cluster.spawn(&["append", "s", "-"]);
     child.stdin.as_mut().unwrap().write_all(b"one\ntwo\n").unwrap();
@@ -223,7 +223,7 @@ fn bars_and_colours_are_for_terminals() {
 }
 
 #[test]
-fn a_table_for_a_spreadsheet_runs_nothing_and_comes_back_as_it_was() {
+fn csv_output_guards_formulas_and_round_trips() {
     let cluster = Cluster::start(&[("s", 1), ("t", 1)]);
     let lines = [
         r#"{"=a":"=1+1","b":"@x","c":-2,"d":"-2.5"}"#,
@@ -247,7 +247,7 @@ fn a_table_for_a_spreadsheet_runs_nothing_and_comes_back_as_it_was() {
 }
 
 #[test]
-fn who_waits_for_the_server_is_told_why_and_for_how_long() {
+fn stalled_append_reports_waiting_records_and_timeout() {
     let cluster = Cluster::start(&[("s", 1)]);
     let mut child = cluster.spawn(&["append", "s"]);
     child.stdin.as_mut().unwrap().write_all(b"1\n").unwrap();

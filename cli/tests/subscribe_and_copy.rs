@@ -6,7 +6,7 @@ use cluster::{Cluster, interrupt, parts};
 use std::io::{BufRead as _, BufReader};
 
 #[test]
-fn what_was_written_is_acknowledged_and_the_rest_goes_to_others() {
+fn subscribe_acknowledges_only_printed_records() {
     let cluster = Cluster::start(&[("s", 1)]);
     let options = ["--stream", "s", "--offset", "earliest", "--redeliver-on-disconnect"];
     cluster.printed(&[&["subscription", "create", "jobs"][..], &options].concat());
@@ -32,7 +32,7 @@ fn what_was_written_is_acknowledged_and_the_rest_goes_to_others() {
 /// Records left in a pipe when its reader exits are not acknowledged.
 #[test]
 #[cfg(target_os = "linux")]
-fn what_the_reader_of_a_pipe_did_not_take_comes_next() {
+fn records_unread_from_a_pipe_are_redelivered() {
     let cluster = Cluster::start(&[("s", 1)]);
     cluster.printed(&["subscription", "create", "q", "--stream", "s", "--offset", "earliest"]);
     let numbers: String = (1..=50).map(|number| format!("{number}\n")).collect();
@@ -64,7 +64,7 @@ fn what_the_reader_of_a_pipe_did_not_take_comes_next() {
 }
 
 #[test]
-fn a_reader_that_does_not_read_holds_no_command_up_that_is_to_end() {
+fn stalled_pipe_reader_does_not_block_an_interrupt() {
     let cluster = Cluster::start(&[("s", 1)]);
     cluster.printed(&["subscription", "create", "q", "--stream", "s", "--offset", "earliest"]);
     let long = "x".repeat(300_000);
@@ -82,7 +82,7 @@ fn a_reader_that_does_not_read_holds_no_command_up_that_is_to_end() {
 }
 
 #[test]
-fn a_copy_keeps_keys_attributes_and_order_and_goes_on_where_it_was() {
+fn copy_keeps_keys_attributes_and_order_and_resumes() {
     let (here, there) = (Cluster::start(&[("s", 2)]), Cluster::start(&[]));
     let lines = |numbers: std::ops::Range<u32>| -> String {
         numbers

@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recorder_gets_what_the_snapshot_shows() {
+    fn recorder_receives_counter_gauge_and_duration_updates() {
         let notes = Arc::new(Notes::default());
         let metrics = Metrics::new(Some(notes.clone()));
         metrics.append_batches.add(2);
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn every_metric_has_one_row_with_words() {
+    fn every_metric_is_unique_and_documented() {
         let mut names: Vec<_> = metric_table().iter().map(|metric| metric.name).collect();
         let count = names.len();
         names.sort_unstable();

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn unclear_calls_are_repeated_only_when_that_is_harmless() {
+    fn calls_with_unknown_outcome_are_retried_only_if_idempotent() {
         let unclear = Error::new(ErrorKind::Unavailable, "x").with_may_have_been_applied(true);
         assert_eq!(decide(Effect::Read, &unclear), Decision::Retry);
         assert_eq!(decide(Effect::Repeatable, &unclear), Decision::Retry);

@@ -225,7 +225,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_map_finds_what_a_search_from_end_to_end_finds(
+        fn shard_lookup_matches_a_linear_search(
             mut cuts in prop::collection::vec(any::<u128>(), 0..40),
             narrow in 0..120u32,
             holes in any::<u64>(),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_are_no_numbers_and_empty_lists_are_errors() {
+    fn non_numeric_ranges_and_empty_lists_are_errors() {
         for (start, end) in
             [("", "1"), ("0", "x"), ("-1", "1"), ("0", "340282366920938463463374607431768211456")]
         {

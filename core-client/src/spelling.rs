@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_name_options_as_the_reader_types_them_and_only_those_there_are() {
+    fn templates_spell_options_per_language_and_omit_missing_ones() {
         let template = "check {auth_token}[, or {username} and {password}]";
         let flags = |option: &str| (option == "auth_token").then_some("--token");
         for (spelling, text) in [

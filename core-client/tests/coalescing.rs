@@ -57,7 +57,7 @@ async fn batches_of_many_shards_share_calls() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_take_them_together_gets_them_one_by_one() {
+async fn coalescing_falls_back_to_single_appends() {
     let script = Script::default();
     script.known_calls_only();
     let member = Member::start(1, &script).await;

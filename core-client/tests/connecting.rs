@@ -22,7 +22,7 @@ fn deaf_address() -> (TcpSocket, SocketAddr) {
 }
 
 #[tokio::test]
-async fn nobody_listening_is_one_clear_sentence() {
+async fn refused_connection_is_a_one_line_error_with_advice() {
     let (_socket, address) = deaf_address();
     let error = soon(Client::connect(&format!("hstream://{address}"))).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -74,7 +74,7 @@ async fn many_calls_at_once_share_one_connection() {
 }
 
 #[tokio::test]
-async fn wrong_tokens_are_told_from_dead_servers_and_never_repeated() {
+async fn wrong_token_is_unauthenticated_and_not_shown_in_the_error() {
     let directory = tempfile::tempdir().unwrap();
     let config = NodeConfig {
         port: 0,
@@ -105,7 +105,7 @@ async fn calls_work_again_after_the_node_came_back() {
 }
 
 #[tokio::test]
-async fn a_read_moves_on_when_its_connection_falls_silent_and_a_write_says_what_is_open() {
+async fn on_silence_reads_fail_over_and_writes_have_an_unknown_outcome() {
     let node = TestNode::start().await;
     let relay = Relay::to(node.address()).await;
     let client = Client::builder()
@@ -138,7 +138,7 @@ async fn a_read_moves_on_when_its_connection_falls_silent_and_a_write_says_what_
 }
 
 #[tokio::test]
-async fn closing_ends_calls_under_way_and_everything_after() {
+async fn close_fails_in_flight_and_later_calls() {
     let node = TestNode::start().await;
     let relay = Relay::to(node.address()).await;
     let client = Client::connect(&format!("hstream://{}", relay.address())).await.unwrap();
@@ -161,7 +161,7 @@ async fn closing_ends_calls_under_way_and_everything_after() {
 }
 
 #[tokio::test]
-async fn host_mapping_decides_where_discovered_nodes_are_reached() {
+async fn host_mapping_applies_to_discovered_nodes() {
     let node = TestNode::start().await;
     let relay = Relay::to(node.address()).await;
     let mapping = vec![(node.address().to_string(), relay.address().to_string())];

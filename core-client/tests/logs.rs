@@ -32,7 +32,7 @@ impl Written {
 }
 
 #[tokio::test]
-async fn a_lost_server_is_a_line_for_the_client_and_one_for_all_its_consumers() {
+async fn outage_logs_one_line_for_the_client_and_one_for_all_consumers() {
     let written = Written::default();
     let output = written.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || output.clone()).finish();

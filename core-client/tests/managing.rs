@@ -7,7 +7,7 @@ use hstreamdb::{
 };
 
 #[tokio::test]
-async fn a_name_that_no_message_holds_is_a_wrong_argument() {
+async fn oversized_name_is_an_invalid_argument() {
     let node = TestNode::start().await;
     let client = node.client().await;
     for length in [300, 100_000, 10_000_000] {

@@ -54,7 +54,7 @@ async fn read(client: &Client) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_takes_nothing_from_another_cluster() {
+async fn consumer_refuses_a_node_of_another_cluster() {
     let (mut a, mut b) = (TestNode::start().await, TestNode::start().await);
     fill(&mut a, "A").await;
     fill(&mut b, "B").await;
@@ -98,7 +98,7 @@ async fn producers_readers_and_managing_calls_stay_with_their_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_tells_no_identity_is_accepted() {
+async fn server_without_a_cluster_identity_is_accepted() {
     let mut node = TestNode::start().await;
     fill(&mut node, "A").await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();

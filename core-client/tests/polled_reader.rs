@@ -12,7 +12,7 @@ async fn ids(reader: &PolledReader, at_a_time: u32) -> Vec<RecordId> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_read_gives_what_follows_and_waits_only_where_nothing_is() {
+async fn read_returns_the_next_batches_and_waits_only_at_the_tail() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let expected = node.append_batches("s", shard, 10, 2).await;
@@ -36,7 +36,7 @@ async fn each_read_gives_what_follows_and_waits_only_where_nothing_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ids_are_the_servers_to_keep_until_a_reader_is_closed_or_dropped() {
+async fn reader_id_stays_on_the_server_until_close_or_drop() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
@@ -171,7 +171,7 @@ async fn an_answer_too_large_to_be_received_is_asked_for_in_parts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_stays_away_is_an_error_and_the_reader_goes_on_after_it() {
+async fn outage_fails_the_read_and_the_reader_recovers() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let expected = node.append_batches("s", shard, 3, 1).await;
@@ -189,7 +189,7 @@ async fn a_server_that_stays_away_is_an_error_and_the_reader_goes_on_after_it() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_creation_that_was_not_heard_of_is_ours_unless_the_id_was_given() {
+async fn lost_create_reply_reuses_the_reader_only_for_a_generated_id() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let expected = node.append_batches("s", shard, 3, 1).await;
@@ -241,7 +241,7 @@ async fn a_reader_that_is_left_on_the_server_is_read_by_its_id_from_anywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_by_id_whose_answer_is_lost_says_that_it_may_have_moved_the_reader() {
+async fn read_by_id_with_a_failed_lookup_is_not_marked_as_applied() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.append_batches("s", shard, 2, 1).await;

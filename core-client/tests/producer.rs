@@ -220,7 +220,7 @@ async fn every_receipt_resolves_when_the_server_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_of_the_server_costs_nothing_but_time() {
+async fn server_restart_loses_no_records() {
     let directory = tempfile::tempdir().unwrap();
     let (port, data_dir) = (free_port(), directory.path().join("data"));
     let config = NodeConfig { port, data_dir, ..NodeConfig::default() };
@@ -245,7 +245,7 @@ async fn a_restart_of_the_server_costs_nothing_but_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_the_client_sends_what_its_producers_hold() {
+async fn closing_the_client_flushes_its_producers() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(&directory).await;
     let client = connect(&node).await;
@@ -269,7 +269,7 @@ async fn closing_the_client_sends_what_its_producers_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_appended_in_one_call_is_one_batch_in_every_compression() {
+async fn one_append_call_is_one_batch_in_every_compression() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(&directory).await;
     let client = connect(&node).await;
@@ -293,7 +293,7 @@ async fn what_is_appended_in_one_call_is_one_batch_in_every_compression() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_record_counts_as_what_is_left_of_it_after_compression() {
+async fn record_size_limit_applies_after_compression() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(&directory).await;
     let client = connect(&node).await;
@@ -337,7 +337,7 @@ async fn a_stream_that_does_not_exist_is_not_found() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_made_again_fails_what_was_meant_for_the_old_one_and_takes_what_comes() {
+async fn recreated_stream_fails_stale_appends_and_accepts_new_ones() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(&directory).await;
     let client = Client::builder()
@@ -366,7 +366,7 @@ async fn a_stream_made_again_fails_what_was_meant_for_the_old_one_and_takes_what
 /// Only a refused HTTP/2 stream is certain to be unprocessed. Any other reset leaves the outcome unknown, whatever its gRPC
 /// status.
 #[tokio::test]
-async fn servers_that_cannot_tell_a_repeat_get_one_only_of_calls_they_refused() {
+async fn without_deduplication_only_refused_streams_are_retried() {
     for (reason, again) in [
         (h2::Reason::REFUSED_STREAM, true),
         (h2::Reason::ENHANCE_YOUR_CALM, false),

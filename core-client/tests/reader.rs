@@ -25,7 +25,7 @@ fn counter(client: &Client, name: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bounded_shard_reader_gives_everything_and_ends() {
+async fn bounded_shard_reader_returns_all_records_and_ends() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let ids = node.append_batches("s", shard, 35, 3).await;
@@ -39,7 +39,7 @@ async fn a_bounded_shard_reader_gives_everything_and_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_inside_batches_are_ends_like_any_others() {
+async fn read_bounds_can_lie_inside_a_batch() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let ids = node.append_batches("s", shard, 8, 5).await;
@@ -81,7 +81,7 @@ async fn records_inside_batches_are_ends_like_any_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_of_more_shards_than_a_connection_takes_has_several() {
+async fn reader_of_many_shards_uses_several_connections() {
     const RECORDS: usize = 2200;
     // Simulate a server without the multi-shard call.
     let script = Script::default();
@@ -108,7 +108,7 @@ async fn a_reader_of_more_shards_than_a_connection_takes_has_several() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bounded_reader_of_nothing_ends_at_once() {
+async fn bounded_reader_of_an_empty_stream_ends_at_once() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
     let client = node.client().await;
@@ -227,7 +227,7 @@ async fn waiting_ends_with_the_timeout_and_with_close() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_shard_of_a_stream_needs_no_name() {
+async fn single_shard_reader_needs_no_shard_id() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.stream("wide", 2).await;
@@ -258,7 +258,7 @@ async fn the_only_shard_of_a_stream_needs_no_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_time_ends_a_read_with_all_that_was_appended_by_then() {
+async fn timestamp_bound_includes_all_records_up_to_that_time() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
@@ -317,7 +317,7 @@ async fn a_time_ends_a_read_with_all_that_was_appended_by_then() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_trimmed_before_it_was_read_is_passed_over_and_told() {
+async fn trimmed_records_are_skipped_and_reported_as_a_gap() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let ids = node.append_batches("s", shard, 20, 1).await;
@@ -359,7 +359,7 @@ async fn what_was_trimmed_before_it_was_read_is_passed_over_and_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_server_has_lost_is_passed_over_counted_and_told() {
+async fn lost_records_are_skipped_and_reported_as_a_gap() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let mut ids = Vec::new();
@@ -402,7 +402,7 @@ async fn what_the_server_has_lost_is_passed_over_counted_and_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_that_is_not_read_takes_what_it_may_and_holds_up_nobody() {
+async fn idle_reader_bounds_its_prefetch_and_blocks_no_other_reader() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
     let mut expected = 0;
@@ -432,7 +432,7 @@ async fn a_reader_that_is_not_read_takes_what_it_may_and_holds_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_is_a_stream_that_loses_nothing_when_it_is_dropped() {
+async fn dropping_the_batch_stream_loses_no_batch() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let ids = node.append_batches("s", shard, 10, 1).await;
@@ -449,7 +449,7 @@ async fn a_reader_is_a_stream_that_loses_nothing_when_it_is_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_reader_resumes_passes_over_poison_and_takes_its_time() {
+async fn key_reader_resumes_and_skips_undecodable_batches() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let mut expected = Vec::new();

@@ -40,7 +40,7 @@ async fn start(script: &Script) -> (Member, Client) {
 }
 
 #[tokio::test]
-async fn a_reader_goes_on_in_all_shards_after_a_lost_connection() {
+async fn reader_resumes_all_shards_after_a_lost_connection() {
     let (member, client) = start(&Script::default()).await;
     append(&client, 0).await;
     let reader = soon(client.stream_reader("s").open()).await.unwrap();
@@ -56,7 +56,7 @@ async fn a_reader_goes_on_in_all_shards_after_a_lost_connection() {
 }
 
 #[tokio::test]
-async fn a_reader_tells_that_its_stream_was_deleted() {
+async fn reader_of_a_deleted_stream_fails_with_not_found() {
     let (_member, client) = start(&Script::default()).await;
     append(&client, 0).await;
     let reader = soon(client.stream_reader("s").open()).await.unwrap();
@@ -67,7 +67,7 @@ async fn a_reader_tells_that_its_stream_was_deleted() {
 }
 
 #[tokio::test]
-async fn where_only_known_calls_pass_each_shard_has_its_own() {
+async fn reader_falls_back_to_one_call_per_shard() {
     let script = Script::default();
     script.known_calls_only();
     let (member, client) = start(&script).await;

@@ -299,7 +299,7 @@ impl World {
 }
 
 #[test]
-fn what_is_read_is_what_was_stored_once_and_in_order() {
+fn stored_records_are_read_once_and_in_order() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let mut world = runtime.block_on(async {
         let node = TestNode::start().await;

@@ -4,7 +4,7 @@ use hstreamdb::{Client, ErrorKind, testing::Server};
 use std::{path::Path, process::Command, time::Duration};
 
 #[tokio::test]
-async fn a_server_keeps_port_and_data_while_it_is_killed_paused_and_started_again() {
+async fn server_keeps_port_and_data_across_kill_pause_and_restart() {
     let binary = hstream_testkit::server_binary();
     let mut server =
         Server::builder().binary(binary).args(["--max-record-size", "4096"]).start().await.unwrap();
@@ -30,7 +30,7 @@ async fn a_server_keeps_port_and_data_while_it_is_killed_paused_and_started_agai
 }
 
 #[tokio::test]
-async fn an_error_says_why_a_server_does_not_start() {
+async fn start_failure_reports_its_cause() {
     let start = |binary: &Path, flag: &str| Server::builder().binary(binary).args([flag]).start();
     let binary = hstream_testkit::server_binary();
     let refused = start(&binary, "--bogus").await.unwrap_err().to_string();

@@ -24,7 +24,7 @@ async fn clients(node: &TestNode) -> (RpcProxy, [Client; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trim_before_a_time_leaves_what_was_appended_then_or_later_however_often_it_runs() {
+async fn trim_by_time_is_idempotent_and_keeps_newer_records() {
     let mut node = TestNode::start().await;
     let (_proxy, clients) = clients(&node).await;
     // The last shard stays empty, and the second one has old records only.
@@ -69,7 +69,7 @@ async fn a_trim_before_a_time_leaves_what_was_appended_then_or_later_however_oft
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trim_before_a_record_leaves_it() {
+async fn trim_before_a_record_keeps_that_record() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
     let shard = shards[0];
@@ -99,7 +99,7 @@ async fn a_trim_before_a_record_leaves_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn trims_of_what_does_not_exist_are_refused_as_such() {
+async fn trims_of_missing_streams_and_shards_are_not_found() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let (_proxy, clients) = clients(&node).await;

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_with_another_number_of_records_than_it_says_is_refused() {
+    fn batch_with_a_wrong_record_count_is_refused() {
         let records = vec![record("a", b"1"), record("", b"22"), record("b", b"333")];
         let content = Bytes::from(BatchHStreamRecords { records }.encode_to_vec());
         assert_eq!(split_exactly(&content, 3), split_records(&content));

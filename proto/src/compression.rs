@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_we_compress_states_its_length() {
+    fn compressed_output_states_its_content_length() {
         for kind in KINDS {
             let packed = compress(kind, None, sample()).unwrap();
             assert_eq!(stated_len(kind, &packed), Some(sample().len()), "{kind:?}");

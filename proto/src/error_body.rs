@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_is_no_body() {
+    fn plain_text_and_empty_json_do_not_parse() {
         assert_eq!(ErrorBody::parse("log not found"), None);
         assert_eq!(ErrorBody::parse("{}"), None);
     }

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn short_and_long_ids_say_the_same() {
+    fn compact_and_expanded_ids_are_equivalent() {
         let long = [id(1, 5, 0), id(1, 5, 1), id(1, 5, 2), id(1, 6, 3), id(2, 6, 4), id(2, 6, 6)].to_vec();
         let mut short = Vec::new();
         runs(&long).into_iter().for_each(|run| push(&mut short, run));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_claimed_does_not_grow_without_end() {
+    fn run_expansion_is_bounded() {
         let bold = vec![id(1, 1, 0), id(0, 0, MAX_RECORDS - 2), id(1, 2, 0), id(0, 0, u32::MAX), id(1, 3, 0)];
         let whole = Run { shard_id: 1, batch_id: 1, first: 0, last: MAX_RECORDS - 2 };
         assert_eq!(runs(&bold), [whole, Run { shard_id: 1, batch_id: 2, first: 0, last: 0 }]);

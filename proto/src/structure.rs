@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nested_too_deep_has_no_struct() {
+    fn json_beyond_the_depth_limit_is_refused() {
         let nested = |levels: usize| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
         assert!(of(&nested(MAX_DEPTH)).is_some());
         assert!(of(&nested(MAX_DEPTH + 1)).is_none());
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_json_cannot_say_are_found_and_written_as_null() {
+    fn non_finite_numbers_are_detected_and_written_as_null() {
         let value = |kind| Value { kind: Some(kind) };
         let list = value(Kind::ListValue(ListValue { values: vec![value(Kind::NumberValue(f64::NAN))] }));
         let inner = Struct { fields: [("a".to_owned(), list)].into() };

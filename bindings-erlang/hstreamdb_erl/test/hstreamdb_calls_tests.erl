@@ -19,14 +19,14 @@ calls_test_() ->
             [
                 {timeout, 30, {Name, fun() -> Test(Client) end}}
              || {Name, Test} <- [
-                    {"older functions give what they gave", fun older_functions/1},
-                    {"what is described is a map with atoms", fun descriptions/1},
-                    {"texts are taken in every form", fun texts/1},
+                    {"older functions keep their return values", fun older_functions/1},
+                    {"resource descriptions are maps with atom keys", fun descriptions/1},
+                    {"text arguments are accepted in every form", fun texts/1},
                     {"a query, a view and their rows", fun queries/1},
                     {"statistics and nodes", fun statistics/1},
                     {"wrong arguments are refused by name", fun refused/1},
                     {"a call has a timeout of its own", fun own_timeout/1},
-                    {"what no call takes is refused, not fatal", fun strange_terms/1}
+                    {"unsupported terms are invalid arguments", fun strange_terms/1}
                 ]
             ]
         end}.

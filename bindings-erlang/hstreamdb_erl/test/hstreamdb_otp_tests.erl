@@ -32,19 +32,19 @@ otp_test_() ->
                 {timeout, 60, {spawn, {Name, fun() -> Test(Server) end}}}
              || {Name, Test} <- [
                     {"a supervisor holds a client and a producer", fun supervised_producer/1},
-                    {"a name without a producer takes nothing", fun not_open/1},
-                    {"a producer that crashes takes nothing along", fun crash_of_one/1},
+                    {"calls to a producer that is not open exit with noproc", fun not_open/1},
+                    {"a producer crash does not restart its siblings", fun crash_of_one/1},
                     {"a handler gets records and its batch is acknowledged", fun handler/1},
-                    {"a failed batch is given again", fun failed_handler/1},
+                    {"a failed batch is retried", fun failed_handler/1},
                     {"a crashed handler is started again and gets its batch", fun crashed_handler/1},
-                    {"batches come as they are asked for", fun demand/1},
+                    {"batches are delivered on demand", fun demand/1},
                     {"a batch in a dead process goes to another consumer", fun dead_mailbox/1},
-                    {"after a timeout nothing is left and nothing lost", fun timeouts/1},
-                    {"functions are told of batches and events", fun functions/1},
-                    {"their processes end with what they listen to", fun listeners_end/1},
+                    {"a timed-out await leaves no message and loses no result", fun timeouts/1},
+                    {"callbacks receive batch reports and events", fun functions/1},
+                    {"callback processes end with their client or producer", fun listeners_end/1},
                     {"a token provider and a name resolver are asked", fun providers/1},
-                    {"readers tell their position and what is missing", fun positions/1},
-                    {"polled readers give batches when asked", fun polled/1},
+                    {"readers report their position and gaps", fun positions/1},
+                    {"polled readers return batches on request", fun polled/1},
                     {"structured records and attributes", fun structured/1},
                     {"the library is not loaded twice", fun loaded_again/1}
                 ]

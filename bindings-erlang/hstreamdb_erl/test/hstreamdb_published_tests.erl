@@ -28,7 +28,7 @@ published_test_() ->
                     {"producers", fun producers/1},
                     {"a producer takes records before there is a server", fun early_records/1},
                     {"readers of a key", fun readers/1},
-                    {"the handle decides where names are the same", fun same_names/1}
+                    {"functions that both APIs share dispatch on the handle", fun same_names/1}
                 ]
             ]
         end}.

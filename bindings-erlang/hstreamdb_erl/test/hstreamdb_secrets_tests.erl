@@ -26,11 +26,11 @@ secrets_test_() ->
             [
                 {timeout, 60, {spawn, {Name, fun() -> quiet(fun() -> Test(Server) end) end}}}
              || {Name, Test} <- [
-                    {"of a tree whose processes cannot start, are killed and crash", fun tree/1},
-                    {"of a handler that crashes", fun handler/1},
-                    {"of the published client's processes", fun published/1},
-                    {"of options that cannot be used", fun wrong_options/1},
-                    {"of functions for tokens that fail", fun token_functions/1}
+                    {"failures in a supervision tree log no secret", fun tree/1},
+                    {"a crashing handler logs no secret", fun handler/1},
+                    {"processes of the upstream API log no secret", fun published/1},
+                    {"invalid options log no secret", fun wrong_options/1},
+                    {"failing token providers log no secret", fun token_functions/1}
                 ]
             ]
         end}.

@@ -41,8 +41,8 @@ supervision_test_() ->
                 {"a missing stream and subscription are waited for", fun missing/1},
                 {"a subscription that is deleted is waited for", fun deleted/1},
                 {"a server that is missing at the start is waited for", fun no_server/1},
-                {"a client that is stopped in order comes again", fun stopped_client/1},
-                {"a process ends at a refusal if it is told to", fun told_to_stop/1},
+                {"producers and consumers survive an orderly restart of their client", fun stopped_client/1},
+                {"when_refused => stop ends the process at a refusal", fun told_to_stop/1},
                 {"a handler may close its client", fun close_in_handler/1},
                 {"a handler may leave its subscription", fun leave_in_handler/1},
                 {"log lines come after the application was started again", fun logs_again/1}

@@ -3,7 +3,7 @@
 
 -include_lib("eunit/include/eunit.hrl").
 
-a_server_keeps_port_and_data_while_it_is_killed_paused_and_started_again_test_() ->
+server_keeps_port_and_data_across_kill_pause_and_restart_test_() ->
     {timeout, 60, fun() ->
         {ok, _} = application:ensure_all_started(hstreamdb_erl),
         {ok, Server} = start_elsewhere(#{args => ["--max-record-size", "4096"]}),
@@ -35,7 +35,7 @@ start_elsewhere(Options) ->
         {'DOWN', Monitor, process, _, Started} -> Started
     end.
 
-an_error_says_why_a_server_does_not_start_test() ->
+start_failure_reports_its_cause_test() ->
     {error, Refused} = hstreamdb_testing:start(#{args => ["--bogus"]}),
     ?assertNotEqual(nomatch, binary:match(Refused, <<"unexpected argument '--bogus'">>)),
     {error, Missing} = hstreamdb_testing:start(#{binary => "/nowhere"}),

@@ -65,7 +65,7 @@ only_valid_contexts_count_test() ->
 tracing_test_() ->
     hstreamdb_queue:suite([
         {"a handler's appends continue the trace of its record", fun(Url) -> continued(Url, true, ?CONTEXT) end},
-        {"without the option, they do not", fun(Url) -> continued(Url, false, #{}) end},
+        {"without the option, a handler's appends carry no trace context", fun(Url) -> continued(Url, false, #{}) end},
         {"OpenTelemetry holds the context if it is loaded", fun opentelemetry/1},
         {"appends and handler calls emit telemetry events", fun telemetry/1}
     ]).

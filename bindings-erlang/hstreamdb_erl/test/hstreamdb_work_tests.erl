@@ -18,7 +18,7 @@ work_test_() ->
         {"an exception is retried, and then follows on_error", fun exception/1},
         {"a handler nacks and rejects by its result", fun results/1},
         {"a batch handler nacks and rejects by its result", fun batch_results/1},
-        {"a crash or a stop leaves the batch unacknowledged, whatever on_error says", fun abandoned/1},
+        {"a crash or a stop leaves the batch unacknowledged regardless of on_error", fun abandoned/1},
         {"a failure after the supervisor's shutdown has begun returns the record", fun interrupted/1},
         {"a reject without a dead-letter stream is a failure", fun no_dead_letters/1},
         {"a process nacks and rejects the records of its messages", fun messages/1},

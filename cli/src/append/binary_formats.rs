@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_not_taken_for_something_else() {
+    fn text_is_not_mistaken_for_a_binary_format() {
         for text in ["PK 7\n", "PAR1\n", "PAR1 x", "SQLite format 3\n", "Object", "BZh9", "ARROW1 ", ""] {
             assert_eq!(refusal(text.as_bytes(), None), None, "{text:?}");
         }

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_tells_the_delimiter() {
+    fn delimiter_is_detected_from_the_first_line() {
         for (start, expected) in [
             ("a;b,c;d\n1,2,3,4,5", Some(b';')),
             ("\"a,b,c\"\tb", Some(b'\t')),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_belong_to_the_delimiter_if_all_names_have_one() {
+    fn spaced_delimiter_requires_a_space_before_every_name() {
         for (start, expected) in
             [("id, a, \"b\"\n1,2,3", true), ("id, a,b\n", false), ("a b\n", false), ("", false)]
         {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_title_is_told_from_names() {
+    fn title_line_is_distinguished_from_the_header() {
         for (start, below) in [
             ("Sales,,\nid,name,price\n1,a,2\n", 4),
             ("Sales,,\nMay,,\n,,\n\nid,name,price\n", 7),

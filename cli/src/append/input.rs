@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_input_is_told_although_a_pipe_brings_single_bytes() {
+    fn input_prefix_is_collected_from_single_byte_reads() {
         for (bytes, begins) in [
             (&b"\xff\xfea\0b\0"[..], &b"\xff\xfea\0b\0"[..]),
             (b"a\0b\0\n\0", b"a\0b\0\n"),

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn line_ranges_round_trip_through_text() {
         let mut lines = LineNumbers::default();
         for line in [3, 4, 5, 9, 1, 2, 12] {
             lines.add(line);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_lines_is_refused() {
+    fn invalid_line_ranges_are_refused() {
         for text in ["", "0", "5-3", "a", "1,,2", "-5", "1-2-3"] {
             assert!(text.parse::<LineNumbers>().is_err(), "{text:?}");
         }

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_shows_its_decimal_mark() {
+    fn decimal_mark_is_inferred_from_a_cell() {
         for (cell, value, mark) in [
             ("7", "7", None),
             ("\u{2212}7", "-7", None),

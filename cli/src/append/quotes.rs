@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_come_through_with_the_same_end() {
+    fn row_endings_are_normalized_to_lf() {
         for block in [1, 3, 100] {
             for text in [
                 "a,b\n",
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_behind_delimiters_are_left_out_if_they_belong_to_them() {
+    fn spaced_mode_strips_spaces_after_delimiters() {
         for block in [1, 3, 100] {
             let text = " a,  b\n1, \"x, y\"\n2, c d \n3, ";
             let mut rows = Vec::new();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_that_is_not_closed_is_told_with_its_line() {
+    fn unclosed_quote_is_reported_with_its_line() {
         for block in [1, 3, 100] {
             for text in [
                 "a,b\n1,\"oops\n2,x\n3,y\n",

@@ -196,7 +196,7 @@ mod tests {
         })]
 
         #[test]
-        fn what_is_written_as_a_table_is_read_again(
+        fn written_csv_parses_to_the_same_records(
             rows in (1..5_usize).prop_flat_map(|columns| vec(vec(cell(), columns), 1..8)),
             delimiter in select(&b",;\t|"[..]),
             quotes in select(vec![QuoteStyle::Necessary, QuoteStyle::Always]),

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_settings_of_its_own_keeps_them_unless_an_option_says_otherwise() {
+    fn options_override_settings_in_the_file() {
         let file = r#"{"config":{"count":5},"interval":"1h","prefix":"a_"}"#;
         assert_eq!(settings(&[], None, &[]).around(&SOURCE, Some(file.into())).unwrap(), file);
         let changed = settings(&[], Some("5s"), &[]).around(&SOURCE, Some(file.into())).unwrap();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stream_of_a_sink_may_stand_in_its_configuration() {
+    fn sink_stream_can_be_set_in_its_configuration() {
         let file = r#"{"host":"db","port":5432.0,"stream":"s"}"#;
         let whole = settings(&[], None, &[]).around(&ConnectorKind::Sink, Some(file.into())).unwrap();
         assert_eq!(whole, r#"{"config":{"host":"db","port":5432.0},"stream":"s"}"#);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_among_the_members_of_the_program_is_told_from_one_of_these() {
+    fn misplaced_setting_is_refused_unless_the_spec_has_the_field() {
         let misplaced =
             |given: &Settings, kind: &ConnectorKind, config| given.misplaced(kind, config).unwrap();
         let none = settings(&[], None, &[]);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_as_editors_save_them() {
+    fn configuration_files_are_read_in_utf8_and_utf16() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config.json");
         let text = "{\"name\": \"Grün\"}\r\n";
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_configuration_is_refused_with_its_place() {
+    fn invalid_configuration_is_refused_with_file_and_reason() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config.json");
         for (bytes, says) in [

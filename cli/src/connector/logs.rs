@@ -77,13 +77,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_that_are_gone_are_passed_over() {
+    fn truncation_notice_yields_the_oldest_line_number() {
         assert_eq!(oldest("[lines 1 to 4999 are gone, the oldest line is 5000]\n"), Some(5000));
         assert_eq!(oldest("2026-12-20T13:30:00Z INFO [lines 1 to 4 are gone, the oldest line is 5]\n"), None);
     }
 
     #[test]
-    fn a_log_that_begins_anew_is_read_from_its_beginning() {
+    fn restarted_log_is_detected_by_its_first_line() {
         assert!(is_different_log("10:00 INFO starts", "10:05 INFO starts"));
         for now in ["10:00 INFO starts", "", "[lines 1 to 4 are gone, the oldest line is 5]"] {
             assert!(!is_different_log("10:00 INFO starts", now), "{now}");

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_member_has_a_row_with_its_meaning() {
+    fn spec_table_has_a_row_for_every_field() {
         let schema = r#"{"type":"object","required":["host"],"properties":{
             "password":{"type":"string","airbyte_secret":true,"order":2,"description":"Of the user."},
             "host":{"type":["null","string"],"title":"Host","order":1},

@@ -64,7 +64,7 @@ mod tests {
     use hstreamdb::{PayloadKind, RecordId};
 
     #[test]
-    fn a_time_that_is_ahead_makes_no_record_newer_than_those_behind_it() {
+    fn future_timestamp_does_not_reorder_a_shard() {
         let record = |(shard_id, batch_id, publish_time_ms)| ReceivedRecord {
             id: RecordId { shard_id, batch_id, batch_index: 0 },
             key: String::new(),

@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_place_is_refused_with_what_is() {
+    fn invalid_offset_is_refused_with_valid_examples() {
         for (text, says) in
             [("yesterday", "-10m"), ("-10 parsecs", "90s"), ("1700000000", "milliseconds"), ("", "earliest")]
         {

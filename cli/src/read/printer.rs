@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn json_text_without_columns_of_its_own_goes_to_the_column_for_text() {
+    fn json_text_without_matching_columns_goes_to_the_value_column() {
         let expected = "value\n\"{\"\"a\"\":1}\"\n";
         assert_eq!(table(&[r#"{"a":1}"#], &["value"], false), (expected.to_owned(), None));
         assert_eq!(

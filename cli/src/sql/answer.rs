@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_sentences() {
+    fn statement_results_are_formatted_as_messages() {
         for (sql, answer, expected) in [
             ("DROP STREAM s", json!([]), "Done."),
             ("CREATE STREAM s", json!([{"created_stream": {"streamName": "s"}}]), "Stream s created."),

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_columns_go_at_the_star() {
+    fn unlisted_columns_take_the_position_of_the_star() {
         let order = ColumnOrder::new(["n m", "*", "a+1"].map(str::to_owned).into());
         assert_eq!(["n m", "b", "a + 1"].map(|name| order.position(name)), [0, 1, 2]);
     }

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn keywords_come_in_the_case_of_what_was_typed() {
+    fn keyword_completions_match_the_typed_case() {
         assert_eq!(proposals("sel"), ["select "]);
         assert_eq!(proposals("SHOW STREAMS; SE"), ["SELECT "]);
         assert_eq!(proposals("SHOW "), ["CONNECTORS", "FUNCTIONS", "QUERIES", "STREAMS", "VIEWS"]);

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_those_of_the_input() {
+    fn error_positions_are_relative_to_the_input() {
         let said = |text: &str, input| message(&refused(text), &statement(input));
         let (text, location) = said("Parse exception at <line 2, column 7>: found FORM", Some("a.sql"));
         assert_eq!(text, "a.sql: Parse exception at <line 13, column 7>: found FORM");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_stands_below_its_column() {
+    fn caret_aligns_with_the_error_column() {
         assert_eq!(marked("  流 b FORM s", 7), "  流 b FORM s\n       ^");
         assert_eq!(marked("\ta b", 4), "\ta b\n\t  ^");
         assert_eq!(marked("a\u{1b}b", 3), "a\\u{1b}b\n       ^");
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn of_long_lines_a_part_is_shown() {
+    fn long_lines_are_cut_to_an_excerpt() {
         let line = format!("{}X{}", "a".repeat(200), "b".repeat(200));
         let shown = marked(&line, 201);
         let (part, mark) = shown.split_once('\n').unwrap();

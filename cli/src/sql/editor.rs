@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_complete_with_its_last_semicolon() {
+    fn input_is_complete_after_a_final_semicolon() {
         for text in ["", "  \n", "SHOW STREAMS;", "SELECT ';\n' FROM s; -- all", "help", "\\q", "-- nothing"]
         {
             assert!(is_complete(text), "{text}");

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_has_the_same_statements_however_it_was_saved() {
+    fn statements_are_independent_of_encoding_and_line_endings() {
         let text = "-- Zürich\nSELECT 'ü\n';\nSHOW STREAMS";
         let expected = [("SELECT 'ü\n'".to_owned(), 2), ("SHOW STREAMS".to_owned(), 4)];
         for end in ["\n", "\r\n", "\r"] {
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused_with_its_line() {
+    fn non_text_input_is_refused_with_its_line() {
         for (bytes, says) in [
             (&b"SHOW STREAMS;\nSELECT '\xfc';"[..], "a.sql: line 2 is not in UTF-8"),
             (b"SELECT '\xfc';", "a.sql: line 1 is not in UTF-8"),

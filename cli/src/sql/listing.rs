@@ -197,7 +197,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn streams_look_as_hstream_stream_list_shows_them() {
+    fn stream_listing_matches_hstream_stream_list() {
         let call = call_table().iter().find(|call| call.name == "list_streams").unwrap();
         let Shape::List(Shape::Struct(spec)) = call.answer else { panic!("a list of streams") };
         let info = |name: &str, backlog_duration_secs, created_ms| StreamInfo {

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_fits_the_terminal() {
+    fn table_fits_the_terminal_width() {
         let long = "word ".repeat(40);
         let mut table = table_of(&["*"]);
         let drawn = table.rows(&rows(json!([{"a": 1, "b": long, "c": long}])), Some(50));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn narrow_columns_get_what_they_want() {
+    fn narrow_columns_keep_their_full_width() {
         assert_eq!(shared(&[4, 100, 30], Some(70)), Some(vec![4, 28, 28]));
         assert_eq!(shared(&[4, 100, 30], None), Some(vec![4, 100, 30]));
         assert_eq!(shared(&[4, 5], Some(17)), Some(vec![4, 5]));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn values_give_no_orders() {
+    fn control_characters_are_not_printed() {
         let drawn = table_of(&[]).rows(&rows(json!([{"a\u{1b}": "\u{9b}2J\tx\r"}])), Some(80));
         assert!(!drawn.chars().any(|character| character.is_control() && character != '\n'), "{drawn:?}");
     }

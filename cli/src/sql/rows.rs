@@ -107,7 +107,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn json_has_no_control_characters_and_says_the_same() {
+    fn json_line_escapes_control_characters_losslessly() {
         let json = json!({"a": "\u{9b}2J\u{1b}\u{7f}ü", "b": [1]});
         let line = json_line(json.as_object().unwrap().clone());
         assert_eq!(line, r#"{"a":"\u009b2J\u001b\u007fü","b":[1]}"#);

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_told_from_statements() {
+    fn shell_commands_are_distinguished_from_statements() {
         for (text, command) in [
             (" help ;\n", Some(Command::Help)),
             ("\\q", Some(Command::Exit)),

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn semicolons_in_texts_names_and_comments_end_nothing() {
+    fn semicolons_in_strings_names_and_comments_do_not_split() {
         let text = "/* a; */ SELECT ';''', \"b;\" -- c;\n FROM s // d;\n;;\n;  SHOW STREAMS ; -- e\nDROP VIEW\n\tv -- f";
         let found = split(text).unwrap();
         let texts: Vec<_> = found.iter().map(|found| found.text.as_str()).collect();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_and_comments_go_on_over_lines() {
+    fn strings_and_comments_can_span_lines() {
         assert_eq!(one("INSERT 'a;\n''b;\nc' /*\n;*/ ;").text, "INSERT 'a;\n''b;\nc'");
         for (text, says) in [
             ("SHOW STREAMS;\nSELECT 'a;\nb;", "a.sql: a ' in line 2 is not closed"),
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_has_a_longest_length() {
+    fn oversized_statement_is_refused() {
         let mut splitter = Splitter::default();
         splitter.push("SELECT 'a").unwrap();
         let error = (0..5).find_map(|_| splitter.push(&"a".repeat(1 << 20)).err()).unwrap();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn push_queries_are_told_from_other_selects() {
+    fn push_queries_are_distinguished_from_other_selects() {
         assert!(one("select * from s emit /* all */ changes").is_push_query());
         assert!(one("SELECT a FROM s EMIT CHANGES WITH (START = EARLIEST)").is_push_query());
         assert!(one("SELECT a FROM s EMIT CHANGES LIMIT 3").is_push_query());
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn the_target_and_the_columns_are_known() {
+    fn target_and_selected_columns_are_extracted() {
         assert_eq!(one("create or replace stream \"a b\" as select 1").target().as_deref(), Some("a b"));
         assert_eq!(one("INSERT INTO late SELECT a FROM s").target().as_deref(), Some("late"));
         assert_eq!(one("CREATE VIEW IF NOT EXISTS v AS SELECT 1").target().as_deref(), Some("v"));

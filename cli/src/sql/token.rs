@@ -148,7 +148,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn texts_and_comments_are_one_piece_each() {
+    fn strings_and_comments_are_single_tokens() {
         let text = "a->'it''s; --'/* ; */\"b \"\"c\"\"\"-- ;\n//;\n7";
         let pieces: Vec<_> = code(text).map(|token| token.text).collect();
         assert_eq!(pieces, ["a", "-", ">", "'it''s; --'", "\"b \"\"c\"\"\"", "7"]);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_end_is_open() {
+    fn unterminated_tokens_are_marked_open() {
         for (text, kind) in [("'a''", Kind::Text), ("\"", Kind::Quoted('"')), ("/* *", Kind::BlockComment)] {
             let last = tokens(text).last().unwrap();
             assert_eq!((last.kind, last.is_open), (kind, true), "{text}");
@@ -177,7 +177,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_pieces_of_a_text_are_all_of_it(text in "[a-zü0-9'\"`\\\\/*; \n-]{0,30}") {
+        fn tokens_cover_the_whole_input(text in "[a-zü0-9'\"`\\\\/*; \n-]{0,30}") {
             let mut end = 0;
             for token in tokens(&text) {
                 prop_assert_eq!(token.start, end);

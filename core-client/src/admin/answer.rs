@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_sentences_and_errors_are_told_apart() {
+    fn admin_answer_parses_tables_and_errors() {
         let table = r#"{"content":{"headers":["a"],"rows":[["1"],["2"]]},"type":"table"}"#;
         let rows = vec![vec!["1".to_owned()], vec!["2".to_owned()]];
         assert_eq!(

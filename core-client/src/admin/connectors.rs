@@ -388,7 +388,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_server_says_is_kept_when_it_is_new_here() {
+    fn unknown_connector_kinds_and_states_are_preserved() {
         assert_eq!(ConnectorKind::from_wire("source".into()), ConnectorKind::Source);
         assert_eq!(ConnectorKind::from_wire("Mirror".into()).name(), "Mirror");
         assert_eq!(ConnectorState::from_wire("RUNNING".into()), ConnectorState::Running);
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_is_not_shown() {
+    fn debug_hides_the_configuration() {
         let wire = api::Connector { config: "hunter2".into(), name: "c".into(), ..Default::default() };
         let shown = format!("{:?}", ConnectorInfo::from(wire));
         assert!(shown.contains("\"c\"") && !shown.contains("hunter2"), "{shown}");

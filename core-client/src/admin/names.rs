@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_letters_digits_and_two_marks_are_accepted() {
+    fn letters_digits_dashes_and_underscores_are_accepted() {
         for name in ["a", "Zähler-1_x", "ключ", "中文", &"n".repeat(255), &"ü".repeat(255)] {
             assert_eq!(fault(name), None, "{name}");
         }

@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_is_none_is_an_error() {
+    fn malformed_hash_range_is_a_codec_error() {
         let shard = api::Shard { start_hash_range_key: "-1".into(), ..Default::default() };
         assert_eq!(ShardInfo::from_wire(&shard).unwrap_err().kind(), ErrorKind::Codec);
     }

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_no_place_in_a_whole_stream() {
+    fn record_id_is_not_a_stream_offset() {
         assert_eq!(stream_offset(Offset::Record(RecordId::default())), None);
         assert!(stream_offset(Offset::Timestamp(5)).is_some());
     }

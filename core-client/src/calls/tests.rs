@@ -95,7 +95,7 @@ fn structs(shape: Shape, found: &mut Vec<&'static StructSpec>) {
 }
 
 #[test]
-fn what_calls_give_is_described() {
+fn result_structs_and_their_fields_are_documented() {
     let mut found = Vec::new();
     call_table().iter().for_each(|call| structs(call.answer, &mut found));
     assert!(found.iter().any(|spec| spec.name == "StreamInfo"));
@@ -138,7 +138,7 @@ fn arguments_of_another_kind_are_refused_by_name() {
 }
 
 #[test]
-fn arguments_are_taken_in_every_form_that_languages_have() {
+fn arguments_accept_every_binding_representation() {
     assert_eq!(refusal::<u64>(7), "");
     assert_eq!(refusal::<u64>(7.0), "");
     assert_eq!(refusal::<u64>(u64::MAX), "");

@@ -59,7 +59,7 @@ fn ids(handed: &PendingDelivery) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_callers_give_up_everything_arrives_once_and_in_order() {
+async fn batches_arrive_once_and_in_order_despite_cancellations() {
     for seed in 0..50 {
         let mut random = StdRng::seed_from_u64(seed);
         let source = numbers(60, Duration::from_millis(3));
@@ -88,7 +88,7 @@ async fn whatever_callers_give_up_everything_arrives_once_and_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_call_waits_for_a_batch_on_its_way_but_not_for_a_lost_caller() {
+async fn next_call_waits_for_an_in_flight_batch_until_the_timeout() {
     let source = numbers(10, Duration::ZERO);
     let first = source.next().await;
     let mut second = pin!(source.next());
@@ -114,7 +114,7 @@ async fn the_next_call_waits_for_a_batch_on_its_way_but_not_for_a_lost_caller() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_that_takes_long_is_no_lost_caller() {
+async fn slow_source_does_not_trigger_the_delivery_timeout() {
     let source = numbers(10, 4 * DELIVERY_TIMEOUT);
     let (first, second) = tokio::join!(
         async {
@@ -130,7 +130,7 @@ async fn a_source_that_takes_long_is_no_lost_caller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_keep_their_order_however_long_the_source_takes() {
+async fn calls_stay_in_order_with_a_slow_source() {
     let source = numbers(10, DELIVERY_TIMEOUT * 13 / 10);
     let call = async |after| {
         sleep(Duration::from_secs(after)).await;
@@ -143,7 +143,7 @@ async fn calls_keep_their_order_however_long_the_source_takes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_caller_that_is_heard_of_again_changes_no_order() {
+async fn late_confirmation_does_not_reorder_batches() {
     let source = numbers(10, Duration::ZERO);
     let lost = source.next().await;
     let mut second = pin!(source.next());
@@ -166,7 +166,7 @@ async fn a_lost_caller_that_is_heard_of_again_changes_no_order() {
 }
 
 #[tokio::test]
-async fn nothing_is_kept_after_the_close() {
+async fn batch_dropped_after_close_is_not_put_back() {
     let source = numbers(10, Duration::ZERO);
     let in_flight = source.next().await;
     source.close();
@@ -175,7 +175,7 @@ async fn nothing_is_kept_after_the_close() {
 }
 
 #[tokio::test]
-async fn a_caller_that_asks_at_once_is_told_the_position_behind_its_batch() {
+async fn position_includes_a_batch_as_soon_as_it_is_delivered() {
     let source = numbers(3, Duration::ZERO);
     for last in 0..3 {
         let (state, (begun, has_begun)) = (source.state.clone(), std::sync::mpsc::channel());

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_addresses_say_why() {
+    fn invalid_addresses_are_refused_with_a_reason() {
         for (text, reason) in [
             ("", "names no host"),
             (":6570", "names no host"),

@@ -70,7 +70,7 @@ mod tests {
     use futures::FutureExt as _;
 
     #[tokio::test]
-    async fn each_node_has_its_own_turns_and_forgets_them() {
+    async fn permits_are_per_node_and_idle_entries_are_removed() {
         let (admission, what) = (Admission::default(), AdmissionKind::Session);
         let (a, b) = (NodeAddress::new("a", 1), NodeAddress::new("b", 1));
         let mut held = Vec::new();

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_gathers_leaves_when_a_call_has_ended() {
+    async fn queued_batches_are_sent_when_a_call_ends() {
         let queue = Arc::<NodeQueue>::default();
         let mut permits: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| queue.enter().unwrap()).collect();
         assert!(queue.enter().is_none());
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn batches_wait_for_a_moment_at_most() {
+    async fn queued_batches_wait_at_most_max_linger() {
         let queue = Arc::<NodeQueue>::default();
         let _permits: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| queue.enter().unwrap()).collect();
         queue.add(waiting());
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn enough_for_a_call_leaves_at_once_and_counts_as_one() {
+    fn full_queue_is_sent_at_once_and_takes_one_permit() {
         let queue = Arc::<NodeQueue>::default();
         let permits: Vec<CallPermit> = (0..MAX_CALLS_IN_FLIGHT).map(|_| queue.enter().unwrap()).collect();
         for _ in 1..MAX_BATCHES {

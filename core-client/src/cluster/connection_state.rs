@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_counts_from_the_first_answer_to_its_end() {
+    async fn connection_is_reported_from_first_response_until_close() {
         let sender = EventSender::new();
         let mut events = sender.subscribe();
         let tracker = Arc::new(ConnectionTracker::new(sender));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_before_the_end_of_a_tls_handshake_are_no_answer() {
+    async fn tls_handshake_bytes_do_not_count_as_a_response() {
         let sender = EventSender::new();
         let mut events = sender.subscribe();
         let state =

@@ -361,7 +361,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_connection_says_what_to_change() {
+    fn connection_failures_get_specific_advice() {
         for (reasons, tls, advice) in [
             ("Connection refused (os error 111)", false, "check the address"),
             ("Connection refused (os error 111)", true, "check the address"),

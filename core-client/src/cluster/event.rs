@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn slow_readers_lose_the_oldest_and_know_how_many() {
+    async fn slow_subscriber_drops_and_counts_the_oldest_events() {
         let sender = EventSender::new();
         let mut events = sender.subscribe();
         for _ in 0..CAPACITY + 44 {

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_and_names_become_the_published_header() {
+    fn credentials_become_the_upstream_authorization_header() {
         assert_eq!(authorization(None, None, None), None);
         assert_eq!(authorization(Some("dG9r"), None, None).unwrap(), "Basic dG9r");
         assert_eq!(authorization(Some("Bearer abc"), None, None).unwrap(), "Bearer abc");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn half_and_double_credentials_are_refused_without_repeating_them() {
+    fn invalid_credentials_are_refused_without_leaking_secrets() {
         let provider = Some(TokenProvider::new(|| async { Ok("x".into()) }));
         for (token, user, password, token_provider) in [
             (Some("hunter2"), Some("a"), None, None),

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_next_is_asked_when_one_fails_or_is_silent() {
+    async fn next_request_starts_after_a_failure_or_the_hedge_delay() {
         let started = Instant::now();
         let (_, answer) = first_response(vec![20, 9_001, 31], HEDGE_DELAY, ask).await.unwrap();
         assert_eq!(answer, 31);
@@ -68,13 +68,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_one_may_still_win() {
+    async fn slow_first_request_can_still_win() {
         let (_, answer) = first_response(vec![1_501, 4_001], HEDGE_DELAY, ask).await.unwrap();
         assert_eq!(answer, 1_501);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_patience_all_are_asked_at_once() {
+    async fn zero_hedge_delay_starts_all_requests_at_once() {
         let started = Instant::now();
         let all = (1..=100).map(|number| number * 2).chain([51]).collect();
         let (_, answer) = first_response(all, Duration::ZERO, ask).await.unwrap();
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn all_failures_come_back_when_nobody_answers() {
+    async fn all_errors_are_returned_when_every_request_fails() {
         let failures = first_response(vec![40, 20], HEDGE_DELAY, ask).await.unwrap_err();
         assert_eq!(failures.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [40, 20]);
         assert!(first_response(Vec::new(), HEDGE_DELAY, ask).await.unwrap_err().is_empty());

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_address_that_the_user_gave_decides_which_cluster_is_meant() {
+    fn only_a_configured_address_sets_the_cluster_identity() {
         let (a, b) = (HeaderValue::from_static("a"), HeaderValue::from_static("b"));
         let identity = Identity::default();
         assert!(identity.admits(None, true) && identity.admits(Some(&b), false));

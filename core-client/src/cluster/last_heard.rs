@@ -111,7 +111,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn one_of_all_who_want_to_know_asks() {
+    async fn only_one_caller_claims_a_probe() {
         let last_heard = LastHeard::new();
         let start = Instant::now();
         assert_eq!(last_heard.claim_probe(start), (start, true));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn many_questions_come_one_after_the_other() {
+    async fn probe_slots_are_spaced_by_the_minimum_interval() {
         let last_heard = LastHeard::new();
         let start = Instant::now();
         let slots: Vec<_> = (0..4).map(|_| last_heard.next_probe_slot() - start).collect();
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_came_last_counts() {
+    async fn last_activity_is_the_latest_probe_or_receipt() {
         let last_heard = LastHeard::new();
         let start = Instant::now();
         assert_eq!((last_heard.received_at(), last_heard.last_activity()), (start, start));

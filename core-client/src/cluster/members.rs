@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn suspicion_ends_when_the_cluster_gives_the_node_up() {
+    fn suspicion_ends_when_the_cluster_declares_the_node_dead() {
         let members = Members::new(vec![address("boot")]);
         let running = |name| node(1, name, NodeState::Running);
         members.replace(vec![running("a"), running("b")]);
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_the_cluster_does_not_count_on_is_preferred_no_longer() {
+    fn unavailable_node_loses_its_preference() {
         let members = Members::new(vec![address("boot")]);
         members.replace(vec![node(1, "a", NodeState::Running), node(2, "b", NodeState::Running)]);
         members.prefer(&address("a"));
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn another_node_is_one_that_serves_and_has_not_failed() {
+    fn has_other_counts_only_running_unsuspected_nodes() {
         let members = Members::new(vec![address("boot")]);
         assert!(members.has_other(&address("a")) && !members.has_other(&address("boot")));
         members.replace(vec![node(1, "a", NodeState::Running)]);
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_state_are_told_with_the_state_before() {
+    fn state_changes_include_the_previous_state() {
         let members = Members::new(Vec::new());
         members.replace(vec![node(1, "a", NodeState::Starting)]);
         let changes = members.replace(vec![node(1, "a", NodeState::Running)]);
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn another_home_is_one_of_several_running_nodes() {
+    fn random_other_node_requires_several_running_nodes() {
         let members = Members::new(vec![address("boot")]);
         members.replace(vec![node(1, "a", NodeState::Running), node(2, "b", NodeState::Dead)]);
         assert_eq!(members.random_other_node(0), None);
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_only_others_reach_has_a_stand_in() {
+    async fn unreachable_running_node_gets_a_forwarding_node() {
         let members = Members::new(vec![address("given")]);
         members.replace(vec![node(1, "a", NodeState::Running), node(2, "b", NodeState::Running)]);
         members.prefer(&address("given"));

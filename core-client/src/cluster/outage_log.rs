@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_lasting_failure_is_told_ever_more_seldom() {
+    async fn lasting_outage_is_logged_at_growing_intervals() {
         let (mut outage, start) = (Outage::default(), Instant::now());
         assert_eq!(outage.over(start), None);
         let mut message = Vec::new();

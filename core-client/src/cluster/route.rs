@@ -324,7 +324,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_for_a_turn_is_not_part_of_the_time_of_a_call() {
+    async fn admission_wait_does_not_count_towards_the_request_timeout() {
         let (limit, second) = (Duration::from_secs(5), Duration::from_secs(1));
         for (queued, sent, done) in [(20, 4, true), (0, 6, false), (20, 6, false), (40, 1, false)] {
             let (progress, node) = (Progress::default(), NodeAddress::new("a", 1));

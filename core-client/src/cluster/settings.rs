@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_waits_for_a_program_has_more_time_unless_the_user_says_otherwise() {
+    fn minimum_timeout_extends_only_the_default_total_timeout() {
         let seconds = Duration::from_secs;
         let total = |settings: &RawSettings| settings.finish().unwrap().total_timeout;
         let mut settings = RawSettings::default();
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_together_is_refused() {
+    fn inconsistent_settings_are_refused() {
         let cases: [(&[(&str, &str)], &str); 8] = [
             (&[], "missing"),
             (&[("url", "hstream://a"), ("url", "hstreams://b")], "some do not"),

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn certificate_and_key_come_together() {
+    fn certificate_and_key_require_each_other() {
         let pem = "-----BEGIN CERTIFICATE-----";
         let settings = TlsSettings { ca: text(pem), cert: text(pem), ..Default::default() };
         assert!(refusal(settings).contains("tls_key_pem"));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_looks_like_pem_is_refused_before_connecting() {
+    fn malformed_pem_is_refused_before_connecting() {
         let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         let settings = TlsSettings { ca: text(pem), cert: text(pem), key: text(pem), ..Default::default() };
         assert!(refusal(settings).contains("cannot be used"));

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn callers_at_the_same_time_share_one_asking() {
+    async fn concurrent_callers_share_one_token_request() {
         let (source, asked) = counting(None);
         let tokens = futures::future::join_all((0..50).map(|_| source.token())).await;
         assert!(tokens.iter().all(|token| token.as_ref().is_ok_and(|token| token.header == "Bearer t1")));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_caller_that_gives_up_leaves_the_asking_to_the_next() {
+    async fn next_caller_repeats_a_cancelled_token_request() {
         let (source, asked) = counting(None);
         let short = tokio::time::timeout(Duration::from_millis(1), source.token()).await;
         assert!(short.is_err());
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_token_is_replaced_before_it_ends() {
+    async fn token_is_refreshed_before_it_expires() {
         let (source, _) = counting(Some(Duration::from_secs(100)));
         assert_eq!(source.token().await.unwrap().header, "Bearer t1");
         tokio::time::advance(Duration::from_secs(89)).await;

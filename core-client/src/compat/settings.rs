@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_are_bounded_whatever_is_set() {
+    fn batch_limits_are_clamped() {
         let settings = FlushSettings::builder;
         assert_eq!(FlushSettings::sync().max_records(), 1);
         assert_eq!(settings().set_max_batch_size(5).build().max_records(), u32::MAX);

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_read_again_is_not_written() {
+    fn struct_beyond_the_depth_limit_is_refused() {
         let nested = |levels| {
             (1..levels).fold(Struct::default(), |inner, _| Struct {
                 fields: [("a".to_owned(), value(Kind::StructValue(inner)))].into(),

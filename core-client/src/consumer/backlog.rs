@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn batches_leave_as_they_came_and_busy_shards_hold_up_no_other() {
+    async fn batches_are_taken_in_order_and_busy_shards_are_skipped() {
         let mut backlog = Backlog::default();
         for (shard, batch) in [(1, 1), (1, 2), (2, 1), (1, 3), (3, 1), (2, 2)] {
             backlog.push(part(shard, batch, 0..1), 10);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_comes_again_while_it_waits_is_kept_once_and_counts_as_new() {
+    async fn redelivery_renews_a_queued_batch_without_duplicating_it() {
         let mut backlog = Backlog::default();
         backlog.push(part(1, 5, 0..10), 10);
         backlog.push(part(1, 5, 10..20), 10);

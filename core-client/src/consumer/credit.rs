@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_is_allowed_as_batches_are_taken() {
+    fn credit_is_raised_as_batches_are_taken() {
         let mut credit = Credit::new(10, 10);
         assert_eq!((credit.allowed(), credit.update_threshold(), credit.raise(20)), (10, None, None));
         credit.is_kept = true;

@@ -127,7 +127,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test(start_paused = true)]
-    async fn runs_are_waited_for_and_given_up_on_in_time() {
+    async fn settle_waits_for_handlers_until_its_deadline() {
         let handlers = HandlerTracker::default();
         let until = Instant::now() + Duration::from_secs(5);
         assert!(handlers.settled());

@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn another_creation_or_incarnation_is_another_subscription() {
+    fn changed_creation_or_incarnation_is_detected() {
         let mut identity = Identity::default();
         assert!(!identity.note(seen(Some(1), None)));
         assert!(!identity.note(seen(Some(1), Some(7))), "the server learned to say it");

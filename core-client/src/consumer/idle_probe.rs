@@ -91,7 +91,7 @@ mod tests {
     const INTERVAL: Duration = Duration::from_secs(15);
 
     #[tokio::test(start_paused = true)]
-    async fn silence_is_asked_about_once_per_interval() {
+    async fn idle_session_is_probed_once_per_interval() {
         let start = Instant::now();
         let mut idle_probe = IdleProbe::new(INTERVAL, start);
         assert_eq!(idle_probe.due(), Some(start + INTERVAL));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn two_questions_without_an_answer_are_a_lost_session() {
+    async fn two_unanswered_probes_end_the_session() {
         let start = Instant::now();
         let mut idle_probe = IdleProbe::new(INTERVAL, start);
         let later = start + INTERVAL;
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_list_of_consumers_is_asked_for_now_and_then() {
+    async fn every_fourth_probe_checks_attachment() {
         let mut idle_probe = IdleProbe::new(INTERVAL, Instant::now());
         let asked: Vec<_> = (0..8).map(|_| idle_probe.ask(false)).collect();
         let lists = asked.iter().filter(|question| **question == ProbeKind::Attached).count();

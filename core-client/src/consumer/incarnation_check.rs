@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_subscription_is_asked_for_after_the_consumer_is_attached() {
+    async fn incarnation_is_checked_after_the_consumer_attaches() {
         let now = Instant::now();
         let mut incarnation_check = IncarnationCheck::from(now);
         assert_eq!((incarnation_check.ask(), incarnation_check.due()), (ProbeKind::Attached, Some(now)));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_consumer_that_never_gets_attached_is_not_waited_for_for_ever() {
+    async fn attach_polls_are_bounded() {
         let now = Instant::now();
         let mut incarnation_check = IncarnationCheck::from(now);
         let waits = (0..1000).take_while(|_| incarnation_check.record_attach_poll(now)).count();

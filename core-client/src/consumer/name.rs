@@ -47,14 +47,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_servers_take_is_taken() {
+    fn valid_names_are_accepted() {
         for name in ["a", "worker-1", "host.example:42", "Лена 7", &"ß".repeat(255)] {
             check(name).unwrap();
         }
     }
 
     #[test]
-    fn others_are_refused_with_the_rule() {
+    fn invalid_names_are_refused_with_the_rule() {
         for (name, reason) in [("", "empty"), ("a\nb", "'\\n'"), (&*"x".repeat(256), "longer than 255")] {
             let error = check(name).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidArgument);
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn generated_and_suffixed_names_are_names() {
+    fn generated_and_suffixed_names_are_valid() {
         check(&generated()).unwrap();
         let long = with_suffix(&"ß".repeat(255));
         check(&long).unwrap();

@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_acknowledged_or_covered_by_a_checkpoint_is_known() {
+    fn has_all_covers_acked_and_checkpointed_records() {
         let mut pending_acks = PendingAcks::new(100);
         pending_acks.ack(&batch(1, 5, 4)).unwrap();
         assert_eq!(pending_acks.take_unsent(2), batch(1, 5, 2));
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_close_confirms_what_was_sent_and_nothing_else() {
+    fn clean_close_confirms_only_sent_acks() {
         let mut pending_acks = PendingAcks::new(100);
         pending_acks.ack(&batch(1, 5, 4)).unwrap();
         pending_acks.take_unsent(3);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_delivered_in_a_session_is_beyond_it() {
+    fn acks_of_undelivered_batches_reach_beyond_the_session() {
         let (mut pending_acks, mut session) = (PendingAcks::new(100), RedeliveryTracker::default());
         assert!(!pending_acks.reaches_beyond(&session));
         pending_acks.ack(&batch(1, 5, 2)).unwrap();

@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_ends_at_either_limit_and_returns_with_a_take() {
+    async fn lane_is_full_at_either_limit_until_a_batch_is_taken() {
         let queue = Prefetch::new(1, 2, 1000, None);
         queue.push(0, batch(0, 0, 1));
         assert!(queue.has_room(0));
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_source_is_woken_when_enough_batches_would_find_room() {
+    async fn source_wakes_when_enough_slots_are_vacant() {
         let queue = Prefetch::new(1, 4, 10_000, None);
         for number in 0..4 {
             queue.push(0, batch(0, number, 1));
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_comes_once_after_what_is_buffered() {
+    async fn error_is_returned_once_after_buffered_batches() {
         let queue = Prefetch::new(1, 10, 10_000, None);
         queue.push(0, batch(0, 0, 1));
         queue.fail(Error::new(ErrorKind::NotFound, "read"));
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_there_is_taken_without_the_end() {
+    async fn take_ready_returns_batches_but_not_the_error() {
         let queue = Prefetch::new(1, 10, 10_000, None);
         assert!(queue.take_ready().is_none());
         queue.push(0, batch(0, 7, 1));
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_taker_with_nothing_to_do_looks_behind_the_batches_of_busy_shards() {
+    async fn idle_taker_extends_prefetch_past_busy_shards() {
         let queue = Prefetch::new(1, 2, 10_000, None);
         queue.push(0, batch(1, 0, 1));
         queue.push(0, batch(1, 1, 1));
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_that_waits_is_known_by_its_records() {
+    async fn renew_matches_only_queued_batches() {
         let queue = Prefetch::new(1, 10, 10_000, None);
         queue.push(0, batch(0, 7, 1));
         assert!(queue.renew(0, batch(0, 7, 1).ids()));
@@ -538,7 +538,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_budget_ends_the_queue_exactly() {
+    async fn queue_closes_exactly_at_its_batch_budget() {
         let queue = Prefetch::new(1, 10, 10_000, Some(2));
         for number in 0..3 {
             queue.push(0, batch(0, number, 1));

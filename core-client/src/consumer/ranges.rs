@@ -98,7 +98,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn touching_ranges_melt_into_one() {
+    fn adjacent_ranges_are_merged() {
         let mut ranges = Ranges::default();
         assert_eq!(ranges.insert(0, 3), 4);
         assert_eq!(ranges.insert(8, 9), 2);

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_above_the_highest_of_its_shard_comes_again() {
+    fn ids_up_to_the_highest_of_a_shard_are_redeliveries() {
         let mut seen = RedeliveryTracker::default();
         assert!(!seen.note(&batch(1, 5)) && !seen.note(&batch(1, 9)) && !seen.note(&batch(2, 5)));
         assert!(seen.note(&batch(1, 9)), "part of the last one");
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_a_large_batch_are_new_one_after_the_other() {
+    fn consecutive_parts_of_a_batch_are_not_redeliveries() {
         let part = |from, to| -> Vec<RecordId> {
             (from..to).map(|batch_index| RecordId { shard_id: 1, batch_id: 5, batch_index }).collect()
         };

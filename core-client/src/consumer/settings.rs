@@ -76,7 +76,7 @@ mod tests {
     use crate::options::{OptionKind, option_table};
 
     #[test]
-    fn every_consumer_option_of_the_table_does_something_and_defaults_agree() {
+    fn every_consumer_option_takes_effect_and_defaults_agree() {
         let plain = format!("{:?}", Settings::default());
         let mut from_table = Settings::default();
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Consumer) {

@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_waits_longer_than_the_ack_timeout_is_left_to_the_next_delivery() {
+    async fn batch_queued_beyond_the_ack_timeout_is_dropped() {
         let metrics = Arc::new(Metrics::new(None));
         let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
         shared.ack_timeout_secs.store(3, Ordering::Relaxed);
@@ -535,7 +535,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_paused_consumer_receives_no_further_ahead_for_its_handlers() {
+    async fn paused_consumer_does_not_extend_its_prefetch() {
         let metrics = Arc::new(Metrics::new(None));
         let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
         let usual = shared.prefetch.vacancies(0);
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_paused_consumer_gives_out_nothing_until_it_goes_on_or_stops() {
+    async fn paused_consumer_yields_no_batch_until_resumed() {
         let metrics = Arc::new(Metrics::new(None));
         let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
         let mut waiting = Box::pin(shared.pull());

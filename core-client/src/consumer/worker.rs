@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_does_not_count_batches_gets_a_window_for_as_many() {
+    fn window_limits_prefetch_when_the_server_ignores_credit() {
         let with = |prefetch_batches, prefetch_bytes| Settings {
             prefetch_batches,
             prefetch_bytes,
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_cannot_heal_is_final() {
+    fn only_permanent_errors_are_final() {
         for code in [Code::NotFound, Code::InvalidArgument, Code::Unauthenticated, Code::PermissionDenied] {
             assert!(is_final_error(code, None), "{code:?}");
         }

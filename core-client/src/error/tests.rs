@@ -57,7 +57,7 @@ fn bodies_are_read_and_refine_the_kind() {
 }
 
 #[test]
-fn what_broke_on_the_way_is_unavailable_whatever_its_status() {
+fn transport_error_is_unavailable_and_retryable() {
     let io = std::io::Error::new(std::io::ErrorKind::BrokenPipe, "broken pipe");
     let error = Error::from_status("x", &Status::from_error(Box::new(io)));
     assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -66,7 +66,7 @@ fn what_broke_on_the_way_is_unavailable_whatever_its_status() {
 }
 
 #[test]
-fn the_text_is_one_line_with_everything_a_user_needs() {
+fn display_is_one_line_with_resource_node_tries_and_advice() {
     let error = Error::new(ErrorKind::Unavailable, "append to")
         .with_resource("stream \"orders\" shard 7")
         .with_node("10.0.0.3:6570")
@@ -108,7 +108,7 @@ fn names_and_numbers_of_kinds_are_stable_and_unique() {
 }
 
 #[test]
-fn a_call_that_never_left_names_what_kept_it() {
+fn unsent_call_keeps_its_local_cause() {
     let reason =
         Error::new(ErrorKind::Unauthenticated, "ask for a token").with_message("the vault is closed");
     let mut status = tonic::Status::unauthenticated("no token");

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_the_message_that_prost_would_write() {
+    async fn body_decodes_to_the_original_request() {
         for (compression_type, batch_size, length) in [(0, 1, 1), (2, 5000, 400_000), (1, 0, 0)] {
             let payload = vec![7; length].into();
             let records = Some(BatchedRecord { compression_type, publish_time: None, batch_size, payload });

@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts_follow_what_may_have_been_stored() {
+    fn errors_are_classified_by_whether_the_batch_may_be_stored() {
         let status = |code, message: &str| Error::from_status("append", &tonic::Status::new(code, message));
         let body =
             |code, class: &str| status(code, &format!(r#"{{"error":0,"message":"{class}","extra":null}}"#));

@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_appended_again_takes_its_place_in_the_outcome() {
+    fn retried_records_are_merged_at_their_original_positions() {
         let id = |batch_id| RecordId { shard_id: 1, batch_id, batch_index: 0 };
         let stale = Error::new(ErrorKind::Routing, "append");
         let refused = Error::new(ErrorKind::InvalidArgument, "append");
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_streams_are_kept_as_promised_and_the_latest_ones() {
+    fn producer_cache_evicts_the_least_recently_used() {
         let mut kept = ProducerCache::default();
         let plain = |stream: String| (stream, AppendOptions::new());
         let packed = ("always".to_owned(), AppendOptions::new().compression(Compression::Gzip));

@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_dropped_unresolved_is_closed() {
+    async fn dropped_call_fails_unresolved_records_as_closed() {
         let (done, many) = many_receipt(3);
         let call = Call::new(3, 7, done);
         call.fail(1..2, Error::new(ErrorKind::InvalidArgument, "append"));
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_is_given_up_when_the_last_of_its_callers_is() {
+    async fn batch_deadline_is_the_latest_of_its_callers() {
         let now = Instant::now();
         let call = |seconds| Call::until(Some(now + Duration::from_secs(seconds)), 1, 0, many_receipt(1).0);
         let mut waiters = Waiters::default();

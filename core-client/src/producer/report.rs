@@ -98,7 +98,7 @@ mod tests {
     use crate::error::ErrorKind;
 
     #[test]
-    fn a_report_says_where_how_many_and_why() {
+    fn close_report_lists_shards_counts_and_causes() {
         let mut unresolved = Unresolved::default();
         unresolved.add(7, 1, true, Some(Error::new(ErrorKind::Unavailable, "append").with_node("a:1")));
         unresolved.add(7, 2, false, None);

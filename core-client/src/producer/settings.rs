@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_is_one_choice_in_whatever_order_it_is_set() {
+    fn when_full_is_independent_of_option_order() {
         let set = |options: &[(&str, &str)]| {
             let mut settings = ProducerSettings::default();
             for (name, value) in options {
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_is_as_the_client_has_it() {
+    fn unset_retry_options_are_inherited_from_the_client() {
         let client = RetryPolicy { max_attempts: 9, ..RetryPolicy::default() };
         let mut settings = ProducerSettings::default();
         assert_eq!(settings.retry(client), client);

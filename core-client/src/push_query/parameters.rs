@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_keep_their_types_and_an_empty_list_is_none() {
+    fn parameters_keep_their_types_and_can_be_empty() {
         let values =
             Parameters::positional([SqlValue::from(i64::MAX), 2.0.into(), "a'b".into(), SqlValue::Null]);
         assert_eq!(

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn emit_changes_goes_and_a_semicolon_comes() {
+    fn emit_changes_is_removed_and_a_semicolon_is_added() {
         for (sql, expected) in [
             ("SELECT a FROM s", "SELECT a FROM s;"),
             ("SELECT a FROM s;", "SELECT a FROM s;"),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_become_blanks_and_texts_stay() {
+    fn comments_are_blanked_and_strings_are_kept() {
         assert_eq!(
             sent("-- ü\n/* a\nb */ SELECT 'it''s -- /* no */' // c; EMIT"),
             "    \n    \n     SELECT 'it''s -- /* no */';"
@@ -147,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_end_is_sent_as_it_is() {
+    fn unterminated_tokens_are_sent_unchanged() {
         for sql in ["SELECT 'a FROM s EMIT CHANGES", "SELECT a /* FROM s", "SELECT \"ü"] {
             assert_eq!(sent(sql), format!("{sql};"));
         }
     }
 
     #[test]
-    fn other_statements_are_refused_with_the_call_for_them() {
+    fn non_select_statements_are_refused_with_a_hint() {
         for (sql, found) in [
             ("SHOW STREAMS;", "it begins with SHOW"),
             (" // nothing\n", "the text is empty"),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_place_in_the_text_of_the_user() {
+    fn error_positions_refer_to_the_original_statement() {
         let placed = |line: usize, column: usize| {
             let said = format!("Parse exception at <line {line}, column {column}>: no <line 1, column 99>");
             let body = ErrorBody::new(ErrorCode::QueryInvalidSql, "InvalidQuerySql", said).to_json();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn places_behind_the_first_line_stay() {
+    fn positions_after_the_first_line_are_not_shifted() {
         for words in ["Parse exception at <line 2, column 30>: x", "Codegen exception: x", "<line 1, column "]
         {
             assert_eq!(shift_position_left(words, 19), words);

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_published_shell_and_never_the_same() {
+    fn generated_names_are_unique_and_follow_the_upstream_shell() {
         let (one, other) = (Names::new(), Names::new());
         for (name, prefix, letters) in [
             (&one.query, "cli_generated_", 10),

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_named_end_cuts_its_batch_and_it_lies_behind_the_start() {
+    fn only_an_explicit_end_cuts_a_batch_and_cannot_precede_the_start() {
         let record = |batch_index| RecordId { batch_index, ..TAIL };
         let named = |first, last| {
             let until = Some(Offset::Record(record(last)));

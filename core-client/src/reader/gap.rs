@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_lies_between_is_a_gap() {
+    fn gap_covers_only_skipped_batches() {
         let expected = RecordId { shard_id: 1, batch_id: 10, batch_index: 0 };
         assert_eq!(between(expected, 10), None);
         assert_eq!(between(expected, 9), None);

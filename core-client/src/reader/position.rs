@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused_with_the_part_that_is_none() {
+    fn malformed_positions_are_invalid_arguments() {
         for text in
             ["7", "7:", "x:earliest", "7:t", "7:>5", "7:=5-1", "7:earliest,", "7:earliest,7:t1", ",", "7:>-1"]
         {
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn where_to_start_is_read_from_either_text() {
+    fn read_from_parses_offsets_and_positions() {
         assert_eq!("latest".parse::<ReadFrom>().unwrap(), ReadFrom::Offset(Offset::Latest));
         assert_eq!("7-10-1".parse::<ReadFrom>().unwrap(), ReadFrom::Offset(Offset::Record(id(10, 1))));
         let mut position = StreamPosition::new();

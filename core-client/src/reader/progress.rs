@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_that_were_delivered_are_dropped_within_a_batch_too() {
+    fn delivered_records_are_skipped_within_a_batch_too() {
         let gaps = gaps();
         let mut progress = Progress::new(1, Start::After(record(10, 2)));
         assert!(!progress.take(&mut batch(9, 0..4), false, &gaps));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_is_gone_is_noticed_once_where_the_server_does_not_tell() {
+    fn unreported_gap_at_the_start_is_detected_once() {
         let gaps = gaps();
         let mut progress = Progress::new(1, Start::After(record(10, 0)));
         assert!(progress.take(&mut batch(14, 0..1), false, &gaps));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn told_gaps_count_from_what_was_asked_for() {
+    fn reported_gaps_are_clipped_to_the_requested_start() {
         let gaps = gaps();
         let mut oldest = Progress::new(1, Start::Earliest);
         oldest.gap(GapKind::Trimmed, 1, 9, &gaps);

@@ -147,7 +147,7 @@ mod tests {
     use tonic::{Code, Status};
 
     #[test]
-    fn a_lost_connection_is_a_matter_of_time_and_a_missing_shard_is_not() {
+    fn lost_connection_is_transient_and_missing_shard_is_final() {
         let class_of = |code| RetryClass::of(&Error::from_status("read", &Status::new(code, "x")));
         for code in [Code::Unavailable, Code::Cancelled, Code::Aborted, Code::DeadlineExceeded] {
             assert_eq!(class_of(code), RetryClass::Transient, "{code:?}");

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_field_that_comes_twice_the_last_one_counts_and_attributes_are_joined() {
+    fn duplicate_field_keeps_the_last_value_and_merges_attributes() {
         let mut twice = record("first", b"one", &[("b", "1"), ("a", "1")]);
         twice.extend(record("second", b"two", &[("c", ""), ("a", "2")]));
         // Unknown fields, as a later version might add.
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_the_record() {
+    fn decode_errors_name_the_record_and_reason() {
         let cases: [(&[u8], &str); 4] = [
             (&[0x12, 9], "record 0: a field ends beyond its message"),
             (&[0x0a, 3, 0x1a, 1, 0xff], "record 0: a string is not UTF-8"),
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_records_with_any_one_byte_changed_are_read_as_a_protobuf_library_reads_them() {
+    fn single_byte_changes_decode_like_prost() {
         let intact = [batch_of(&record("k", b"ab", &[])), batch_of(&record("", b"c", &[]))].concat();
         for (at, byte) in (0..intact.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
             let mut bytes = intact.clone();
@@ -441,7 +441,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_as_a_protobuf_library_reads_them(
+        fn mutated_batches_decode_like_prost(
             records in prop::collection::vec(
                 (".{0,9}", prop::collection::vec(any::<u8>(), 0..20), 0..3, prop::collection::hash_map(".{0,2}", ".{0,9}", 0..4)),
                 0..5,

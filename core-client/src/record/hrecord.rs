@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_is_refused() {
+    fn non_object_json_is_refused() {
         for text in ["", "1", "[]", "null", "{", r#"{"a":}"#] {
             assert_eq!(HRecord::from_json(text).unwrap_err().kind(), ErrorKind::InvalidArgument, "{text}");
         }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_that_are_no_struct_are_codec_errors() {
+    fn invalid_struct_payloads_are_codec_errors() {
         let not_finite =
             Struct { fields: [("x".to_owned(), Value { kind: Some(Kind::NumberValue(f64::NAN)) })].into() };
         for payload in [Bytes::from_static(b"{\"a\":1}"), Bytes::from(not_finite.encode_to_vec())] {

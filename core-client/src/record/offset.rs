@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_the_system_are_offsets() {
+    fn system_times_convert_to_offsets() {
         let time = |seconds| Duration::from_millis(seconds);
         assert_eq!(Offset::from(UNIX_EPOCH + time(1_700_000_000_123)), Offset::Timestamp(1_700_000_000_123));
         assert_eq!(Offset::from(UNIX_EPOCH - time(5)), Offset::Timestamp(-5));

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_without_a_receiver_comes_again() {
+    async fn line_put_back_is_returned_first() {
         let queue = LogQueue::new(2, LogLevel::Trace);
         queue.push(line("a"));
         queue.push(line("b"));
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forked_child_goes_on_although_the_lock_is_held() {
+    fn forked_child_can_log_although_the_lock_is_held() {
         let queue = LogQueue::new(2, LogLevel::Trace);
         let receiver = queue.clone();
         queue.push(line("of the parent"));

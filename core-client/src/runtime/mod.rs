@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_is_ended_says_whether_it_may_have_changed_something() {
+    fn timed_out_call_reports_whether_it_may_have_been_applied() {
         let runtime = runtime();
         let end = |future: futures::future::BoxFuture<'static, Result<()>>| {
             let (send, receive) = mpsc::channel();
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn another_process_is_refused_with_both_numbers() {
+    fn fork_check_error_names_both_process_ids() {
         assert!(check_fork(10, 10).is_ok());
         let error = check_fork(10, 11).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Closed);
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_neither_joins_nor_runs_anything() {
+    fn forked_child_refuses_calls_and_joins_no_threads() {
         // Simulate a forked child: the same memory, another process id.
         let mut child = Arc::into_inner(runtime()).unwrap();
         child.process = child.process.wrapping_add(1);

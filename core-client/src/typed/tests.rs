@@ -174,7 +174,7 @@ fn a_protobuf_message_is_a_raw_record() {
 }
 
 #[test]
-fn a_record_for_a_test_has_its_attributes_as_the_server_returns_them() {
+fn test_record_attributes_are_sorted_and_deduplicated() {
     let record = Record::raw("x").with_key("k").with_attribute("b", "1").with_attribute("a", "2");
     let received = ReceivedRecord::from(record.with_attribute("b", "3"));
     let expected = Record::raw("x").with_key("k").with_attribute("a", "2").with_attribute("b", "3");

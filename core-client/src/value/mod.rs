@@ -308,7 +308,7 @@ mod tests {
     };
 
     #[test]
-    fn json_says_every_value_without_loss() {
+    fn every_value_converts_to_json_without_loss() {
         let id = RecordId { shard_id: 1, batch_id: 2, batch_index: 3 };
         let values = vec![
             Value::Null,
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn json_becomes_values_that_arguments_take() {
+    fn json_converts_to_argument_values() {
         let json = json!([null, true, 7, 0.5, "x", [1], {"a": "b"}, 9_007_199_254_740_993_i64]);
         let Value::List(values) = Value::from(json.clone()) else { panic!("a list") };
         let kinds: Vec<_> = values.iter().map(Value::kind_name).collect();

@@ -148,7 +148,7 @@ impl Program {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p01_everything_ends_whatever_the_network_does_for_good() {
+async fn p01_all_operations_end_under_permanent_network_faults() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.append_batches("s", shard, 2, 3).await;

@@ -32,7 +32,7 @@ impl Sums {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn p20_a_recorder_is_told_batches_bytes_retries_lookups_acks_and_reconnects() {
+async fn p20_recorder_gets_batches_bytes_retries_lookups_acks_and_reconnects() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
     let sums = Arc::new(Sums::default());

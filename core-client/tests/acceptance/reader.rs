@@ -115,7 +115,7 @@ async fn p21_a_lost_reply_to_a_poll_makes_no_hole() {
 
 /// A node that takes over a polled reader starts at the reader's initial position.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p21_a_polled_reader_that_fell_back_to_where_it_was_created_repeats_nothing() {
+async fn p21_polled_reader_repeats_no_record_after_a_server_side_reset() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let expected = node.append_batches("s", shard, 30, 2).await;
@@ -146,7 +146,7 @@ async fn p21_a_polled_reader_that_fell_back_to_where_it_was_created_repeats_noth
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p21_another_process_goes_on_behind_a_position_even_inside_a_batch() {
+async fn p21_another_client_resumes_from_a_position_inside_a_batch() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
     let mut expected = Vec::new();
@@ -257,7 +257,7 @@ async fn p21_a_reader_that_is_closed_or_dropped_ends_its_call_on_the_wire() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p21_a_polled_reader_ends_a_read_under_way_and_says_that_it_is_closed() {
+async fn p21_closing_a_polled_reader_fails_its_pending_read() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
@@ -273,7 +273,7 @@ async fn p21_a_polled_reader_ends_a_read_under_way_and_says_that_it_is_closed() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p21_a_connection_that_died_without_a_word_is_noticed_and_the_read_goes_on() {
+async fn p21_reader_detects_a_silent_connection_and_resumes() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
     let mut expected = node.append_batches("s", shards[0], 3, 1).await;

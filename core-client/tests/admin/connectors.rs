@@ -92,7 +92,7 @@ async fn calls_go_to_the_owner_and_follow_it_when_it_moves() {
 }
 
 #[tokio::test]
-async fn a_program_that_takes_its_time_is_waited_for_and_a_plain_call_is_not() {
+async fn only_slow_connector_calls_outlast_the_request_timeout() {
     let published = Published::start(1).await;
     let builder = published.builder().request_timeout(Duration::from_millis(400)).unwrap();
     let client = builder.retry_max_attempts(1).unwrap().connect().await.unwrap();

@@ -34,7 +34,7 @@ async fn left(client: &Client) -> (usize, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_come_as_plain_json_and_nothing_is_left_behind() {
+async fn rows_are_plain_json_and_close_removes_temporary_resources() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
     let client = published.client().await;
@@ -125,7 +125,7 @@ async fn a_lost_answer_starts_no_second_query() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_query_that_ends_on_the_server_says_so_behind_its_last_row() {
+async fn aborted_query_fails_after_its_last_row() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
     let client = published.client().await;
@@ -147,7 +147,7 @@ async fn a_query_that_ends_on_the_server_says_so_behind_its_last_row() {
 }
 
 #[tokio::test]
-async fn a_server_without_queries_says_so_and_other_statements_are_not_sent() {
+async fn unsupported_queries_and_other_statements_are_refused() {
     let node = TestNode::start_without_sql().await;
     let client = node.client().await;
     let error = soon(client.query(SQL)).await.unwrap_err();

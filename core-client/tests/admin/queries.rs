@@ -35,7 +35,7 @@ async fn a_query_lives_from_create_to_delete() {
 }
 
 #[tokio::test]
-async fn a_query_that_does_not_run_is_not_terminated_five_times() {
+async fn terminating_an_aborted_query_fails_without_retries() {
     let published = Published::start(1).await;
     let client = published.client().await;
     client.create_query("q", SQL).await.unwrap();
@@ -59,7 +59,7 @@ async fn names_in_a_namespace_are_prefixed() {
 }
 
 #[tokio::test]
-async fn states_and_kinds_that_are_new_here_are_kept() {
+async fn unknown_query_states_and_kinds_are_preserved() {
     let published = Published::start(1).await;
     let client = published.client().await;
     client.create_query("q", SQL).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_change_whose_answer_is_lost_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_none_is_refused_before_a_place_is_kept_for_it() {
+async fn invalid_query_name_is_refused_before_the_lookup() {
     let published = Published::start(1).await;
     let client = published.client().await;
     for name in ["", "7up", "a.b"] {

@@ -19,7 +19,7 @@ fn address(node: &TestNode) -> NodeAddress {
 }
 
 #[tokio::test]
-async fn a_node_tells_what_it_has_counted_and_what_it_cannot() {
+async fn node_returns_a_value_or_refusal_for_every_stat() {
     let node = TestNode::start().await;
     let client = node.client().await;
     client.create_stream("s", StreamOptions::new()).await.unwrap();
@@ -79,7 +79,7 @@ async fn rates_of_one_stream_and_of_all_are_per_second() {
 
 /// The mock upstream nodes keep no statistics, so each forwards to its own real node. The client sees one cluster.
 #[tokio::test]
-async fn numbers_of_all_nodes_are_added_up_and_who_is_missing_is_named() {
+async fn cluster_stats_sum_all_nodes_and_list_the_failed_ones() {
     let (one, two) = (TestNode::start().await, TestNode::start().await);
     for (node, records) in [(&one, 3), (&two, 4)] {
         let client = node.client().await;
@@ -115,7 +115,7 @@ async fn numbers_of_all_nodes_are_added_up_and_who_is_missing_is_named() {
 }
 
 #[tokio::test]
-async fn answers_of_the_command_line_are_read() {
+async fn admin_command_answers_are_parsed() {
     let node = TestNode::start().await;
     let client = node.client().await;
     client.create_stream("s", StreamOptions::new()).await.unwrap();

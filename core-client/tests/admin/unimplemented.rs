@@ -9,7 +9,7 @@ fn unimplemented<T: std::fmt::Debug>(answers: &mut Vec<Error>, answer: Result<T>
 }
 
 #[tokio::test]
-async fn what_the_server_does_not_have_is_said_with_the_name_of_the_call() {
+async fn unimplemented_errors_name_the_call() {
     let node = TestNode::start_without_sql().await;
     let client = node.client().await;
     let schema = Schema { owner: "s".into(), columns: Vec::new() };
@@ -52,7 +52,7 @@ async fn what_the_server_does_not_have_is_said_with_the_name_of_the_call() {
 }
 
 #[tokio::test]
-async fn a_server_without_programs_says_what_it_has() {
+async fn server_without_connector_programs_returns_typed_errors() {
     let node = TestNode::start().await;
     let client = node.client().await;
     assert_eq!(soon(client.list_connectors()).await.unwrap(), []);

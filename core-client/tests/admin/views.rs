@@ -70,7 +70,7 @@ async fn a_select_in_a_namespace_finds_the_view_by_its_whole_name() {
 }
 
 #[tokio::test]
-async fn a_select_that_fails_says_so() {
+async fn failed_select_returns_a_typed_error() {
     let published = Published::start(1).await;
     let client = published.client().await;
     client.create_query("q", SQL).await.unwrap();

@@ -37,7 +37,7 @@ async fn goes_on_through(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_goes_on_when_a_node_is_killed() {
+async fn load_continues_when_a_node_is_killed() {
     goes_on_through(
         async |cluster, node| cluster.kill(node).await,
         async |cluster, node| cluster.restart(node).await,
@@ -46,7 +46,7 @@ async fn everything_goes_on_when_a_node_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_goes_on_while_a_node_stands_still() {
+async fn load_continues_while_a_node_is_frozen() {
     goes_on_through(
         async |cluster, node| cluster.pause(node).await,
         async |cluster, node| cluster.resume(node).await,
@@ -55,7 +55,7 @@ async fn everything_goes_on_while_a_node_stands_still() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_short_pause_is_no_reason_for_anything() {
+async fn load_continues_through_a_short_node_pause() {
     goes_on_through(
         async |cluster, node| {
             cluster.pause(node).await?;
@@ -68,7 +68,7 @@ async fn a_short_pause_is_no_reason_for_anything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_goes_on_when_a_node_loses_the_others() {
+async fn load_continues_when_a_node_is_partitioned() {
     goes_on_through(
         async |cluster, node| cluster.partition(node).await,
         async |cluster, _| cluster.heal().await,
@@ -77,7 +77,7 @@ async fn everything_goes_on_when_a_node_loses_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_goes_on_when_a_node_loses_the_store() {
+async fn load_continues_when_a_node_loses_the_store() {
     goes_on_through(
         async |cluster, node| cluster.cut_off_store(node).await,
         async |cluster, node| cluster.heal_store(node).await,
@@ -86,7 +86,7 @@ async fn everything_goes_on_when_a_node_loses_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_goes_on_through_a_rolling_restart() {
+async fn load_continues_through_a_rolling_restart() {
     goes_on_through(
         async |cluster, node| cluster.stop(node).await,
         async |cluster, node| cluster.restart(node).await,
@@ -96,7 +96,7 @@ async fn everything_goes_on_through_a_rolling_restart() {
 
 /// A client that receives no node states relies on the nodes' responses.
 #[tokio::test(flavor = "multi_thread")]
-async fn appends_pass_over_a_node_that_cannot_store() {
+async fn appends_avoid_a_node_that_lost_the_store() {
     let _alone = alone().await;
     let cluster = TestCluster::start(3).await.unwrap();
     let builder = Client::builder().url(cluster.url());
@@ -140,7 +140,7 @@ async fn move_on(client: &Client, consumer: &Consumer, before: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stood_still_tells_no_old_checkpoint() {
+async fn resumed_node_reports_no_stale_checkpoint() {
     let _alone = alone().await;
     let cluster = TestCluster::start(3).await.unwrap();
     let client = Client::connect(&cluster.url()).await.unwrap();

@@ -10,7 +10,7 @@ use std::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_that_can_only_be_passed_on_stays_and_says_who_serves_it() {
+async fn forwarded_consumer_stays_attached_and_reports_its_owner() {
     let _alone = alone().await;
     let cluster = TestCluster::start(2).await.unwrap();
     let address = |node| cluster.address(node).unwrap();

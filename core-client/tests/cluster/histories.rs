@@ -18,7 +18,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_happens_to_the_nodes_nothing_that_was_acknowledged_is_lost() {
+async fn acknowledged_records_survive_random_node_faults() {
     let _alone = alone().await;
     let seed = number(SEED).unwrap_or_else(rand::random);
     println!("{SEED}={seed}");

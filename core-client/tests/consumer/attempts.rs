@@ -51,17 +51,17 @@ async fn slow_records_are_handled_once(batches: u32, records: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_time_behind_other_batches_does_not_count() {
+async fn waiting_behind_other_batches_is_not_an_attempt() {
     slow_records_are_handled_once(60, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_time_behind_other_records_of_the_batch_does_not_count() {
+async fn waiting_behind_records_of_the_same_batch_is_not_an_attempt() {
     slow_records_are_handled_once(1, 60).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_behind_one_that_is_retried_for_long_are_not_blamed() {
+async fn records_behind_a_long_retry_are_not_dead_lettered() {
     let mut queue = Queue::new(1, limit(2)).await;
     let ids = queue.append(2, 5).await;
     let pauses = AtomicUsize::new(0);

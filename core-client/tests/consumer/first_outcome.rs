@@ -64,7 +64,7 @@ async fn a_nack_settles_its_delivery_and_the_redelivery_has_its_own_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_cannot_acknowledge_what_it_has_nacked() {
+async fn handler_cannot_acknowledge_a_nacked_record() {
     let mut queue = queue().await;
     let ids = queue.append(1, 2).await;
     let (consumer, (called, mut calls)) = (queue.consumer(0).await, mpsc::unbounded_channel());

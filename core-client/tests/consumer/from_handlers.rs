@@ -64,7 +64,7 @@ async fn a_handler_stops_its_consumer_or_client_without_waiting_for_itself() {
 
 /// A handler's context may outlive the handler. A call in that context then waits like any other call.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_behind_a_handler_that_has_returned_waits_as_usual() {
+async fn stop_in_the_scope_of_a_finished_handler_waits_as_usual() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;

@@ -7,7 +7,7 @@ use std::future::pending;
 use tokio::sync::mpsc;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_error_during_a_stop_returns_the_record_whatever_the_options_say() {
+async fn error_during_a_stop_returns_the_record_regardless_of_options() {
     // A counted attempt would dead-letter the record.
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
     let ids = queue.append(1, 2).await;

@@ -37,7 +37,7 @@ async fn receive(consumer: &Consumer, count: usize) -> Vec<RecordId> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_appended_is_delivered_in_order_per_shard() {
+async fn all_records_are_delivered_in_order_per_shard() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
     node.subscription("sub", "s").await;
@@ -55,7 +55,7 @@ async fn everything_appended_is_delivered_in_order_per_shard() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledgements_are_let_go_once_the_server_says_they_are_durable() {
+async fn acks_are_released_once_the_server_confirms_durability() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -124,7 +124,7 @@ async fn a_clean_stop_leaves_nothing_to_deliver_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_stopped_consumer_had_not_acknowledged_is_there_for_the_next_one() {
+async fn unacked_records_of_a_stopped_consumer_go_to_the_next() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -224,7 +224,7 @@ async fn deleting_the_subscription_ends_the_consumer_with_one_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_received_ahead_stays_bounded() {
+async fn prefetch_stays_bounded() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -247,7 +247,7 @@ async fn what_is_received_ahead_stays_bounded() {
 
 /// The consumer needs a session to send its acknowledgements and to remain a member of the subscription.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_is_not_read_attaches_again_and_hands_its_acks_in() {
+async fn unread_consumer_reconnects_and_sends_its_acks() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -379,7 +379,7 @@ async fn stopping_is_bounded_when_the_server_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_goes_while_the_last_handler_works_is_not_waited_for() {
+async fn stop_does_not_wait_for_a_server_lost_during_the_last_handler() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -414,7 +414,7 @@ async fn a_server_that_goes_while_the_last_handler_works_is_not_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_consumer_hands_its_acks_in() {
+async fn dropped_consumer_flushes_its_acks() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -431,7 +431,7 @@ async fn a_dropped_consumer_hands_its_acks_in() {
 
 /// One message holds a thousand acknowledgements.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledgements_that_are_due_leave_together_however_many() {
+async fn all_due_acks_are_sent_together() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -446,7 +446,7 @@ async fn acknowledgements_that_are_due_leave_together_however_many() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_that_is_none_is_refused_before_anything_is_sent() {
+async fn invalid_consumer_name_is_refused_before_any_call() {
     let node = TestNode::start().await;
     let client = node.client().await;
     let calls = client.metrics().get("calls");
@@ -459,7 +459,7 @@ async fn a_name_that_is_none_is_refused_before_anything_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_comes_again_is_marked_and_counted() {
+async fn redeliveries_are_flagged_and_counted() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
@@ -492,7 +492,7 @@ async fn what_comes_again_is_marked_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn gauges_show_sessions_and_acknowledgements_and_go_back_to_nothing() {
+async fn session_and_ack_gauges_return_to_zero() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -532,7 +532,7 @@ async fn a_consumer_that_feeds_a_sink_runs_no_handlers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_listener_that_panics_harms_nobody() {
+async fn panicking_listener_does_not_affect_the_consumer() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -544,7 +544,7 @@ async fn a_listener_that_panics_harms_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_run_drops_its_handlers_and_the_consumer_goes_on() {
+async fn dropped_run_drops_its_handlers_and_keeps_the_consumer() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;

@@ -46,7 +46,7 @@ async fn a_backlog_of_many_shards_keeps_all_handlers_at_work() {
 
 /// A byte limit such as the HTTP/2 window would let all of these batches through.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_slow_consumer_does_not_take_ahead_is_there_for_the_next_one() {
+async fn batches_beyond_a_slow_consumers_prefetch_go_to_another() {
     const BATCHES: usize = 60;
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
@@ -75,7 +75,7 @@ async fn what_a_slow_consumer_does_not_take_ahead_is_there_for_the_next_one() {
 /// Each record is delivered only after the previous one is acknowledged, so batching acknowledgements only adds delay. At 100
 /// ms per record the test would time out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledgements_do_not_wait_for_others_that_cannot_come() {
+async fn acks_are_sent_at_once_when_the_ack_window_is_full() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let ids = node.append_batches("s", shard, 250, 1).await;

@@ -24,7 +24,7 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn appends_go_to_another_node_when_theirs_says_nothing() {
+async fn appends_fail_over_from_a_silent_node() {
     let world = World::start().await;
     let producer = producer(&world).await;
     for receipt in begin(&producer, 0..3).await {
@@ -46,7 +46,7 @@ async fn appends_go_to_another_node_when_theirs_says_nothing() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_slow_and_says_so_is_waited_for() {
+async fn slow_node_that_answers_probes_is_not_suspected() {
     let world = World::start().await;
     let producer = producer(&world).await;
     world.script.slow("Append", Duration::from_secs(2));
@@ -60,7 +60,7 @@ async fn a_node_that_is_slow_and_says_so_is_waited_for() {
 }
 
 #[tokio::test]
-async fn what_must_not_be_sent_twice_waits_for_its_answer() {
+async fn batch_without_deduplication_is_not_resent_to_another_node() {
     let script = Script::default();
     script.published();
     let world = World::over(script, |client| client).await;
@@ -94,7 +94,7 @@ async fn a_batch_with_one_try_waits_for_its_answer() {
 }
 
 #[tokio::test]
-async fn without_another_node_a_pause_is_sat_out() {
+async fn append_waits_for_a_silent_node_if_it_is_the_only_one() {
     let world = World::start().await;
     world.script.running(&[&world.members[0]]);
     soon(world.client.refresh_nodes()).await.unwrap();
@@ -111,7 +111,7 @@ async fn without_another_node_a_pause_is_sat_out() {
 }
 
 #[tokio::test]
-async fn a_dead_connection_is_left_when_its_node_answers_on_another() {
+async fn dead_connection_is_replaced_when_its_node_is_alive() {
     let world = World::start().await;
     world.script.running(&[&world.members[0]]);
     soon(world.client.refresh_nodes()).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_dead_connection_is_left_when_its_node_answers_on_another() {
 }
 
 #[tokio::test]
-async fn without_the_rule_the_deadline_decides() {
+async fn zero_silence_timeout_waits_for_the_request_timeout() {
     let world = World::with(|client| {
         let client = client.set("silence_timeout_ms", 0).unwrap();
         client.request_timeout(Duration::from_secs(3)).unwrap()
@@ -140,7 +140,7 @@ async fn without_the_rule_the_deadline_decides() {
 }
 
 #[tokio::test]
-async fn every_node_silent_is_an_error_in_time_that_says_whether_the_batch_was_sent() {
+async fn silent_cluster_error_shows_whether_the_batch_was_sent() {
     for (knows_the_owner, kind) in [(true, ErrorKind::OutcomeUnknown), (false, ErrorKind::Timeout)] {
         let world = World::start().await;
         let builder = world.client.producer("s").batch_max_age(Duration::ZERO);

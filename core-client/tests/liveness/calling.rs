@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 #[tokio::test]
-async fn calls_that_change_nothing_go_to_another_node() {
+async fn read_only_calls_fail_over_from_a_silent_node() {
     let world = World::start().await;
     world.silence();
     soon(world.client.list_streams()).await.unwrap();
@@ -49,7 +49,7 @@ async fn a_call_for_the_owner_waits_until_the_cluster_names_another() {
 }
 
 #[tokio::test]
-async fn a_node_that_the_cluster_doubts_is_spared_where_any_will_do() {
+async fn appends_avoid_a_node_reported_as_unavailable() {
     use hstreamdb_proto::api::NodeState;
     let world = World::start().await;
     let producer = soon(world.client.producer("s").build()).await.unwrap();

@@ -50,7 +50,7 @@ async fn a_consumer_follows_its_subscription_away_from_a_silent_node() {
 
 /// Simulates a proxy that lost its backend. The node considers the old call alive and has sent records on it.
 #[tokio::test]
-async fn a_consumer_whose_connection_died_comes_back_under_its_name_and_waits_for_nothing() {
+async fn consumer_reattaches_under_its_name_after_a_dead_connection() {
     let world = World::start().await;
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(600);
     soon(world.client.create_subscription("sub", "s", options)).await.unwrap();
@@ -73,7 +73,7 @@ async fn a_consumer_whose_connection_died_comes_back_under_its_name_and_waits_fo
 }
 
 #[tokio::test]
-async fn a_consumer_that_leaves_over_a_dead_connection_hands_in_its_acks_over_another() {
+async fn stop_flushes_acks_over_a_new_connection_if_the_old_is_dead() {
     let world = World::start().await;
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(600);
     soon(world.client.create_subscription("sub", "s", options)).await.unwrap();
@@ -113,7 +113,7 @@ async fn a_short_pause_of_a_node_costs_no_session() {
 }
 
 #[tokio::test]
-async fn many_idle_consumers_ask_their_node_once() {
+async fn idle_consumers_share_liveness_probes() {
     let world = World::start().await;
     subscribe(&world, "sub").await;
     let consumers = join_all((0..20).map(|_| world.client.consumer("sub").start()));
@@ -128,7 +128,7 @@ async fn many_idle_consumers_ask_their_node_once() {
 }
 
 #[tokio::test]
-async fn consumers_on_one_node_learn_of_its_silence_from_each_other() {
+async fn consumers_share_the_detection_of_a_silent_node() {
     let world = World::start().await;
     let ids: Vec<String> = (0..10).map(|number| format!("sub{number}")).collect();
     let mut consumers = Vec::new();

@@ -14,7 +14,7 @@ fn payload(batch: &ReceivedBatch) -> String {
 }
 
 #[tokio::test]
-async fn readers_go_on_at_another_node() {
+async fn readers_fail_over_from_a_silent_node() {
     let world = World::start().await;
     let shard = soon(world.client.list_shards("s")).await.unwrap()[0].id;
     let readers = [
@@ -40,7 +40,7 @@ async fn readers_go_on_at_another_node() {
 }
 
 #[tokio::test]
-async fn a_polled_reader_goes_on_at_another_node() {
+async fn polled_reader_fails_over_from_a_silent_node() {
     let world = World::start().await;
     append(&world, "one").await;
     let shard = soon(world.client.list_shards("s")).await.unwrap()[0].id;

@@ -105,7 +105,7 @@ def test_an_upgrade_that_takes_the_store_away_changes_nothing(
     release.upgrade(before)
 
 
-def test_nodes_come_and_go_and_peers_grow_to_five(release: Installation) -> None:
+def test_nodes_scale_both_ways_and_peers_grow_to_five(release: Installation) -> None:
     # The API server stores this size as 2Gi.
     release.install(size("2048Mi"))
     release.upgrade({"replicaCount": 1, **size("2048Mi")})

@@ -114,14 +114,14 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
     ],
     ids=str,
 )
-def test_a_mistake_is_refused_with_what_to_write_instead(given: Object, answer: List[str]) -> None:
+def test_invalid_values_are_refused_with_advice(given: Object, answer: List[str]) -> None:
     with pytest.raises(helm.HelmError) as refused:
         Release(given)
     assert [word for word in answer if word not in str(refused.value)] == [], refused.value
     assert "secret@" not in str(refused.value)
 
 
-def test_more_nodes_leave_the_pods_that_run_alone() -> None:
+def test_scaling_does_not_change_the_pod_template() -> None:
     def pods(count: int) -> Object:
         return Release({"replicaCount": count}).find("StatefulSet", "hstream")["spec"]["template"]
 
@@ -147,7 +147,7 @@ def test_every_pod_fits_the_strictest_policy_of_kubernetes(example: Path) -> Non
             }
 
 
-def test_only_one_pod_of_a_kind_may_be_away_and_they_go_to_different_machines() -> None:
+def test_statefulsets_have_a_disruption_budget_and_anti_affinity() -> None:
     release = Release()
     for name in ("hstream", "hstream-nats"):
         described = release.find("StatefulSet", name)["spec"]
@@ -158,7 +158,7 @@ def test_only_one_pod_of_a_kind_may_be_away_and_they_go_to_different_machines() 
         assert term[0]["podAffinityTerm"]["labelSelector"] == described["selector"]
 
 
-def test_a_given_secret_takes_the_place_of_the_one_that_is_made() -> None:
+def test_existing_secret_replaces_the_generated_one() -> None:
     made = Release().find("Secret", "hstream")["data"]
     assert set(made) == {"gossip-key", "nats-password"}
     assert made != Release().find("Secret", "hstream")["data"], "each installation has its own"
@@ -232,7 +232,7 @@ def test_clients_outside_get_a_load_balancer_for_each_node() -> None:
         assert name == f"hstream-{number}.hstream.example.com"
 
 
-def test_clients_outside_get_a_port_of_all_machines_for_each_node() -> None:
+def test_outside_clients_get_a_node_port_for_each_node() -> None:
     release = Release(values(CHART.parent / "examples" / "node-ports.yaml"))
     for number in range(3):
         service = release.find("Service", f"hstream-{number}-outside")
@@ -243,7 +243,7 @@ def test_clients_outside_get_a_port_of_all_machines_for_each_node() -> None:
         assert annotations["external-dns.alpha.kubernetes.io/hostname"] == "hstream.example.com"
 
 
-def test_cert_manager_signs_every_name_that_clients_are_told() -> None:
+def test_certificate_covers_every_advertised_name() -> None:
     def names(given: Object) -> List[str]:
         release = Release({"tls": {"certManager": {"issuer": "ours", "names": ["console.example.com"]}}, **given})
         spec = release.find("Certificate", "hstream")["spec"]
@@ -276,7 +276,7 @@ def test_panels_and_their_queries_have_unique_ids() -> None:
         assert len(set(ids)) == len(ids), panel["title"]
 
 
-def test_prometheus_finds_every_node_once_and_is_let_in() -> None:
+def test_service_monitor_scrapes_each_node_once_with_credentials() -> None:
     examples = [values(CHART.parent / "examples" / f"{name}.yaml") for name in ("secured", "monitored")]
     release = Release({**examples[0], **examples[1]})
     monitor = release.find("ServiceMonitor", "hstream")
@@ -335,7 +335,7 @@ def test_names_fit_however_long_the_release_is_called() -> None:
     assert max(len(name) for name in release.names("Job")) <= 63
 
 
-def test_the_image_has_what_pods_run_and_the_user_they_run_as() -> None:
+def test_image_has_the_binaries_and_the_user_of_the_pods() -> None:
     image = (CHART.parent / "Containerfile").read_text(encoding="utf-8")
     release = Release(name="hstream")
     node, test = release.find("StatefulSet", "hstream"), release.find("Pod", "hstream-all-nodes-run")
@@ -348,7 +348,7 @@ def test_the_image_has_what_pods_run_and_the_user_they_run_as() -> None:
         assert any(f'name = "{package}"' in each.read_text(encoding="utf-8") for each in manifests), package
 
 
-def test_the_manual_names_values_and_files_that_there_are() -> None:
+def test_manual_names_only_existing_values_and_files() -> None:
     repository = CHART.parents[2]
     manual = (repository / "docs" / "kubernetes.md").read_text(encoding="utf-8")
     table = re.findall(r"^\| (`[a-zA-Z.`, ]+`) \|", manual, re.MULTILINE)

@@ -17,7 +17,7 @@ NODES = ["hstream-0", "hstream-1", "hstream-2"]
 PEERS = ["hstream-nats-0", "hstream-nats-1", "hstream-nats-2"]
 
 
-def test_nodes_wait_for_nats_and_for_each_other_and_probes_say_so(kubernetes: Kubernetes) -> None:
+def test_nodes_are_live_but_unready_until_nats_and_seeds_are_up(kubernetes: Kubernetes) -> None:
     kubernetes.apply(Release().objects)
     nodes = [kubernetes.start(name) for name in NODES[:2]]
     peer = kubernetes.start(PEERS[0])
@@ -33,7 +33,7 @@ def test_nodes_wait_for_nats_and_for_each_other_and_probes_say_so(kubernetes: Ku
     kubernetes.await_ready()
 
 
-def test_records_survive_that_every_pod_is_replaced_one_after_the_other(kubernetes: Kubernetes) -> None:
+def test_records_survive_a_rolling_replacement_of_all_pods(kubernetes: Kubernetes) -> None:
     kubernetes.apply(Release().objects)
     kubernetes.start_all()
     assert sorted(kubernetes.pods) == sorted(NODES + PEERS)
@@ -81,7 +81,7 @@ def test_the_password_of_nats_changes_and_no_pod_is_refused(kubernetes: Kubernet
     assert len(records.read("second3")) == 3
 
 
-def test_nodes_come_and_go_in_order(kubernetes: Kubernetes) -> None:
+def test_cluster_scales_up_and_down_cleanly(kubernetes: Kubernetes) -> None:
     kubernetes.apply([secret("ours", **{"gossip-key": b"6f" * 32, "nats-password": b"n0123456789abcdef"})])
 
     def apply(nodes: int) -> None:
@@ -110,7 +110,7 @@ def test_nodes_come_and_go_in_order(kubernetes: Kubernetes) -> None:
     assert "All 3 nodes" in kubernetes.finish("hstream-all-nodes-run")
 
 
-def test_a_cluster_that_was_down_as_a_whole_comes_back(kubernetes: Kubernetes) -> None:
+def test_cluster_recovers_after_all_pods_are_killed(kubernetes: Kubernetes) -> None:
     kubernetes.apply(Release({"replicaCount": 2, "nats": {"replicaCount": 1}}).objects)
     kubernetes.start_all()
     kubernetes.await_ready()
@@ -124,7 +124,7 @@ def test_a_cluster_that_was_down_as_a_whole_comes_back(kubernetes: Kubernetes) -
     assert records.read("before") == ["before"]
 
 
-def test_clusters_share_a_nats_that_is_there_already(kubernetes: Kubernetes) -> None:
+def test_clusters_share_an_existing_nats(kubernetes: Kubernetes) -> None:
     # Both listen as they have to where addresses are those of IPv6.
     small = {"replicaCount": 1, "nats": {"replicaCount": 1}, "bindAddress": "::"}
     first = Release(small)

@@ -34,15 +34,13 @@ def variables(nats: Object) -> Dict[str, str]:
         (2.5e9, 2_500_000_000),
     ],
 )
-def test_the_memory_of_go_ends_below_the_limit_however_that_is_written(
-    limit: Union[str, float], bytes_of_it: int
-) -> None:
+def test_gomemlimit_is_85_percent_of_the_limit_in_any_unit(limit: Union[str, float], bytes_of_it: int) -> None:
     # Quantities are those of https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/quantity/
     told = int(variables({"resources": {"limits": {"memory": limit}}})["GOMEMLIMIT"])
     assert abs(told - 0.85 * bytes_of_it) <= 1
 
 
-def test_without_a_limit_or_with_a_value_of_their_own_users_get_what_they_wrote() -> None:
+def test_gomemlimit_is_unset_without_a_limit_and_can_be_overridden() -> None:
     for nats in ({}, {"resources": {"limits": {"cpu": 2}}}, {"resources": None}, {"resources": {"limits": None}}):
         assert "GOMEMLIMIT" not in variables(nats)
     own = {"goMemLimit": "3GiB", "resources": {"limits": {"memory": "8Gi"}}}

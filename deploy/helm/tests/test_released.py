@@ -71,7 +71,7 @@ def compare(before: Release, after: Release) -> None:
         assert ports.items() <= {port["name"]: port["port"] for port in now}.items()
 
 
-def test_an_upgrade_takes_the_released_values_and_leaves_what_cannot_change(released: Path) -> None:
+def test_upgrade_accepts_released_values_and_keeps_immutable_fields(released: Path) -> None:
     for given in examples(released):
         compare(Release(given, chart=released / "hstream"), Release(given))
 

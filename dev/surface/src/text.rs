@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_spelled_and_all_else_stays() {
+    fn respell_changes_only_backquoted_names() {
         let text = "With `ignore_missing` and `force`; `server stats stream_counter` stays, so does a_b.";
         let expected = "With `ignoreMissing` and `force`; `server stats stream_counter` stays, so does a_b.";
         assert_eq!(respell(text, camel), expected);

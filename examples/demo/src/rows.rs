@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_looped_numbered_and_dealt_in_turn() {
+    fn rows_are_repeated_numbered_and_distributed_round_robin() {
         let dir = tempfile::tempdir().unwrap();
         let source = dir.path().join("flights.json");
         fs::write(&source, r#"[{"origin":"AAA","delay":1},{"origin":"BBB","delay":2}]"#).unwrap();

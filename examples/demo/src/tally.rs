@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn doubled_and_altered_rows_show() {
+    fn duplicated_and_altered_rows_are_detected() {
         let (mut once, mut twice, mut altered) = (Tally::default(), Tally::default(), Tally::default());
         once.add("a", &row(1)).unwrap();
         twice.add("a", &row(1)).unwrap();

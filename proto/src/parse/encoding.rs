@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_the_same_however_it_was_saved() {
+    fn utf8_and_utf16_decode_to_the_same_text() {
         for text in ["id: 1\r\nname: Zürich 流\r\n", "{}", "7"] {
             let marked = format!("\u{feff}{text}").into_bytes();
             let mut saved = vec![text.as_bytes().to_vec(), marked];
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_a_code_page_is_refused_with_its_line() {
+    fn unsupported_encodings_are_refused_with_a_reason() {
         let latin = b"a: 1\nb: Z\xfcrich\n";
         let error = decode(latin).unwrap_err();
         assert!(error.contains("line 2 ") && error.contains("byte FC"), "{error}");

@@ -36,7 +36,7 @@ mod tests {
     use serde_json::value::RawValue;
 
     #[test]
-    fn known_mistakes_are_told_with_what_is_right() {
+    fn common_json_mistakes_get_advice() {
         for (text, right) in [
             (r#"{"a":NaN}"#, "write null"),
             (r#"[1, -Infinity]"#, "write null"),

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cr_inside_a_line_of_other_ends_belongs_to_it() {
+    fn lone_cr_does_not_split_a_line_in_lf_text() {
         let lines: Vec<&[u8]> = split(b"10%\r100%\ndone\n").collect();
         assert_eq!(lines, [&b"10%\r100%"[..], b"done"]);
         // A block may end between CR and LF.

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_is_a_number_only_if_it_can_be_nothing_else() {
+    fn only_unambiguous_integer_cells_are_normalized_as_keys() {
         for (cell, expected) in [
             ("7", "7"),
             (" 7", "7"),

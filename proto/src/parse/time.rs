@@ -181,7 +181,7 @@ mod tests {
     ];
 
     #[test]
-    fn times_are_read_as_people_and_programs_write_them() {
+    fn common_time_formats_are_parsed() {
         let zone = FixedOffset::east_opt(3600).unwrap();
         for (text, ms) in ACCEPTED {
             let found = match starts_with_date(text) {
@@ -240,9 +240,8 @@ mod tests {
 
     /// The time zone comes from the environment, so this test runs in a child process.
     #[test]
-    fn of_an_hour_that_comes_twice_it_is_the_first_and_of_a_skipped_one_the_next() {
-        const NAME: &str =
-            "parse::time::tests::of_an_hour_that_comes_twice_it_is_the_first_and_of_a_skipped_one_the_next";
+    fn repeated_dst_hour_uses_the_first_and_skipped_hour_the_next() {
+        const NAME: &str = "parse::time::tests::repeated_dst_hour_uses_the_first_and_skipped_hour_the_next";
         if std::env::var_os("HSTREAM_TEST_ZONE").is_some() {
             let utc = |text| parse(text, Zone::Utc).unwrap();
             // Berlin's daylight saving transitions.

@@ -75,7 +75,7 @@ class Comparison(unittest.TestCase):
             self.assertIn(member, ours["members"], name)
             self.compare("%s.%s" % (name, member), described, ours["members"][member])
 
-    def test_the_same_programs_get_the_same(self):
+    def test_programs_give_the_same_output_with_both_clients(self):
         where = ["127.0.0.1", str(shared().port)]
         published, ours = output(PUBLISHED, "programs.py", *where), output(sys.executable, "programs.py", *where)
         self.assertEqual(sorted(ours), sorted(published))
@@ -83,7 +83,7 @@ class Comparison(unittest.TestCase):
             with self.subTest(program=program):
                 self.assertEqual(ours[program], expected)
 
-    def test_offsets_do_what_messages_of_protobuf_do(self):
+    def test_offsets_behave_like_protobuf_messages(self):
         chance = random.Random(5)
         values = {"shardId": 2**64 - 1, "batchId": 7, "batchIndex": 2**32 - 1, "timestampInMs": -5}
         groups = [("recordOffset", each) for each in ("shardId", "batchId", "batchIndex")]
@@ -129,7 +129,7 @@ class Comparison(unittest.TestCase):
                 self.assertEqual(errors[0], errors[1], arguments)
                 self.assertEqual(state(ours), state(theirs), arguments)
 
-    def test_offsets_refuse_what_messages_of_protobuf_refuse(self):
+    def test_offsets_refuse_invalid_values_like_protobuf_messages(self):
         for wrong in (2**70, -(2**70), -1, "x", 1.5, None, b"1"):
             for part, field in [("recordOffset", "shardId"), ("recordOffset", "batchIndex")]:
                 raised = []

@@ -21,7 +21,7 @@ class Subscriptions(PublishedTestCase):
         await self.client.delete_subscription(name)
         self.assertFalse(await self.client.does_subscription_exist(name))
 
-    async def test_earliest_sees_everything_and_latest_what_came_after_it(self):
+    async def test_earliest_gets_all_records_and_latest_only_new_ones(self):
         stream = await self.stream()
         await self.client.append(stream, [b"before"])
         earliest = await self.subscription(stream)
@@ -33,7 +33,7 @@ class Subscriptions(PublishedTestCase):
 
 
 class Consumers(PublishedTestCase):
-    async def test_what_is_acknowledged_does_not_come_again(self):
+    async def test_acknowledged_records_are_not_redelivered(self):
         stream = await self.stream(shard_count=3)
         for number in range(30):
             await self.client.append(stream, [b"%d" % number], key=str(number))
@@ -43,7 +43,7 @@ class Consumers(PublishedTestCase):
         await self.client.append(stream, [b"new"])
         self.assertEqual([record.payload for record in await consume(self.client, subscription, 1)], [b"new"])
 
-    async def test_only_what_is_open_comes_again_after_the_ack_timeout_in_every_compression(self):
+    async def test_only_unacked_records_are_redelivered_in_every_compression(self):
         for compression in [None, "gzip"]:
             stream = await self.stream()
             ids = list(await self.client.append(stream, ["0", "1", "2", "3"], compresstype=compression))

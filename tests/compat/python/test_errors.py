@@ -102,7 +102,7 @@ class Refusals(PublishedTestCase):
         self.assertEqual(len(list(await self.client.append(stream, [large], compresstype="gzip"))), 1)
 
     @single_node("there are others")
-    async def test_streams_that_are_not_there_look_unavailable_and_a_single_node_has_no_other(self):
+    async def test_missing_stream_is_unavailable_upstream_and_not_found_in_ours(self):
         # The error is plain text, not JSON. The client treats it as a node failure and has no other node.
         for call in [
             lambda client: client.list_shards("none"),
@@ -164,7 +164,7 @@ class Outages(PublishedTestCase):
                 await asyncio.sleep(0.05)
 
     @single_node("the client tells a last node that fails from others")
-    async def test_a_killed_server_is_unavailable_and_its_successor_has_everything(self):
+    async def test_killed_server_is_unavailable_and_keeps_its_data_on_restart(self):
         stream = await self.stream()
         subscription = await self.subscription(stream)
         acknowledged = []

@@ -14,12 +14,12 @@ def text(id):
 
 
 class Mixing(PublishedTestCase):
-    async def test_there_is_a_client_to_mix_with(self):
+    async def test_our_client_adapters_are_available(self):
         self.assertIn("rust", commands())
         if "python" not in commands():
             raise unittest.SkipTest("HSTREAM_CONFORMANCE_PYTHON names no interpreter with our package")
 
-    async def test_what_ours_write_the_published_client_reads_in_the_compressions_it_knows(self):
+    async def test_upstream_client_reads_our_plain_and_gzip_records(self):
         for language, command in commands().items():
             for compression in ["none", "gzip"]:
                 with self.subTest(language=language, compression=compression):
@@ -38,7 +38,7 @@ class Mixing(PublishedTestCase):
                     self.assertEqual(str(id.shard_id), ids[1].split("-")[0])
 
     @published_only("it reads zstd")
-    async def test_zstd_of_ours_is_delivered_as_written_and_the_published_client_says_it_cannot(self):
+    async def test_upstream_client_refuses_our_zstd_records(self):
         for language, command in commands().items():
             with self.subTest(language=language):
                 stream = await self.stream()
@@ -52,7 +52,7 @@ class Mixing(PublishedTestCase):
                     with self.assertRaisesRegex(NotImplementedError, "Unsupported CompressionType: 2"):
                         list(await reader.read(10))
 
-    async def test_what_the_published_client_writes_ours_read(self):
+    async def test_our_clients_read_records_of_the_upstream_client(self):
         for language, command in commands().items():
             for compression in [None, "gzip"]:
                 with self.subTest(language=language, compression=compression):

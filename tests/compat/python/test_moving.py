@@ -78,7 +78,7 @@ class Moving(unittest.IsolatedAsyncioTestCase):
         self.place.next = self.nodes[1]
         await self.client.delete_reader("r")
 
-    async def test_so_is_one_of_a_block(self):
+    async def test_with_reader_is_looked_up_again(self):
         async with self.client.with_reader("s", "r", self.start, 0, shard_id=SHARD) as reader:
             self.place.next = self.nodes[1]
             self.assertEqual([record.payload for record in await reader.read(1)], [b"x"])

@@ -25,7 +25,7 @@ class Readers(PublishedTestCase):
                 self.assertLessEqual(len(read), 2)
                 records.extend(read)
 
-    async def test_every_offset_starts_where_it_should(self):
+    async def test_reader_starts_at_every_kind_of_offset(self):
         stream, ids = await self.filled()
         all_records = await self.read(stream, offset(special=EARLIEST))
         self.assertEqual([record.payload for record in all_records], [b"0", b"1", b"2", b"3"])
@@ -38,7 +38,7 @@ class Readers(PublishedTestCase):
             expected = [r for r in all_records if r.header.publish_time >= time]
             self.assertEqual(await self.read(stream, offset(timestamp=ms)), expected)
 
-    async def test_latest_sees_what_comes_later_and_a_poll_waits_for_it(self):
+    async def test_poll_from_latest_waits_for_new_records(self):
         stream, _ = await self.filled()
         reader = unique("reader")
         response = await self.client.create_reader(stream, reader, offset(special=LATEST), 20_000)
@@ -81,7 +81,7 @@ class Readers(PublishedTestCase):
         self.assertEqual(len(list(await self.client.read_reader(reader, 2))), 10)
         self.assertEqual(len(list(await self.client.read_reader(reader, 2))), 5)
 
-    async def test_answers_fit_into_what_the_client_takes(self):
+    async def test_responses_stay_within_the_client_message_limit(self):
         # A response is limited to 4 MiB, which eight of these records exceed.
         stream = await self.stream()
         for _ in range(8):

@@ -30,7 +30,7 @@ class Connecting(PublishedTestCase):
         # One node, one channel: a second one would mean that another address was advertised.
         self.assertEqual(list(self.client._channels), ["127.0.0.1:%d" % self.port])
 
-    async def test_no_public_name_of_the_client_is_forgotten_here(self):
+    async def test_public_client_methods_match_the_tested_list(self):
         methods = {name for name, _ in inspect.getmembers(hstreamdb.HStreamDBClient) if not name.startswith("_")}
         if OURS:
             methods -= {"client", "close", "over"}
@@ -87,7 +87,7 @@ class Streams(PublishedTestCase):
             expected = [shard.id for shard in by_start if shard.start <= digest <= shard.end]
             self.assertEqual([id.shard_id], expected)
 
-    async def test_a_stream_with_subscriptions_goes_by_force_and_they_read_on(self):
+    async def test_subscriptions_still_read_a_force_deleted_stream(self):
         name = await self.stream()
         await self.client.append(name, [b"kept"])
         subscription = await self.subscription(name)

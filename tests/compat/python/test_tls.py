@@ -83,18 +83,18 @@ class Tls(PublishedTestCase):
 
 class ServerCertificate(Tls):
     @single_node_if_published("the client speaks TLS to the first node only")
-    async def test_a_client_that_trusts_the_authority_gets_in_by_every_way_to_say_so(self):
+    async def test_client_with_the_ca_connects_by_host_or_url(self):
         root = self.authority.read("ca.pem")
         await self.use(await self.secure(host="127.0.0.1", port=self.port, root_certificates=root))
         url = "hstreams://127.0.0.1:%d" % self.port
         await self.use(await self.secure(url=url, root_certificates=root))
 
     @unittest.skipUnless(OURS, "the published client opens all three files or none")
-    async def test_a_single_file_will_do(self):
+    async def test_ca_file_alone_is_sufficient(self):
         path = self.authority.path("ca.pem")
         await self.use(await self.secure(port=self.port, is_creds_file=True, root_certificates=path))
 
-    async def test_strangers_and_clear_text_do_not_get_in(self):
+    async def test_clients_without_the_ca_or_tls_cannot_connect(self):
         with self.assertRaises(grpc.aio.AioRpcError) as raised:
             await hstreamdb.secure_client(port=self.port)
         self.assertEqual(raised.exception.code(), grpc.StatusCode.UNAVAILABLE)
@@ -107,14 +107,14 @@ class ClientCertificate(Tls):
     mutual = True
 
     @single_node_if_published("the client speaks TLS to the first node only")
-    async def test_a_client_with_a_certificate_gets_in_from_memory_and_from_files(self):
+    async def test_client_certificate_is_accepted_from_memory_and_from_files(self):
         names = {"root_certificates": "ca.pem", "private_key": "client.key", "certificate_chain": "client.pem"}
         contents = {option: self.authority.read(name) for option, name in names.items()}
         await self.use(await self.secure(port=self.port, **contents))
         paths = {option: self.authority.path(name) for option, name in names.items()}
         await self.use(await self.secure(port=self.port, is_creds_file=True, **paths))
 
-    async def test_a_client_without_one_does_not(self):
+    async def test_client_without_a_certificate_is_refused(self):
         with self.assertRaises(grpc.aio.AioRpcError) as raised:
             await hstreamdb.secure_client(port=self.port, root_certificates=self.authority.read("ca.pem"))
         self.assertEqual(raised.exception.code(), grpc.StatusCode.UNAVAILABLE)

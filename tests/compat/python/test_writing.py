@@ -82,7 +82,7 @@ class Writing(PublishedTestCase):
         await producer.close()
         await producer.wait()
 
-    async def test_a_producer_flushes_when_told(self):
+    async def test_a_producer_flushes_on_request(self):
         stream = await self.stream(shard_count=3)
         other = await self.stream()
         shards = await self.client.list_shards(stream)

@@ -64,7 +64,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_answer_may_hold_more_but_nothing_else() {
+    fn answer_may_have_extra_fields_but_no_different_values() {
         let actual = json!({ "names": ["a", "b"], "count": 2, "more": true });
         let holds = |expected| holds(&actual, &expected, false);
         assert!(holds(json!({ "names": ["a", "b"], "count": 2.0 })));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn json_text_may_be_written_in_several_ways() {
+    fn json_text_is_compared_by_value() {
         let text = json!(r#"{"a": 1, "b": 2}"#);
         assert!(holds(&text, &json!({ "b": 2 }), false));
         assert!(is_same(&text, &json!(r#"{"b":2,"a":1}"#), false));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_short_answer_has_must_be_right() {
+    fn partial_answer_must_match_in_the_fields_it_has() {
         let whole = json!([{ "name": "a", "count": 2 }]);
         assert!(is_same(&json!([{ "name": "a" }]), &whole, true));
         assert!(is_same(&Value::Null, &whole, true));

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_doubling_alteration_inversion_and_invention_show() {
+    fn lost_duplicate_altered_reordered_and_invented_records_fail() {
         let mut lossy = history();
         lossy.delivered("1-1-0", "a", b"x").unwrap();
         assert!(lossy.check(true, Redelivery::None).is_err());
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_open_may_come_again() {
+    fn only_unacked_records_may_be_redelivered() {
         let mut history = history();
         history.delivered("1-1-0", "a", b"x").unwrap();
         history.delivered("1-2-0", "a", b"y").unwrap();

@@ -40,7 +40,7 @@ mod tests {
 
     #[tokio::test]
     #[should_panic(expected = "the sun did not happen within 20ms")]
-    async fn says_what_did_not_happen() {
+    async fn timeout_panic_names_the_awaited_condition() {
         eventually("the sun", Duration::from_millis(20), || async { None::<()> }).await;
     }
 }

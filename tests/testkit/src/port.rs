@@ -57,7 +57,7 @@ mod tests {
     };
 
     #[test]
-    fn a_kept_port_is_for_those_who_ask_for_it() {
+    fn kept_port_can_be_bound_only_with_address_reuse() {
         let port = Port::keep();
         let address = (Ipv4Addr::LOCALHOST, port.number());
         assert_eq!(TcpStream::connect(address).unwrap_err().kind(), ErrorKind::ConnectionRefused);

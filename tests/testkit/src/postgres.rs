@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_as_they_are() {
+    fn query_returns_cells_unchanged() {
         let postgres = Postgres::start().unwrap();
         assert_eq!(
             postgres.query(r"SELECT E'a\tb\n', NULL UNION ALL SELECT '', 'x'"),

@@ -142,12 +142,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_when_the_process_ends() {
+    fn reaper_cleans_up_after_a_normal_exit() {
         nothing_is_left(false);
     }
 
     #[test]
-    fn nothing_is_left_when_the_process_is_killed() {
+    fn reaper_cleans_up_after_a_kill() {
         nothing_is_left(true);
     }
 }

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_ends_early_is_an_error_with_its_words() {
+    fn early_exit_of_the_server_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let options = ServerOptions { binary: "/bin/false".into(), ..ServerOptions::new(dir.path()) };
         let error = ServerProcess::start(&options).unwrap_err();

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn names_begin_with_their_subject_and_lead_back() {
+    fn stat_names_start_with_their_subject_and_round_trip() {
         for stat in Stat::ALL.iter().copied() {
             assert_eq!(Stat::from_name(stat.name()), Some(stat));
             let (subject, _) = stat.name().split_once('.').unwrap();

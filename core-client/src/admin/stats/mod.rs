@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_come_in_the_order_of_the_question_and_nothing_is_passed_over() {
+    fn stats_follow_request_order_and_missing_ones_are_refusals() {
         use Stat::{StreamAppendTotal, StreamReadInBytes, ViewTotalExecuteQueries};
         let value = |stat: Stat, number| api::StatValue {
             stat_type: Some(stat.to_wire()),

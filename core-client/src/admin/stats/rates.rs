@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn intervals_that_are_none_are_refused_here() {
+    fn invalid_intervals_are_refused_locally() {
         for intervals in [&[][..], &[Duration::ZERO], &[Duration::from_secs(1), Duration::MAX]] {
             assert_eq!(to_wire(intervals).unwrap_err().kind(), ErrorKind::InvalidArgument);
         }

@@ -257,7 +257,7 @@ mod tests {
     use crate::options::{OptionKind, option_table};
 
     #[test]
-    fn every_handler_option_of_the_table_does_something_and_defaults_agree() {
+    fn every_handler_option_takes_effect_and_defaults_agree() {
         let plain = format!("{:?}", RunOptions::default());
         let mut from_table = RunOptions::default();
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Handler) {

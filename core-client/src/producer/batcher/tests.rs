@@ -144,7 +144,7 @@ async fn batches_close_by_the_age_of_their_first_record() {
 }
 
 #[tokio::test]
-async fn without_an_age_a_batch_is_open_while_answers_are_awaited() {
+async fn without_max_age_a_batch_stays_open_while_others_are_in_flight() {
     let mut intake = intake(ProducerSettings::default(), 1);
     let now = Instant::now();
     for in_flight in [InFlight::Nothing, InFlight::JustStarted] {
@@ -155,7 +155,7 @@ async fn without_an_age_a_batch_is_open_while_answers_are_awaited() {
 }
 
 #[tokio::test]
-async fn while_an_append_waits_for_room_no_age_keeps_a_batch_from_an_idle_shard() {
+async fn waiting_append_overrides_the_batch_max_age() {
     let settings = ProducerSettings { batch_max_age: Some(Duration::MAX), ..Default::default() };
     let mut intake = intake(settings, 1);
     let _receipt = push_all(&mut intake, &[Record::raw("a")].iter().collect());
@@ -182,7 +182,7 @@ async fn keys_go_to_their_shards_in_order() {
 }
 
 #[tokio::test]
-async fn a_flush_waits_for_what_came_before_it_and_reports_its_error() {
+async fn flush_waits_for_earlier_records_and_reports_their_error() {
     let mut intake = intake(ProducerSettings::default(), 1);
     let _one = push_all(&mut intake, &[Record::raw("a")].iter().collect());
     let first = intake.flush();
@@ -199,7 +199,7 @@ async fn a_flush_waits_for_what_came_before_it_and_reports_its_error() {
 }
 
 #[tokio::test]
-async fn batches_of_shards_that_are_gone_come_back() {
+async fn rerouting_returns_the_batches_of_removed_shards() {
     let mut intake = intake(ProducerSettings::default(), 2);
     let records = [Record::raw("x").with_key("a"), Record::raw("y")];
     let (_, receipt) = push_all(&mut intake, &records.iter().collect());
@@ -220,7 +220,7 @@ async fn batches_of_shards_that_are_gone_come_back() {
 }
 
 #[tokio::test]
-async fn a_flush_tells_of_what_failed_with_its_shard() {
+async fn flush_reports_failures_of_a_removed_shard() {
     let mut intake = intake(ProducerSettings::default(), 2);
     let records = [Record::raw("x").with_key("a"), Record::raw("y")];
     let _receipt = push_all(&mut intake, &records.iter().collect());
@@ -233,7 +233,7 @@ async fn a_flush_tells_of_what_failed_with_its_shard() {
 }
 
 #[test]
-fn a_shard_that_comes_back_keeps_its_pipeline_while_that_has_something_under_way() {
+fn returning_shard_keeps_its_pipeline_while_batches_are_in_flight() {
     let mut intake = intake(ProducerSettings::default(), 1);
     let first = intake.shards.map.clone();
     let other = Arc::new(ShardMap::new([(50, 0..=u128::MAX)]).unwrap());

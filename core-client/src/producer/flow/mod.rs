@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_of_an_append_that_gives_up_before_it_looks_goes_to_the_next_one() {
+    async fn capacity_granted_to_a_dropped_waiter_goes_to_the_next() {
         let flow = FlowControl::new(10, 10);
         let held = flow.try_acquire(1, 10).unwrap();
         let mut first = Box::pin(flow.acquire(1, 10));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_can_never_fit_is_refused_at_once() {
+    async fn request_above_the_capacity_is_refused_at_once() {
         let flow = FlowControl::new(10, 10);
         assert_eq!(flow.try_acquire(1, 11).unwrap_err().kind(), ErrorKind::InvalidArgument);
         let error = flow.acquire(11, 1).await.unwrap_err();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn closing_fails_those_who_wait() {
+    async fn close_fails_waiting_appends() {
         let flow = FlowControl::new(10, 10);
         let _held = flow.try_acquire(1, 10).unwrap();
         let mut waiting = pin!(flow.acquire(1, 1));
@@ -475,7 +475,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn permits_all_come_back_and_nobody_is_overtaken(steps in steps()) {
+        fn permits_are_granted_in_order_and_never_leak(steps in steps()) {
             const RECORDS: usize = 10;
             const BYTES: usize = 100;
             let flow = FlowControl::new(BYTES, RECORDS);

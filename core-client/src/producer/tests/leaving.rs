@@ -16,7 +16,7 @@ fn numbered(count: usize) -> RecordBatch {
 
 /// The model network has no latency, so all elapsed time is batching delay.
 #[tokio::test(start_paused = true)]
-async fn what_is_awaited_at_once_waits_for_the_server_only() {
+async fn awaited_appends_are_sent_without_batching_delay() {
     let narrow = ProducerSettings {
         batch_max_age: Some(Duration::MAX),
         flow_control_records: 1,
@@ -45,7 +45,7 @@ async fn what_is_awaited_at_once_waits_for_the_server_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_gather_while_their_shard_has_something_in_flight() {
+async fn records_accumulate_while_their_shard_has_a_batch_in_flight() {
     let model = Model::new(1, 1, Faults { slow: 100, ..Faults::default() }, true);
     let producer = producer(&model, ProducerSettings::default());
     let mut receipts = vec![producer.append(Record::raw("0")).await.unwrap()];

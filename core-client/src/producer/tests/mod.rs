@@ -102,7 +102,7 @@ fn acknowledged(reported: &[CallOutcome]) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_lost_doubled_or_reordered_whatever_the_network_does() {
+async fn records_are_stored_once_and_in_order_under_network_faults() {
     for seed in 0..40 {
         let faults = Faults {
             connect_fails: 8,
@@ -153,7 +153,7 @@ async fn a_refused_batch_fails_alone_and_the_order_of_the_others_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn batches_that_run_out_of_time_are_told_apart_from_those_that_are_certainly_not_stored() {
+async fn timed_out_batches_are_distinguished_from_unstored_ones() {
     for seed in 0..30 {
         // With heavy loss and a short timeout, many batches fail.
         let faults = Faults {
@@ -218,7 +218,7 @@ async fn without_stamps_nothing_is_doubled_and_lost_answers_are_unknown_outcomes
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_forgotten_producer_goes_on_under_a_new_epoch() {
+async fn producer_forgotten_by_the_server_continues_with_a_new_epoch() {
     let model = Model::new(1, 1, Faults::default(), true);
     let producer = producer(&model, small_batches());
     append_numbered(&producer, 40, 1, false).await;
@@ -229,7 +229,7 @@ async fn a_forgotten_producer_goes_on_under_a_new_epoch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn close_sends_what_was_accepted_and_refuses_what_comes_after() {
+async fn close_sends_accepted_records_and_refuses_later_ones() {
     let model = Model::new(1, 3, Faults { slow: 100, ..Faults::default() }, true);
     let settings =
         ProducerSettings { batch_max_age: Some(Duration::from_secs(3600)), ..ProducerSettings::default() };
@@ -255,7 +255,7 @@ async fn close_sends_what_was_accepted_and_refuses_what_comes_after() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn close_gives_up_in_time_and_says_what_may_be_stored() {
+async fn close_times_out_and_reports_possibly_stored_records() {
     let model = Model::new(1, 1, Faults { hangs: 100, ..Faults::default() }, true);
     let settings = ProducerSettings { max_inflight_per_shard: 2, batch_max_records: 1, ..small_batches() };
     let producer = producer(&model, settings);
@@ -282,7 +282,7 @@ async fn close_gives_up_in_time_and_says_what_may_be_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropping_the_producer_still_sends_what_was_accepted() {
+async fn dropped_producer_still_sends_accepted_records() {
     let model = Model::new(1, 1, Faults { slow: 100, ..Faults::default() }, true);
     let settings =
         ProducerSettings { batch_max_age: Some(Duration::from_secs(3600)), ..ProducerSettings::default() };
@@ -355,7 +355,7 @@ async fn flow_control_waits_fails_or_times_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flush_resolves_when_everything_before_it_is_resolved() {
+async fn flush_resolves_after_all_earlier_appends() {
     let model = Model::new(1, 3, Faults { slow: 100, ..Faults::default() }, true);
     let settings =
         ProducerSettings { batch_max_age: Some(Duration::from_secs(3600)), ..ProducerSettings::default() };
@@ -371,7 +371,7 @@ async fn flush_resolves_when_everything_before_it_is_resolved() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn why_records_wait_is_known_until_they_are_stored() {
+async fn last_failure_is_set_until_records_are_stored() {
     let model = Model::new(1, 1, Faults::default(), true);
     let producer = producer(&model, small_batches());
     model.down.store(true, SeqCst);
@@ -384,7 +384,7 @@ async fn why_records_wait_is_known_until_they_are_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flush_tells_of_what_had_failed_before_it_was_called() {
+async fn flush_reports_earlier_failures() {
     let model = Model::new(1, 1, Faults::default(), true);
     let producer = producer(&model, small_batches());
     drop(producer.append(Record::raw("0 poison")).await.unwrap());
@@ -402,7 +402,7 @@ async fn flush_tells_of_what_had_failed_before_it_was_called() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flush_that_is_given_up_leaves_its_news_to_the_next_one() {
+async fn cancelled_flush_leaves_its_error_to_the_next_flush() {
     let model = Model::new(1, 1, Faults::default(), true);
     let producer = producer(&model, small_batches());
     for payload in ["0 poison", "1"] {
@@ -414,7 +414,7 @@ async fn a_flush_that_is_given_up_leaves_its_news_to_the_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_can_never_be_sent_fails_alone_through_the_completion() {
+async fn oversized_record_fails_alone_through_the_completion() {
     let model = Model::new(1, 1, Faults::default(), true);
     let producer = producer(&model, small_batches());
     let error = producer.append(Record::raw(vec![0; 1 << 20])).await.unwrap_err();

@@ -72,7 +72,7 @@ async fn every_batch_is_reported_once_with_its_shard_size_and_ids() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_of_a_tagged_call_that_gets_into_no_batch_is_told_alone() {
+async fn unbatched_record_of_a_tagged_call_gets_its_own_report() {
     let model = Model::new(1, 1, Faults::default(), true);
     let (settings, seen) = watched(small_batches());
     let producer = producer(&model, settings);
@@ -103,7 +103,7 @@ async fn batches_that_a_close_gives_up_are_reported_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_callback_that_panics_or_uses_the_producer_harms_nobody() {
+async fn callback_may_panic_or_use_the_producer() {
     let model = Model::new(1, 1, Faults::default(), true);
     let calls = Arc::new(AtomicU32::new(0));
     let (counted, slot) = (calls.clone(), Arc::new(Mutex::new(None::<crate::Producer>)));
@@ -154,7 +154,7 @@ async fn flushing_a_key_or_a_shard_sends_that_shard_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn batches_that_hold_all_room_are_sent_when_somebody_waits_for_it() {
+async fn open_batches_are_sent_when_an_append_waits_for_capacity() {
     let model = Model::new(1, 3, Faults::default(), true);
     let settings = ProducerSettings {
         batch_max_age: Some(Duration::MAX),
@@ -176,7 +176,7 @@ async fn batches_that_hold_all_room_are_sent_when_somebody_waits_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flush_of_a_key_reports_the_errors_of_its_shard_and_leaves_those_of_others() {
+async fn flush_key_reports_only_errors_of_its_shard() {
     let model = Model::new(1, 3, Faults::default(), true);
     let settings =
         ProducerSettings { batch_max_age: Some(Duration::from_secs(3600)), ..ProducerSettings::default() };
@@ -189,7 +189,7 @@ async fn a_flush_of_a_key_reports_the_errors_of_its_shard_and_leaves_those_of_ot
 }
 
 #[tokio::test(start_paused = true)]
-async fn tries_are_as_many_as_the_producer_is_told() {
+async fn tries_are_limited_by_retry_max_attempts() {
     for (attempts, appends) in [(1, 1), (3, 3)] {
         let model = Model::new(1, 1, Faults::default(), true);
         model.down.store(true, SeqCst);
@@ -203,7 +203,7 @@ async fn tries_are_as_many_as_the_producer_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_says_why_a_shard_took_nothing() {
+async fn close_reports_the_last_failure_of_a_shard() {
     let model = Model::new(1, 1, Faults::default(), true);
     model.down.store(true, SeqCst);
     let producer = producer(&model, small_batches());

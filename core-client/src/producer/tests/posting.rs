@@ -104,7 +104,7 @@ async fn begin(producer: &Producer, batch: RecordBatch) -> JoinHandle<Option<App
 }
 
 #[tokio::test(start_paused = true)]
-async fn posts_appends_cancels_and_closes_keep_order_and_tell_each_outcome_once() {
+async fn random_posts_and_cancels_keep_order_and_resolve_once() {
     let (mut waited, mut taken_back, mut given_up) = (0, 0, 0);
     for seed in 0..60 {
         let context = format!("seed {seed}");
@@ -230,7 +230,7 @@ async fn a_task_that_has_run_for_long_keeps_its_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn posts_without_room_wait_or_fail_as_the_producer_is_told() {
+async fn posts_to_a_full_producer_follow_when_full() {
     for (when_full, waits) in [
         (WhenFull::Fail, Duration::ZERO),
         (WhenFull::WaitTimeout(Duration::from_millis(300)), Duration::from_millis(300)),
@@ -260,7 +260,7 @@ async fn posts_without_room_wait_or_fail_as_the_producer_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_than_flow_control_admits_at_once_passes_in_parts() {
+async fn post_larger_than_flow_control_is_admitted_in_parts() {
     let model = Model::new(1, 1, Faults { slow: 100, ..Faults::default() }, true);
     let settings = ProducerSettings { flow_control_records: 7, flow_control_bytes: 100, ..small_batches() };
     let producer = producer(&model, settings);
@@ -288,7 +288,7 @@ async fn more_than_flow_control_admits_at_once_passes_in_parts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_a_call_in_parts_as_much_is_accepted_as_finds_room() {
+async fn split_post_accepts_only_the_parts_that_fit() {
     for when_full in [WhenFull::Fail, WhenFull::WaitTimeout(Duration::from_millis(300))] {
         let model = Model::new(1, 1, Faults::default(), true);
         model.down.store(true, SeqCst);
@@ -308,7 +308,7 @@ async fn of_a_call_in_parts_as_much_is_accepted_as_finds_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_left_out_of_an_accepted_call_is_told_to_those_who_hear_of_batches_and_by_flush() {
+async fn refused_part_of_a_post_is_reported_by_on_batch_and_flush() {
     for when_full in [WhenFull::Fail, WhenFull::Wait, WhenFull::WaitTimeout(Duration::from_millis(300))] {
         let model = Model::new(1, 1, Faults::default(), true);
         let reported = Arc::new(Mutex::new(Vec::new()));
@@ -340,7 +340,7 @@ async fn what_is_left_out_of_an_accepted_call_is_told_to_those_who_hear_of_batch
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_post_can_be_taken_back_while_shards_are_asked_for() {
+async fn post_can_be_cancelled_during_a_shard_lookup() {
     let model = Model::new(1, 2, Faults::default(), true);
     // No shard covers the upper half of the hash range.
     let half = ShardMap::new([(1, 0..=u128::MAX / 2)]).unwrap();
@@ -362,7 +362,7 @@ async fn a_post_can_be_taken_back_while_shards_are_asked_for() {
 }
 
 #[test]
-fn a_runtime_that_ends_between_two_posts_leaves_nothing_to_wait_for() {
+fn runtime_shutdown_between_posts_leaves_no_pending_records() {
     let runtime =
         tokio::runtime::Builder::new_current_thread().event_interval(1).enable_all().build().unwrap();
     let producer = runtime.block_on(async {
@@ -383,7 +383,7 @@ fn a_runtime_that_ends_between_two_posts_leaves_nothing_to_wait_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_is_bounded_and_the_error_says_how() {
+async fn post_queue_is_bounded_and_its_error_names_the_limit() {
     let model = Model::new(1, 1, Faults::default(), true);
     model.down.store(true, SeqCst);
     let settings =
@@ -443,7 +443,7 @@ async fn close_waits_for_posts_within_its_time_and_reports_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_is_dropped_still_sends_what_waits_for_room() {
+async fn dropped_producer_still_sends_waiting_posts() {
     let model = Model::new(1, 1, Faults { slow: 100, ..Faults::default() }, true);
     let producer = producer(&model, ProducerSettings { flow_control_records: 1, ..small_batches() });
     let outcomes = Outcomes::default();

@@ -10,7 +10,7 @@ use crate::{
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_was_made_again_fails_what_was_meant_for_the_old_one_and_takes_what_comes() {
+async fn recreated_stream_fails_stale_appends_and_accepts_new_ones() {
     let model = Model::new(1, 2, Faults::default(), true);
     let producer = producer_with_map(&model, small_batches(), shard_map(2, 50));
     let lost = producer.append(Record::raw("1").with_key("a")).await.unwrap().await.unwrap_err();
@@ -42,7 +42,7 @@ async fn a_node_that_does_not_know_the_shard_yet_is_asked_again() {
 
 /// A shard that does not know the producer reports it as expired for any batch but the first.
 #[tokio::test(start_paused = true)]
-async fn batches_that_overtake_the_first_one_are_not_lost_track_of() {
+async fn batches_that_overtake_the_first_one_still_succeed() {
     for seed in 0..300 {
         let model = Model::new(
             seed,
@@ -59,7 +59,7 @@ async fn batches_that_overtake_the_first_one_are_not_lost_track_of() {
 
 /// Nodes learn of a recreated stream at different times, so its shards can appear, vanish and reappear.
 #[tokio::test(start_paused = true)]
-async fn what_is_appended_to_a_shard_that_came_back_is_no_repeat_of_what_it_has() {
+async fn append_to_a_returned_shard_is_not_treated_as_a_duplicate() {
     let model = Model::new(1, 1, Faults::default(), true);
     let producer = producer(&model, small_batches());
     producer.append(Record::raw("1")).await.unwrap().await.unwrap();
@@ -76,7 +76,7 @@ async fn what_is_appended_to_a_shard_that_came_back_is_no_repeat_of_what_it_has(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shard_that_is_listed_and_stays_unknown_ends_the_tries() {
+async fn listed_but_unknown_shard_exhausts_the_retries() {
     let model = Model::new(1, 1, Faults::default(), true);
     model.ignorant.store(u32::MAX, SeqCst);
     let producer = producer(&model, small_batches());
@@ -86,7 +86,7 @@ async fn a_shard_that_is_listed_and_stays_unknown_ends_the_tries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_shards_that_are_gone_cost_few_questions() {
+async fn many_removed_shards_need_few_lookups() {
     let model = Model::new(1, 2, Faults::default(), true);
     let producer = producer_with_map(&model, small_batches(), shard_map(64, 50));
     let records: Vec<_> = (0..500).map(|n| Record::raw("x").with_key(format!("key{n}"))).collect();
@@ -103,7 +103,7 @@ fn half() -> ShardMap {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_without_a_shard_makes_the_shards_be_asked_for() {
+async fn key_without_a_shard_triggers_a_lookup() {
     let model = Model::new(1, 2, Faults::default(), true);
     let single = producer_with_map(&model, small_batches(), half());
     assert_eq!(single.append(Record::raw("1")).await.unwrap().await.unwrap().shard_id, 2);
@@ -125,7 +125,7 @@ async fn appends_of_a_key_without_a_shard_keep_their_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_that_cannot_wait_find_the_shards_the_next_time() {
+async fn try_append_succeeds_after_a_background_shard_lookup() {
     let model = Model::new(1, 2, Faults::default(), true);
     let failing = ProducerSettings { when_full: WhenFull::Fail, ..small_batches() };
     let producer = producer_with_map(&model, failing, half());
@@ -147,7 +147,7 @@ async fn callers_that_cannot_wait_find_the_shards_the_next_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_that_never_gets_a_shard_is_refused_and_keeps_no_room() {
+async fn unroutable_key_is_refused_and_releases_its_capacity() {
     let model = Model::new(1, 0, Faults::default(), true);
     let producer = producer_with_map(&model, small_batches(), half());
     assert_eq!(producer.append(Record::raw("1")).await.unwrap_err().kind(), ErrorKind::NotFound);

@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_passed_over_or_told_as_the_published_codes_say() {
+    fn upstream_gap_codes_map_to_poll_actions() {
         use ErrorCode as E;
         assert!(matches!(
             fate_of(Code::DataLoss, E::ShardReaderDataLossGap, "DataLossGapError"),
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_is_gone_or_in_doubt_is_created_anew_and_refusals_are_final() {
+    fn lost_reader_is_recreated_and_refusals_are_final() {
         use ErrorCode as E;
         assert!(matches!(
             fate_of(Code::FailedPrecondition, E::InternalError, "EmptyShardReader"),

@@ -47,7 +47,7 @@ fn samples() -> Vec<Record> {
 }
 
 #[test]
-fn bytes_are_what_a_protobuf_library_writes() {
+fn encoding_matches_prost() {
     let records = samples();
     let batch = encode(&records, api::CompressionType::None);
     let expected = api::BatchHStreamRecords {

@@ -186,7 +186,7 @@ async fn run_all(client: &Client) -> Vec<(&'static str, Error)> {
 }
 
 #[test]
-fn p07_no_call_is_missing_here() {
+fn p07_every_call_lists_all_client_methods() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut there: BTreeSet<String> = BTreeSet::new();
     let mut files = vec![sources.join("client/mod.rs"), sources.join("admin")];
@@ -280,7 +280,7 @@ async fn p07_all_tries_together_have_a_deadline() {
 }
 
 #[tokio::test]
-async fn p07_the_time_that_a_caller_gives_is_that_of_all_steps_of_its_call() {
+async fn p07_caller_timeout_covers_all_steps_of_a_call() {
     let address = Arc::new(OnceLock::<SocketAddr>::new());
     let own = address.clone();
     let peer = WirePeer::start(move |method| match (method, own.get()) {
@@ -316,7 +316,7 @@ async fn p07_the_time_that_a_caller_gives_is_that_of_all_steps_of_its_call() {
 }
 
 #[tokio::test]
-async fn p07_nodes_are_asked_for_no_longer_than_the_caller_wants() {
+async fn p07_node_refresh_honours_the_caller_timeout() {
     let node = TestNode::start().await;
     let relay = Relay::to(node.address()).await;
     let client = in_a_hurry(&relay).request_timeout(Duration::from_secs(20)).unwrap();
@@ -349,7 +349,7 @@ async fn p07_a_call_that_is_dropped_is_reset_on_the_wire() {
 }
 
 #[tokio::test]
-async fn p07_headers_without_an_answer_are_no_answer() {
+async fn p07_response_headers_without_a_body_time_out() {
     let peer = WirePeer::start(|_| Reply::Headers).await;
     let client = Client::builder()
         .url(format!("hstream://{}", peer.address()))
@@ -368,7 +368,7 @@ async fn p07_headers_without_an_answer_are_no_answer() {
 }
 
 #[tokio::test]
-async fn p07_the_server_is_told_the_deadline_of_each_try() {
+async fn p07_each_try_sends_its_deadline_to_the_server() {
     let peer = WirePeer::start(|_| Reply::Message(Vec::new())).await;
     let client = Client::builder()
         .url(format!("hstream://{}", peer.address()))
@@ -383,7 +383,7 @@ async fn p07_the_server_is_told_the_deadline_of_each_try() {
 /// The server enforces the timeout of a connector's program and reports why it failed. A client that timed out first would
 /// miss the reason.
 #[tokio::test]
-async fn p07_calls_that_wait_for_a_program_leave_its_time_to_the_server() {
+async fn p07_connector_calls_get_a_long_deadline() {
     let address = Arc::new(OnceLock::<SocketAddr>::new());
     let own = address.clone();
     let peer = WirePeer::start(move |method| match (method, own.get()) {

@@ -101,7 +101,7 @@ async fn p12_the_list_is_refreshed_in_the_background_and_never_on_the_way_of_a_c
 }
 
 #[tokio::test]
-async fn p12_nodes_that_do_not_run_are_left_alone_when_others_fail() {
+async fn p12_failover_skips_nodes_that_are_not_running() {
     let script = Script::default();
     let members =
         [Member::start(1, &script).await, Member::start(2, &script).await, Member::start(3, &script).await];
@@ -120,7 +120,7 @@ async fn p12_nodes_that_do_not_run_are_left_alone_when_others_fail() {
 }
 
 #[tokio::test]
-async fn p12_changes_of_state_are_told() {
+async fn p12_node_state_changes_emit_events() {
     let script = Script::default();
     let (one, two) = (Member::start(1, &script).await, Member::start(2, &script).await);
     script.nodes(&[(&one, api::NodeState::Running), (&two, api::NodeState::Starting)]);
@@ -201,7 +201,7 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
 }
 
 #[tokio::test]
-async fn p12_a_suspicion_that_the_cluster_confirms_ends_the_probing() {
+async fn p12_probing_ends_when_the_cluster_declares_the_node_dead() {
     let script = Script::default();
     let (one, two) = (Member::start(1, &script).await, Member::start(2, &script).await);
     script.running(&[&two, &one]);
@@ -241,7 +241,7 @@ async fn silent_nodes(count: usize) -> (Vec<TcpListener>, Vec<SocketAddr>) {
 }
 
 #[tokio::test]
-async fn p12_connecting_waits_for_no_dead_node_however_many_there_are() {
+async fn p12_connect_does_not_wait_for_silent_nodes() {
     let script = Script::default();
     let node = Member::start(1, &script).await;
     script.running(&[&node]);
@@ -258,7 +258,7 @@ async fn p12_connecting_waits_for_no_dead_node_however_many_there_are() {
 }
 
 #[tokio::test]
-async fn p12_callers_of_one_dead_node_learn_of_it_together() {
+async fn p12_calls_to_a_dead_node_share_one_connection_attempt() {
     let script = Script::default();
     let node = Member::start(1, &script).await;
     script.running(&[&node]);
@@ -313,7 +313,7 @@ async fn p12_a_client_stays_where_it_connected_when_the_named_nodes_cannot_be_re
 }
 
 #[tokio::test]
-async fn p12_connections_are_told_when_they_come_and_go() {
+async fn p12_connects_and_disconnects_emit_events() {
     let script = Script::default();
     let node = Member::start(1, &script).await;
     script.running(&[&node]);

@@ -115,7 +115,7 @@ async fn p10_every_status_and_code_becomes_its_error() {
 }
 
 #[tokio::test]
-async fn p10_bodies_that_are_none_are_the_servers_words() {
+async fn p10_malformed_error_body_becomes_the_message() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
     let client = soon(Client::connect(&proxy.url())).await.unwrap();
@@ -129,7 +129,7 @@ async fn p10_bodies_that_are_none_are_the_servers_words() {
 }
 
 #[tokio::test]
-async fn p10_errors_say_what_to_do() {
+async fn p10_errors_include_advice() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
     let client = Client::builder().url(proxy.url()).retry_max_attempts(1).unwrap();

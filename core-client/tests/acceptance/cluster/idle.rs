@@ -59,7 +59,7 @@ async fn p11_idle_connections_and_consumers_send_no_pings() {
 }
 
 #[tokio::test]
-async fn p11_pings_are_sent_where_they_are_asked_for() {
+async fn p11_keepalive_option_enables_pings() {
     let every = Duration::from_secs(10);
     assert!(pings_while_idle(|builder| builder.keepalive(every).unwrap()).await >= 2);
 }

@@ -31,7 +31,7 @@ async fn p22_unknown_options_are_refused_with_the_known_ones_in_every_scope() {
 }
 
 #[test]
-fn p22_values_that_do_not_fit_name_the_option_and_what_fits() {
+fn p22_invalid_values_name_the_option_and_its_range() {
     for (name, value, reason) in [
         ("request_timeout_ms", "0", "0 is outside 1 to"),
         ("channels_per_node", "65", "65 is outside 1 to 64"),

@@ -109,7 +109,7 @@ async fn create_everything(client: &Client) {
 }
 
 #[tokio::test]
-async fn p12_a_client_certificate_from_files_opens_a_real_node_for_everything() {
+async fn p12_client_certificate_from_files_works_with_a_real_node() {
     let authority = Authority::signing(&["127.0.0.1"]);
     let data = tempfile::tempdir().unwrap();
     let node = tls_node(&authority, "127.0.0.1", data.path()).await;
@@ -137,7 +137,7 @@ async fn p12_a_client_certificate_from_files_opens_a_real_node_for_everything() 
 
 /// An operator reissues all certificates from a new authority, replaces the files on both sides and restarts the server.
 #[tokio::test]
-async fn p12_a_client_goes_on_with_renewed_certificates() {
+async fn p12_client_reloads_renewed_certificates() {
     let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let install = |authority: &Authority, names: &[&str]| {
         for name in names {
@@ -232,7 +232,7 @@ async fn p12_nodes_found_later_get_tls_certificates_and_tokens_on_every_connecti
 }
 
 #[tokio::test]
-async fn p12_callers_of_a_node_that_hangs_in_its_handshake_learn_of_it_together() {
+async fn p12_calls_waiting_for_a_hung_handshake_fail_together() {
     let authority = Authority::signing(&["127.0.0.1"]);
     let script = Script::default();
     let options = MemberOptions { tls: Some(authority.gateway()), ..MemberOptions::default() };
@@ -298,7 +298,7 @@ fn asking(
 }
 
 #[tokio::test]
-async fn p12_a_token_is_asked_for_once_and_once_more_when_it_is_refused() {
+async fn p12_token_is_cached_and_refreshed_once_after_a_refusal() {
     let data = tempfile::tempdir().unwrap();
     let node = guarded(data.path()).await;
     let (builder, asked) = asking(&node, |_| Ok("good".into()));
@@ -336,7 +336,7 @@ async fn p12_refused_tokens_are_replaced_on_every_connection_and_for_every_call(
 }
 
 #[tokio::test]
-async fn p12_a_second_refusal_is_final_and_a_failing_provider_says_why() {
+async fn p12_second_refusal_is_final_and_provider_errors_propagate() {
     let data = tempfile::tempdir().unwrap();
     let node = guarded(data.path()).await;
     let (builder, asked) = asking(&node, |number| {

@@ -101,7 +101,7 @@ async fn p05_acks_that_never_arrived_are_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p05_acks_for_a_deleted_subscription_are_not_for_the_next_of_its_name() {
+async fn p05_buffered_acks_do_not_apply_to_a_recreated_subscription() {
     for broken in [Fault::None, Fault::Published] {
         let mut node = TestNode::start().await;
         let shard = node.stream("s", 1).await[0];
@@ -132,7 +132,7 @@ async fn p05_acks_for_a_deleted_subscription_are_not_for_the_next_of_its_name() 
 
 /// The application may still hold batches of the deleted subscription.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p05_late_acks_for_a_deleted_subscription_are_not_for_the_next_of_its_name() {
+async fn p05_late_acks_do_not_apply_to_a_recreated_subscription() {
     for broken in [Fault::None, Fault::Published] {
         let mut node = TestNode::start().await;
         let shard = node.stream("s", 1).await[0];
@@ -167,7 +167,7 @@ mod tonic_code {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p05_of_a_batch_that_is_partly_acknowledged_the_rest_comes_again() {
+async fn p05_only_the_unacked_part_of_a_batch_is_redelivered() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;

@@ -50,7 +50,7 @@ impl Drop for Meter {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p18_a_slow_application_bounds_what_the_server_sends() {
+async fn p18_slow_application_applies_backpressure_to_the_server() {
     const BATCH: u64 = 500_000;
     const BATCHES: u64 = 60;
     let mut node = TestNode::start().await;
@@ -144,7 +144,7 @@ impl ConsumerSink for Sink {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p18_a_sink_gets_what_was_granted_and_one_end() {
+async fn p18_sink_gets_only_granted_batches_and_is_closed_once() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -173,7 +173,7 @@ async fn p18_a_sink_gets_what_was_granted_and_one_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p18_a_sink_that_grants_nothing_is_told_of_the_end_all_the_same() {
+async fn p18_sink_without_credit_is_still_closed() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;

@@ -69,7 +69,7 @@ async fn run_until(consumer: &Consumer, options: RunOptions, handler: &Handler, 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p17_a_skipped_record_comes_again_and_holds_up_nobody() {
+async fn p17_skipped_record_is_redelivered_without_blocking_others() {
     let (_node, client, ids) = node_with(&["a", "bad", "panic", "b"], 1).await;
     let consumer = client.consumer("sub").start().await.unwrap();
     let handler = Handler::default();
@@ -190,7 +190,7 @@ async fn p17_a_record_of_an_unexpected_kind_is_seen_or_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p17_a_batch_nobody_can_decode_is_told_and_passed_over() {
+async fn p17_undecodable_batch_is_reported_and_skipped() {
     for per_record in [true, false] {
         let (mut node, client, ids) = node_with(&["a"], 600).await;
         let poison = api::BatchedRecord {
@@ -306,7 +306,7 @@ async fn slow_handler(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p17_what_is_handled_while_its_copy_waits_is_handled_once() {
+async fn p17_record_redelivered_during_its_handler_is_handled_once() {
     let (mut node, direct, _) = node_with(&["slow"], 600).await;
     let (proxy, client) = through_proxy(&node, Fault::None).await;
     let events = Events::default();
@@ -338,7 +338,7 @@ async fn p17_what_is_handled_while_its_copy_waits_is_handled_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p17_what_is_handled_is_acknowledged_although_the_next_record_takes_long() {
+async fn p17_handled_records_are_acked_while_the_next_one_runs() {
     let (mut node, client, _) = node_with(&[], 600).await;
     let shard = client.list_shards("s").await.unwrap()[0].id;
     node.append("s", shard, &[("k", b"a".to_vec()), ("k", b"b".to_vec()), ("k", b"slow".to_vec())]).await;

@@ -8,7 +8,7 @@ use std::time::Instant;
 use tokio::sync::Semaphore;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p04_stopping_waits_for_handlers_and_hands_their_acks_in() {
+async fn p04_stop_waits_for_handlers_and_flushes_their_acks() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
@@ -83,7 +83,7 @@ async fn p04_a_handler_that_hangs_is_given_up_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p04_handlers_are_told_and_can_leave_early() {
+async fn p04_handlers_observe_a_stop_and_can_return_early() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
@@ -125,7 +125,7 @@ async fn p04_a_leave_is_clean_only_when_the_server_has_ended_the_call() {
 
 /// The server announces its capabilities when it accepts the call. Here the consumer starts to leave before that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p04_a_stop_without_a_connection_leaves_the_rest_to_others_at_once() {
+async fn p04_stop_while_disconnected_releases_unacked_records_at_once() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;

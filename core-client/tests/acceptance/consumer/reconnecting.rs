@@ -23,7 +23,7 @@ fn body(code: ErrorCode, class: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p06_a_consumer_comes_back_from_everything_that_is_not_final() {
+async fn p06_consumer_reconnects_after_every_transient_error() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
@@ -85,7 +85,7 @@ async fn p06_every_try_looks_the_owner_up_and_waits_longer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p06_what_is_final_ends_it_with_one_error() {
+async fn p06_final_error_closes_the_consumer_and_is_returned_once() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     node.subscription("sub", "s").await;
@@ -113,7 +113,7 @@ async fn p06_what_is_final_ends_it_with_one_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p06_the_same_name_first_and_a_suffix_when_it_stays_taken() {
+async fn p06_reconnect_keeps_the_name_and_adds_a_suffix_if_it_stays_taken() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     node.subscription("sub", "s").await;
@@ -169,7 +169,7 @@ async fn p06_a_server_that_froze_is_noticed() {
 
 /// Simulates a proxy that keeps the client's side of the call open after the server's side has closed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p06_a_session_that_the_server_knows_nothing_of_is_noticed() {
+async fn p06_session_unknown_to_the_server_is_detected() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;

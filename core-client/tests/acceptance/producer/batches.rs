@@ -85,7 +85,7 @@ async fn p09_a_record_above_the_servers_limit_is_refused_here_and_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p14_batches_are_written_so_that_every_client_can_read_them() {
+async fn p14_written_batches_are_readable_by_every_client() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;

@@ -170,7 +170,7 @@ async fn p01_receipts_resolve_once_when_the_runtime_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p01_a_dropped_producer_still_resolves_what_it_accepted() {
+async fn p01_dropped_producer_still_resolves_accepted_records() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 1).await;
     let client = connect(&proxy.url()).await;
@@ -225,7 +225,7 @@ async fn p01_lost_replies_are_ids_with_the_capability_and_unknown_outcomes_witho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p02_a_shard_that_hangs_holds_up_itself_only_and_keeps_its_order() {
+async fn p02_hung_shard_blocks_no_other_shard_and_keeps_its_order() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 2).await;
     let client = connect(&proxy.url()).await;
@@ -253,7 +253,7 @@ async fn p02_a_shard_that_hangs_holds_up_itself_only_and_keeps_its_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p02_batches_stay_in_order_whatever_is_lost_of_them() {
+async fn p02_batches_stay_in_order_despite_lost_requests_and_replies() {
     for broken in [Fault::None, Fault::Published] {
         let (mut node, proxy) = node_behind_proxy(broken).await;
         node.stream("s", 1).await;
@@ -321,7 +321,7 @@ async fn p03_close_stops_the_intake_sends_the_rest_and_waits_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p03_close_ends_by_its_deadline_and_says_where_records_are_unresolved() {
+async fn p03_close_meets_its_deadline_and_reports_unresolved_shards() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 2).await;
     let client = connect(&proxy.url()).await;
@@ -351,7 +351,7 @@ async fn p03_close_ends_by_its_deadline_and_says_where_records_are_unresolved() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p08_flow_control_is_exact_fair_and_survives_those_who_give_up() {
+async fn p08_flow_control_is_exact_fair_and_cancel_safe() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 1).await;
     let client = connect(&proxy.url()).await;
@@ -423,7 +423,7 @@ async fn p08_flow_control_is_exact_fair_and_survives_those_who_give_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p08_a_node_that_takes_fewer_calls_than_there_are_shards_gets_every_record() {
+async fn p08_node_with_a_low_call_limit_gets_every_record() {
     let node = TestNode::start_with(Limits { max_short_calls: 2, ..Limits::default() }).await;
     let client = node.client().await;
     create(&client, "s", 40).await;
@@ -448,7 +448,7 @@ async fn p08_a_node_that_takes_fewer_calls_than_there_are_shards_gets_every_reco
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p13_a_stream_that_is_deleted_or_made_again_is_noticed_at_the_first_append() {
+async fn p13_deleted_or_recreated_stream_is_detected_at_the_first_append() {
     for broken in [Fault::None, Fault::Published] {
         let (node, proxy) = node_behind_proxy(broken).await;
         let direct = node.client().await;
@@ -480,7 +480,7 @@ async fn p13_a_stream_that_is_deleted_or_made_again_is_noticed_at_the_first_appe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p13_appends_through_the_client_go_on_in_a_stream_that_was_made_again() {
+async fn p13_direct_appends_continue_in_a_recreated_stream() {
     let node = TestNode::start().await;
     let client = node.client().await;
     create(&client, "s", 1).await;

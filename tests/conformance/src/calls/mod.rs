@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_rust_does_anew_every_time_may_differ() {
+    fn only_values_that_vary_between_rust_runs_may_differ() {
         // The client looks up only once, and generates the id of the resource that it creates.
         let first = outcome(&[("Lookup", 1), ("Create", 5), ("Delete", 1)], "id-5");
         let second = outcome(&[("Create", 6), ("Delete", 1)], "id-6");

@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_consumer_that_was_behind_is_judged_by_its_silence() {
+    fn lagging_consumer_resumes_after_its_longest_gap() {
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         let consuming = Consuming::new("rust", 0);

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_overlap_while_both_go_on() {
+    fn overlap_is_the_time_in_which_two_nodes_both_serve() {
         let base = Instant::now();
         let apart = [served("a", 0..=5, base), served("b", 6..=9, base), served("a", 10..=12, base)];
         assert_eq!(longest_overlap(&apart), Duration::ZERO);
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stood_still_overlaps_with_nobody_until_it_goes_on() {
+    fn frozen_node_overlaps_only_after_it_resumes_serving() {
         let base = Instant::now();
         let other = served("b", 5..=30, base);
         let late = served("a", [0, 1, 20], base);

@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payload_tells_its_record_unless_it_was_altered() {
+    fn payload_identifies_its_record_unless_altered() {
         for length in [0, 8, 9, 500] {
             let mut bytes = payload(77, length);
             assert_eq!(bytes.len(), length.max(8));

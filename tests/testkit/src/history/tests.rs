@@ -38,7 +38,7 @@ fn kept(events: &mut [Event]) -> &mut Vec<(Id, u64)> {
 }
 
 #[test]
-fn a_sound_run_passes_with_its_figures() {
+fn valid_history_passes_with_correct_counts() {
     let history = sound(Promise::ExactlyOnce, 3);
     let consumer = history.attach(0, true);
     for batch in 10..13 {
@@ -66,7 +66,7 @@ fn a_history_survives_its_way_through_json() {
 }
 
 #[test]
-fn acknowledged_and_gone_is_lost() {
+fn missing_acknowledged_record_is_reported_as_lost() {
     let history = edited(sound(Promise::ExactlyOnce, 3), |events| {
         kept(events).remove(1);
     });
@@ -74,13 +74,13 @@ fn acknowledged_and_gone_is_lost() {
 }
 
 #[test]
-fn what_nobody_appended_is_invented() {
+fn record_without_an_append_is_reported_as_invented() {
     let history = edited(sound(Promise::ExactlyOnce, 1), |events| kept(events).push((id(20), 99)));
     assert_eq!(violations(&history), [Violation::Invented { record: 99, id: id(20) }]);
 }
 
 #[test]
-fn what_certainly_failed_must_not_be_stored() {
+fn failed_record_must_not_be_stored() {
     let history = edited(sound(Promise::ExactlyOnce, 1), |events| {
         events[2] = Event::Resolved { record: 0, outcome: Outcome::Failed };
     });
@@ -92,7 +92,7 @@ fn what_certainly_failed_must_not_be_stored() {
 }
 
 #[test]
-fn stored_twice_is_doubled_unless_that_is_allowed() {
+fn duplicate_is_a_violation_unless_allowed() {
     for promise in [Promise::ExactlyOnce, Promise::AtMostOnce] {
         let history = edited(sound(promise, 2), |events| kept(events).push((id(20), 0)));
         assert_eq!(violations(&history), [Violation::Doubled { record: 0, first: id(10), second: id(20) }]);
@@ -102,7 +102,7 @@ fn stored_twice_is_doubled_unless_that_is_allowed() {
 }
 
 #[test]
-fn the_order_of_a_lane_is_the_order_of_its_shard() {
+fn stored_order_must_match_append_order() {
     for promise in [Promise::ExactlyOnce, Promise::AtMostOnce, Promise::Duplicates] {
         let history = edited(sound(promise, 2), |events| {
             events[2] = Event::Resolved { record: 0, outcome: Outcome::Stored(id(11)) };
@@ -118,7 +118,7 @@ fn the_order_of_a_lane_is_the_order_of_its_shard() {
 }
 
 #[test]
-fn what_was_given_up_may_come_late_where_nothing_can_stop_it() {
+fn unknown_outcome_may_be_stored_late_unless_exactly_once() {
     let late = |promise| {
         edited(sound(promise, 2), |events| {
             events[2] = Event::Resolved { record: 0, outcome: Outcome::Unknown };
@@ -133,7 +133,7 @@ fn what_was_given_up_may_come_late_where_nothing_can_stop_it() {
 }
 
 #[test]
-fn an_id_is_one_record() {
+fn id_shared_by_two_records_is_ambiguous() {
     let history = edited(sound(Promise::ExactlyOnce, 2), |events| {
         events[4] = Event::Resolved { record: 1, outcome: Outcome::Stored(id(10)) };
         kept(events).pop();
@@ -143,7 +143,7 @@ fn an_id_is_one_record() {
 }
 
 #[test]
-fn the_final_look_must_be_in_order() {
+fn final_shard_contents_must_be_sorted() {
     let history = edited(sound(Promise::ExactlyOnce, 2), |events| kept(events).reverse());
     assert_eq!(violations(&history), [Violation::Unsorted { id: id(10) }]);
 }
@@ -162,14 +162,14 @@ fn every_append_is_answered_once() {
 }
 
 #[test]
-fn room_comes_back() {
+fn idle_producer_must_hold_no_capacity() {
     let history = sound(Promise::ExactlyOnce, 1);
     history.idle(3, 1, 50);
     assert_eq!(violations(&history), [Violation::RoomHeld { producer: 3, records: 1, bytes: 50 }]);
 }
 
 #[test]
-fn what_is_shown_is_stored() {
+fn delivered_and_read_records_must_be_stored() {
     let history = sound(Promise::ExactlyOnce, 1);
     let consumer = history.attach(0, true);
     history.deliver(consumer, &[(id(11), 5)]);
@@ -195,7 +195,7 @@ fn a_batch_acknowledged_whole_is_not_shown_again() {
 }
 
 #[test]
-fn what_is_confirmed_does_not_come_to_later_consumers() {
+fn confirmed_record_must_not_reach_later_consumers() {
     let history = sound(Promise::ExactlyOnce, 1);
     let (first, early) = (history.attach(0, true), history.attach(0, false));
     history.deliver(first, &[(id(10), 0)]);
@@ -214,7 +214,7 @@ fn what_is_confirmed_does_not_come_to_later_consumers() {
 }
 
 #[test]
-fn a_restart_forgets_what_was_confirmed() {
+fn restart_allows_redelivery_of_confirmed_records() {
     for (before, between) in [(true, false), (false, true), (false, false)] {
         let history = sound(Promise::ExactlyOnce, 1);
         let first = history.attach(0, true);
@@ -235,7 +235,7 @@ fn a_restart_forgets_what_was_confirmed() {
 }
 
 #[test]
-fn a_consumer_without_an_excuse_goes_forward() {
+fn in_order_consumer_must_not_go_backwards() {
     for (in_order, expected) in [(true, 1), (false, 0)] {
         let history = sound(Promise::ExactlyOnce, 2);
         let consumer = history.attach(0, in_order);
@@ -284,7 +284,7 @@ fn a_reader_begins_at_the_first_record() {
 }
 
 #[test]
-fn a_reader_ends_behind_what_was_acknowledged_when_it_was_opened() {
+fn finished_reader_must_cover_records_acked_before_it_opened() {
     let history = sound(Promise::ExactlyOnce, 2);
     let (short, other) = (history.open(Some(1)), history.open(Some(2)));
     history.read(short, &[(id(10), 0)]);

@@ -50,7 +50,7 @@ async fn is_silent(socket: &mut TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn a_good_network_carries_everything_and_both_ends() {
+async fn healthy_link_forwards_all_bytes_and_both_shutdowns() {
     let link = echo().await;
     let mut socket = connect(&link).await;
     let much: Vec<u8> = (0..1_000_000u32).map(|n| n as u8).collect();
@@ -100,7 +100,7 @@ async fn latency_and_jitter_delay_each_way_and_keep_the_order() {
 }
 
 #[tokio::test]
-async fn a_throttled_way_takes_its_time() {
+async fn throttle_limits_throughput() {
     let link = echo().await;
     let mut socket = connect(&link).await;
     link.set(Way::ToServer, Flow { bytes_per_second: Some(10_000), ..Flow::default() });
@@ -114,7 +114,7 @@ async fn a_throttled_way_takes_its_time() {
 }
 
 #[tokio::test]
-async fn a_cut_is_a_reset_or_an_end_as_asked() {
+async fn cut_resets_or_closes_connections_as_requested() {
     let link = echo().await;
     let (mut reset, mut closed) = (connect(&link).await, connect(&link).await);
     say(&mut reset, b"a").await.unwrap();
@@ -151,7 +151,7 @@ async fn a_connection_ends_after_the_bytes_it_is_given() {
 }
 
 #[tokio::test]
-async fn half_open_loses_one_way_and_resets_when_it_is_over() {
+async fn half_open_link_drops_one_direction_and_resets_on_resume() {
     let link = echo().await;
     let mut socket = connect(&link).await;
     say(&mut socket, b"a").await.unwrap();
@@ -171,7 +171,7 @@ async fn half_open_loses_one_way_and_resets_when_it_is_over() {
 }
 
 #[tokio::test]
-async fn half_open_hides_the_end_as_well() {
+async fn half_open_link_does_not_forward_a_shutdown() {
     let link = echo().await;
     let mut socket = connect(&link).await;
     say(&mut socket, b"a").await.unwrap();
@@ -183,7 +183,7 @@ async fn half_open_hides_the_end_as_well() {
 }
 
 #[tokio::test]
-async fn a_black_hole_keeps_everything_still_until_it_is_over() {
+async fn frozen_link_holds_all_bytes_until_resumed() {
     let link = echo().await;
     let mut old = connect(&link).await;
     say(&mut old, b"a").await.unwrap();
@@ -198,7 +198,7 @@ async fn a_black_hole_keeps_everything_still_until_it_is_over() {
 }
 
 #[tokio::test]
-async fn what_stands_still_can_be_cut() {
+async fn frozen_connections_can_be_cut() {
     let link = echo().await;
     let mut old = connect(&link).await;
     say(&mut old, b"a").await.unwrap();
@@ -211,7 +211,7 @@ async fn what_stands_still_can_be_cut() {
 }
 
 #[tokio::test]
-async fn refused_is_refused_and_the_port_is_kept() {
+async fn refusing_link_rejects_new_connections_and_keeps_its_port() {
     let link = echo().await;
     let mut open = connect(&link).await;
     say(&mut open, b"a").await.unwrap();
@@ -231,7 +231,7 @@ async fn refused_is_refused_and_the_port_is_kept() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_gone_shows_and_another_takes_its_place() {
+async fn dead_target_fails_connections_until_the_link_is_repointed() {
     let link = echo().await;
     let other = echo().await;
     let gone = Port::keep();
@@ -256,7 +256,7 @@ async fn a_stalled_reader_stops_the_sender() {
 }
 
 #[tokio::test]
-async fn silence_is_heard_by_the_server_only() {
+async fn silent_cut_resets_only_the_server_side() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let link = Link::start(listener.local_addr().unwrap().port(), 7).await.unwrap();
     let mut client = connect(&link).await;

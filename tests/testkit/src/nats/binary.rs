@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_named_one_wins_then_the_workspace_then_the_path() {
+    fn lookup_prefers_the_variable_then_the_workspace_then_path() {
         let dir = tempfile::tempdir().unwrap();
         let workspace = dir.path().join("workspace");
         let bin = workspace.join(".setup/py/bin");

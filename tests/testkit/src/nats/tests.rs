@@ -27,7 +27,7 @@ async fn stream_on(nats: &Nats, options: ConnectOptions) -> (async_nats::Client,
 }
 
 #[tokio::test]
-async fn a_lone_server_keeps_what_it_had_when_it_is_killed() {
+async fn single_server_keeps_its_data_after_a_kill() {
     let nats =
         Nats::start(NatsOptions { sync_interval: Some("always".into()), ..NatsOptions::default() }).unwrap();
     let (_, context) = stream_on(&nats, ConnectOptions::new()).await;
@@ -42,7 +42,7 @@ async fn a_lone_server_keeps_what_it_had_when_it_is_killed() {
 }
 
 #[tokio::test]
-async fn a_cluster_goes_on_without_the_peer_that_leads() {
+async fn cluster_survives_the_loss_of_its_leader() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::default() }).unwrap();
     let (_client, context) = stream_on(&nats, ConnectOptions::new()).await;
     // The other peers may learn of the stream slightly later than the one that created it.
@@ -81,7 +81,7 @@ async fn a_paused_server_answers_when_it_is_resumed() {
 }
 
 #[tokio::test]
-async fn options_are_what_clients_meet() {
+async fn credentials_and_max_payload_apply_to_clients() {
     let options = NatsOptions {
         user: Some(("me".into(), "it is \"secret\"".into())),
         max_payload: Some(3 << 20),
@@ -121,14 +121,14 @@ async fn without_jetstream_there_are_plain_messages_only() {
 }
 
 #[test]
-fn a_server_that_ends_early_is_an_error_with_its_words() {
+fn early_exit_error_includes_the_server_output() {
     let options = NatsOptions { further: "max_payload: nonsense".into(), ..NatsOptions::default() };
     let error = Nats::start(options).unwrap_err().to_string();
     assert!(error.contains("exited unexpectedly") && error.contains("peer-0.conf:"), "{error}");
 }
 
 #[test]
-fn processes_and_folders_end_with_the_value() {
+fn drop_stops_processes_and_removes_folders() {
     let nats = Nats::start(NatsOptions::default()).unwrap();
     let (folder, port) = (nats.folder().to_owned(), nats.port(0));
     assert!(folder.join("peer-0.conf").exists());
