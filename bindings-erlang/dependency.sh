@@ -34,7 +34,7 @@ pretend() {
     echo "case \$1 in -s) echo $1 ;; -m) echo $2 ;; esac" >"$work/pretended/uname"
     cat >"$work/pretended/cargo" <<-END
 		case \$1 in
-		build) mkdir -p "$work/built/release" && echo "for $1" >"$work/built/release/libhstreamdb_nif.dylib" ;;
+		build) mkdir -p "$work/built/quick" && echo "for $1" >"$work/built/quick/libhstreamdb_nif.dylib" ;;
 		metadata) echo '{"target_directory":"$work/built","version":1}' ;;
 		esac
 	END

@@ -16,7 +16,7 @@ staging=_build/package/hstreamdb_erl
 rm -rf "$staging"
 mkdir -p "$staging/priv"
 if [ -z "$library" ]; then
-    sh hstreamdb_erl/build.sh
+    HSTREAMDB_PROFILE=${HSTREAMDB_PROFILE:-release} sh hstreamdb_erl/build.sh
     library=${HSTREAMDB_NIF_PATH:-hstreamdb_erl/priv}/libhstreamdb_nif.so
 fi
 # The platform's `uname` output. Hex has no per-platform variants, so further platforms get their own package names.

@@ -1,5 +1,6 @@
 // Builds the package in this checkout: the native library next to package.json, and the TypeScript into dist/.
-// --release optimises it. A development build shares compiled dependencies with the repository's other packages.
+// --quick and --release select those cargo profiles. Without them, it is a development build, which shares compiled
+// dependencies with the repository's other packages.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { renameSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -12,7 +13,8 @@ const here = path.dirname(fileURLToPath(import.meta.url))
 const require = createRequire(import.meta.url)
 
 const library = path.join(here, `hstreamdb.${process.platform}-${process.arch}.node`)
-buildLibrary(library, 'build', process.argv.includes('--release') ? ['--release'] : ['--features=workspace-hack'])
+const profile = ['release', 'quick'].find((name) => process.argv.includes(`--${name}`))
+buildLibrary(library, 'build', [profile ? `--profile=${profile}` : '--features=workspace-hack'])
 
 // The version comes from the workspace's Cargo.toml. package.json and its lock file follow it.
 const version = require(library).coreVersion()

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Builds a client package, the server and the CLI for this machine in dist/: dev/packages.sh python|node|erlang
 #
-# `make dist` builds the release packages, which also run on older systems.
+# It uses the profile `quick`. `make dist` builds the release packages, which have link-time optimisation and also run on older
+# systems.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dist=$PWD/dist
-built=${CARGO_TARGET_DIR:-$PWD/target}/release
+built=${CARGO_TARGET_DIR:-$PWD/target}/quick
 
 fail() {
     printf 'packages.sh: %s\n' "$*" >&2
@@ -54,9 +55,9 @@ erlang)
     ;;
 esac
 # Two calls keep the features of shared dependencies apart, so the server is compiled once for all languages.
-cargo build --locked --release -p hstream-server -p hstream-cli --bin hstream-server --bin hstream
+cargo build --locked --profile quick -p hstream-server -p hstream-cli --bin hstream-server --bin hstream
 # The Python module works with every version of Python, so the build needs no interpreter.
-PYO3_NO_PYTHON=1 cargo build --locked --release -p "$binding"
+PYO3_NO_PYTHON=1 cargo build --locked --profile quick -p "$binding"
 mkdir -p "$dist"
 
 case $1 in

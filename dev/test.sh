@@ -47,7 +47,7 @@ limit=${limit:-30m}
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # An Erlang VM that has nothing to do would spin on a processor that another suite needs.
 export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
-# Packages are built as for a release, but not optimised, which takes a third of the time.
+# Packages are built as for a release, but not optimised, which takes a third of the time. `quick` and `pip` inherit this.
 [ -n "$full" ] || export CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
 
 # size FEW MANY: how much of something there is.

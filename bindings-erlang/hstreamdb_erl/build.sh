@@ -2,8 +2,8 @@
 # Puts the native library into priv/. rebar3 runs this before it compiles.
 #
 # If HSTREAMDB_NIF_PATH points to a prebuilt library, nothing is built and that one is loaded. Packages include the
-# library and its checksum. Otherwise cargo builds it with the profile in HSTREAMDB_PROFILE: release, or dev for work on
-# the library itself.
+# library and its checksum. Otherwise cargo builds it with the profile in HSTREAMDB_PROFILE: quick by default, release
+# for link-time optimisation, or dev for work on the library itself.
 set -eu
 cd "$(dirname "$0")"
 [ -z "${HSTREAMDB_NIF_PATH:-}" ] || exit 0
@@ -31,7 +31,7 @@ if ! command -v cargo >/dev/null; then
 fi
 priv=$PWD/priv
 cd ../native
-profile=${HSTREAMDB_PROFILE:-release}
+profile=${HSTREAMDB_PROFILE:-quick}
 folder=$profile
 features=
 if [ "$profile" = dev ]; then

@@ -8,7 +8,7 @@
 #
 # Environment variables:
 #   HSTREAM_DEPLOY_DIR     data, logs and process ids            [default: ./hstream-jetstream]
-#   HSTREAM_SERVER_BINARY  hstream-server    [default: the newer one of target/{dist,release,debug}, or on the PATH]
+#   HSTREAM_SERVER_BINARY  hstream-server    [default: the newer one of target/{dist,release,quick,debug}, or on the PATH]
 #   HSTREAM_NATS_SERVER    nats-server       [default: .setup/py/bin/nats-server (make setup), or on the PATH]
 #   HSTREAM_PORT           of the first node; 6570 + 10, + 20    [default: 6570]; each node's internal port is one higher, its HTTP port two
 #   HSTREAM_NATS_PORT      of the first peer; 4222 + 1, + 2      [default: 4222]; monitoring + 4000, routes + 2000
@@ -38,7 +38,7 @@ server_binary() {
         found=$(ls -t "$workspace"/target/{dist,release,debug}/hstream-server 2>/dev/null | head -n 1 || true)
         [ -n "$found" ] || found=$(command -v hstream-server || true)
     fi
-    [ -x "$found" ] || fail "there is no hstream-server; run: cargo build --release -p hstream-server"
+    [ -x "$found" ] || fail "there is no hstream-server; run: cargo build --profile quick -p hstream-server"
     printf '%s\n' "$found"
 }
 

@@ -32,5 +32,5 @@ build_node_package() {
 }
 
 build_erlang_package() {
-    (cd bindings-erlang && PATH=$PATH:$OLDPWD/.setup/bin rebar3 compile >/dev/null)
+    (cd bindings-erlang && PATH=$PATH:$OLDPWD/.setup/bin HSTREAMDB_PROFILE=release rebar3 compile >/dev/null)
 }

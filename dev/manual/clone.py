@@ -20,8 +20,8 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
 _BUILT = ["/.setup", "/dist", "/target", "/bindings-node/node_modules", "/bindings-erlang/_build"]
 #: Variables that the package registries of a machine need, and the one that chooses long tests.
 _KEPT = re.compile(r"HSTREAM_TEST_FULL|\w+_PROXY|PIP_\w+|NPM_CONFIG_\w+|\w*(SSL|CA)_\w+|LANG|TERM", re.IGNORECASE)
-#: The same commands, whose programs are not optimised and done sooner.
-_QUICK_BUILDS = {
+#: Turns optimisation off, so that builds end sooner. The profiles `quick` and `pip` inherit these settings.
+_UNOPTIMISED = {
     "CARGO_PROFILE_RELEASE_LTO": "off",
     "CARGO_PROFILE_RELEASE_OPT_LEVEL": "0",
     "CARGO_PROFILE_RELEASE_CODEGEN_UNITS": "256",
@@ -64,7 +64,7 @@ def environment() -> dict[str, str]:
         "CARGO_HOME": cargo,
         "RUSTUP_HOME": os.environ.get("RUSTUP_HOME", str(own / ".rustup")),
         "CARGO_TARGET_DIR": str(TARGET),
-        **({} if os.environ.get("HSTREAM_TEST_FULL") else _QUICK_BUILDS),
+        **({} if os.environ.get("HSTREAM_TEST_FULL") else _UNOPTIMISED),
         # Servers take free ports.
         "HSTREAM_PORT": "0",
         "HSTREAM_INTERNAL_PORT": "0",
