@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_of_owners_that_start_and_end_at_the_same_time_stay_until_their_owner_ends() {
+    fn concurrent_cleanup_keeps_folders_of_live_owners() {
         let parent = tempfile::tempdir().unwrap();
         std::thread::scope(|scope| {
             for _ in 0..4 {

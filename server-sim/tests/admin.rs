@@ -54,7 +54,7 @@ async fn start() -> Fixture {
 }
 
 #[tokio::test]
-async fn the_node_tells_its_state() {
+async fn status_init_and_ready_report_a_running_node() {
     let mut fixture = start().await;
     let address = format!("127.0.0.1:{}", fixture.node.node.address().port());
     let client = &mut fixture.node.client;
@@ -72,7 +72,7 @@ async fn the_node_tells_its_state() {
 }
 
 #[tokio::test]
-async fn what_does_not_parse_is_internal_and_plain_text_with_the_usage() {
+async fn unparsable_command_returns_internal_with_plain_text_usage() {
     let mut fixture = start().await;
     let client = &mut fixture.node.client;
     let long = format!("server stream describe {}", "x".repeat(1 << 20));
@@ -181,7 +181,7 @@ async fn every_kind_of_resource_is_looked_up() {
 }
 
 #[tokio::test]
-async fn queries_views_and_connectors_answer_that_there_are_none() {
+async fn query_view_and_connector_commands_report_empty_lists_and_not_found() {
     let mut fixture = start().await;
     let client = &mut fixture.node.client;
     for (command, headers) in [
@@ -354,7 +354,7 @@ async fn every_counter_series_and_histogram_has_its_table() {
 }
 
 #[tokio::test]
-async fn intervals_are_those_asked_for_if_they_are_remembered() {
+async fn stats_use_the_requested_intervals_and_refuse_unsupported_ones() {
     let mut fixture = start().await;
     let client = &mut fixture.node.client;
     let shard = create(client, "s", 1).await[0];
@@ -377,7 +377,7 @@ async fn intervals_are_those_asked_for_if_they_are_remembered() {
 }
 
 #[tokio::test]
-async fn counters_follow_what_happens_and_a_reset_sets_them_to_zero() {
+async fn counters_track_traffic_and_reset_to_zero() {
     let mut fixture = start().await;
     let client = &mut fixture.node.client;
     let shard = create(client, "s", 1).await[0];

@@ -62,7 +62,7 @@ async fn each_batch_has_an_outcome_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_batch_that_waits_for_its_predecessor_holds_up_no_other() {
+async fn batch_waiting_for_its_predecessor_does_not_block_other_shards() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shards = create(&mut node.client, "s", 2).await;
@@ -79,7 +79,7 @@ async fn a_batch_that_waits_for_its_predecessor_holds_up_no_other() {
 }
 
 #[tokio::test]
-async fn a_call_takes_so_many_batches_and_no_more() {
+async fn call_with_too_many_batches_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];

@@ -7,7 +7,7 @@ use prost::Message as _;
 use tonic::{Code, Request};
 
 #[tokio::test]
-async fn what_is_appended_is_read_back_with_its_ids() {
+async fn appended_records_are_read_back_with_their_ids() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -71,7 +71,7 @@ struct Undecoded {
 }
 
 #[tokio::test]
-async fn a_batch_is_looked_at_although_its_bytes_are_stored_as_they_came() {
+async fn malformed_batch_is_refused_and_any_field_order_is_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -120,7 +120,7 @@ async fn a_repeated_stamp_is_stored_once_and_answered_with_the_first_ids() {
 }
 
 #[tokio::test]
-async fn a_batch_that_overtook_another_waits_for_it() {
+async fn out_of_order_batch_waits_for_its_predecessor() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -138,7 +138,7 @@ async fn a_batch_that_overtook_another_waits_for_it() {
 }
 
 #[tokio::test]
-async fn stamps_out_of_place_are_refused() {
+async fn stamps_with_a_gap_an_old_epoch_or_a_missing_part_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -52,7 +52,7 @@ async fn streams_named_s(client: &mut Client) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_many_creators_and_many_deleters_one_wins_and_a_restart_agrees() {
+async fn concurrent_stream_creations_and_deletions_have_one_durable_winner() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let mut retired = HashSet::new();
@@ -120,7 +120,7 @@ async fn creations_racing_with_deletions_alternate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_many_subscribers_and_unsubscribers_one_wins() {
+async fn concurrent_subscription_creations_and_deletions_have_one_winner() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -157,7 +157,7 @@ async fn of_many_subscribers_and_unsubscribers_one_wins() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_subscription_and_the_deletion_of_its_stream_never_both_get_half() {
+async fn subscription_creation_and_stream_deletion_are_atomic() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let clients = connections(&node, 8).await;
@@ -216,7 +216,7 @@ async fn a_subscription_and_the_deletion_of_its_stream_never_both_get_half() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn force_deletion_ends_with_any_number_of_silent_consumers_and_all_of_them_hear_it() {
+async fn forced_deletion_completes_and_aborts_all_stalled_consumers() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let ids = create(&mut node.client, "s", 4).await;
@@ -254,7 +254,7 @@ async fn force_deletion_ends_with_any_number_of_silent_consumers_and_all_of_them
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_many_creators_of_a_reader_one_wins_and_one_deletes_it() {
+async fn concurrent_reader_creations_polls_and_deletions_have_one_winner() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];

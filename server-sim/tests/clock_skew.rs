@@ -39,7 +39,7 @@ mod embedded {
     use super::*;
 
     #[tokio::test]
-    async fn records_after_a_clock_was_ahead_have_the_right_time_and_are_found_by_it() {
+    async fn timestamps_and_time_reads_recover_after_a_clock_was_ahead() {
         let dir = tempfile::tempdir().unwrap();
         let mut node = TestNode::start(dir.path()).await;
         let shard = create(&mut node.client, "s", 1).await[0];

@@ -79,7 +79,7 @@ fn use_a_cluster(find_dead: bool) {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_dropped_cluster_leaves_no_thread_no_socket_and_no_file_however_its_nodes_were() {
+fn dropped_cluster_leaks_no_threads_sockets_or_files() {
     // Warm up, so that resources that the process opens once and keeps are in the baseline.
     use_a_cluster(false);
     let (before, folders_before) = (census(), folders());

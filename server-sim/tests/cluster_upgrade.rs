@@ -113,7 +113,7 @@ async fn consume_on(consumer: Consumer, seen: Arc<Mutex<BTreeSet<usize>>>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_are_replaced_one_by_one_by_the_new_release_and_back() {
+async fn rolling_upgrade_and_rollback_store_each_record_once() {
     let Some(old) = old_server() else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
@@ -193,7 +193,7 @@ async fn nodes_are_replaced_one_by_one_by_the_new_release_and_back() {
 
 /// A node forwards a consumer to the subscription's owner, with or without a token.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_of_both_releases_pass_consumers_on_to_each_other() {
+async fn nodes_of_both_releases_forward_consumers_to_each_other() {
     let Some(old) = old_server() else { return };
     let new = server_binary();
     for token in [None, Some("secret")] {
@@ -274,7 +274,7 @@ async fn listed(client: &Client) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_data_directory_of_an_earlier_release_is_opened_whole() {
+async fn data_directory_of_an_earlier_release_opens_without_loss() {
     let Some(old) = old_server() else { return };
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());

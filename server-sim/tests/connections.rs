@@ -31,7 +31,7 @@ async fn until_closed(socket: &mut TcpStream) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_connection_too_many_is_closed_at_once_and_room_comes_back() {
+async fn excess_connections_are_closed_until_a_slot_is_free() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Limits { max_connections: 2, ..Limits::default() }).await;
     let first = connect(node.address().port()).await;
@@ -53,7 +53,7 @@ async fn a_connection_too_many_is_closed_at_once_and_room_comes_back() {
 }
 
 #[tokio::test]
-async fn what_is_not_http2_is_closed_at_its_first_wrong_byte() {
+async fn non_http2_connection_is_closed_at_the_first_invalid_byte() {
     let dir = tempfile::tempdir().unwrap();
     // The opening timeout is long, so only the invalid bytes can cause the close.
     let node = start(dir.path(), Limits { opening: Duration::from_secs(3600), ..Limits::default() }).await;
@@ -76,7 +76,7 @@ async fn what_is_not_http2_is_closed_at_its_first_wrong_byte() {
 }
 
 #[tokio::test]
-async fn who_is_slow_to_begin_is_given_up_and_one_byte_at_a_time_is_fine_before_that() {
+async fn slow_preface_is_accepted_only_within_the_opening_timeout() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Limits { opening: Duration::from_millis(300), ..Limits::default() }).await;
     let mut silent = socket(&node).await;
@@ -102,7 +102,7 @@ async fn who_is_slow_to_begin_is_given_up_and_one_byte_at_a_time_is_fine_before_
 }
 
 #[tokio::test]
-async fn many_calls_given_up_at_once_do_not_cost_the_connection() {
+async fn burst_of_cancelled_calls_does_not_close_the_connection() {
     const PING: u8 = 6;
     const GOAWAY: u8 = 7;
     let dir = tempfile::tempdir().unwrap();
@@ -170,7 +170,7 @@ async fn answer(node: &Node, method: &str, timeout: &str, message: &impl Message
 }
 
 #[tokio::test]
-async fn the_text_of_an_error_is_encoded_as_the_specification_has_it() {
+async fn error_message_is_percent_encoded_and_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Limits::default()).await;
     let (headers, _) = answer(&node, "GetStream", "20S", &GetStreamRequest { name: "流".into() }).await;
@@ -189,7 +189,7 @@ async fn the_text_of_an_error_is_encoded_as_the_specification_has_it() {
 }
 
 #[tokio::test]
-async fn a_call_whose_time_is_up_is_told_so() {
+async fn expired_call_gets_deadline_exceeded() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Limits::default()).await;
     let mut client = connect(node.address().port()).await;

@@ -58,7 +58,7 @@ async fn a_node_does_not_start_on_log_segments_without_their_metadata() {
 }
 
 #[tokio::test]
-async fn a_polled_reader_is_told_once_and_goes_on_behind_the_gap() {
+async fn polled_reader_gets_one_data_loss_error_and_continues_after_the_gap() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, _, left) = damaged(dir.path()).await;
     let mut received = Vec::new();
@@ -87,7 +87,7 @@ async fn a_polled_reader_is_told_once_and_goes_on_behind_the_gap() {
 }
 
 #[tokio::test]
-async fn streaming_reads_and_reads_by_key_pass_over_the_gap() {
+async fn streaming_reads_and_reads_by_key_skip_the_gap() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, shard, left) = damaged(dir.path()).await;
     assert_eq!(payloads(&read_all(&mut node.client, shard).await), left);
@@ -111,7 +111,7 @@ fn asking<T>(message: T) -> tonic::Request<T> {
 }
 
 #[tokio::test]
-async fn a_streamed_read_that_asks_is_told_what_is_lost_and_what_was_trimmed() {
+async fn reads_report_lost_and_trimmed_ranges_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, shard, left) = damaged(dir.path()).await;
     let client = &mut node.client;
@@ -168,7 +168,7 @@ async fn a_streamed_read_that_asks_is_told_what_is_lost_and_what_was_trimmed() {
 }
 
 #[tokio::test]
-async fn to_a_subscription_the_gap_is_acknowledged() {
+async fn subscription_treats_the_gap_as_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, shard, left) = damaged(dir.path()).await;
     let client = &mut node.client;

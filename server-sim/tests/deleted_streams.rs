@@ -26,7 +26,7 @@ async fn reported(consumer: &mut Consumer) {
 }
 
 #[tokio::test]
-async fn set_up_code_that_makes_a_stream_again_goes_on_with_its_subscription() {
+async fn stream_and_subscription_can_be_recreated_under_the_same_names() {
     let dir = tempfile::tempdir().unwrap();
     let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];
@@ -45,7 +45,7 @@ async fn set_up_code_that_makes_a_stream_again_goes_on_with_its_subscription() {
 }
 
 #[tokio::test]
-async fn records_that_are_left_keep_the_name_until_they_are_acknowledged() {
+async fn subscription_name_stays_taken_until_remaining_records_are_acked() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -78,7 +78,7 @@ async fn records_that_are_left_keep_the_name_until_they_are_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_subscription_that_has_had_everything_goes_with_its_stream() {
+async fn fully_acknowledged_subscription_is_deleted_with_its_stream() {
     let dir = tempfile::tempdir().unwrap();
     let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
     for acknowledged in [false, true] {
@@ -99,7 +99,7 @@ async fn a_subscription_that_has_had_everything_goes_with_its_stream() {
 }
 
 #[tokio::test]
-async fn a_dead_letter_stream_that_is_made_again_takes_records_again() {
+async fn recreated_dead_letter_stream_receives_records() {
     let dir = tempfile::tempdir().unwrap();
     let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];
@@ -127,7 +127,7 @@ async fn a_dead_letter_stream_that_is_made_again_takes_records_again() {
 }
 
 #[tokio::test]
-async fn a_subscription_of_a_deleted_stream_ends_when_what_is_left_has_expired() {
+async fn subscription_of_a_deleted_stream_ends_when_its_records_expire() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let lsns = [stack.append(shard).await, stack.append_records(shard, 2).await];
@@ -147,7 +147,7 @@ async fn a_subscription_of_a_deleted_stream_ends_when_what_is_left_has_expired()
 
 /// Earlier releases never ended such subscriptions.
 #[tokio::test]
-async fn a_subscription_that_was_left_behind_by_its_deleted_stream_ends_after_a_start() {
+async fn finished_subscription_of_a_deleted_stream_is_removed_at_startup() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     stack.append(shard).await;

@@ -89,7 +89,7 @@ fn read_from_the_start(shard: u64) -> ReadShardStreamRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_that_never_read_give_way_to_one_that_does() {
+async fn stalled_readers_do_not_starve_an_active_reader() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits { response_memory: 4 << 20, stall: STALL, ..Limits::default() };
     let mut node = start(dir.path(), limits).await;
@@ -111,7 +111,7 @@ async fn readers_that_never_read_give_way_to_one_that_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn consumers_that_never_read_give_way_to_one_that_does() {
+async fn stalled_consumers_do_not_starve_an_active_consumer() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits { response_memory: 4 << 20, stall: STALL, ..Limits::default() };
     let mut node = start(dir.path(), limits).await;
@@ -153,7 +153,7 @@ async fn consumers_that_never_read_give_way_to_one_that_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn half_sent_requests_hold_memory_for_a_while_and_not_for_ever() {
+async fn half_sent_requests_release_their_memory_after_a_timeout() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits { request_memory: 8 << 20, complete_within: STALL, ..Limits::default() };
     let mut node = start(dir.path(), limits).await;
@@ -178,7 +178,7 @@ async fn half_sent_requests_hold_memory_for_a_while_and_not_for_ever() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_that_are_never_ended_hold_memory_for_a_while_and_not_for_ever() {
+async fn unterminated_requests_release_their_memory_after_a_timeout() {
     let dir = tempfile::tempdir().unwrap();
     let (request_memory, response_memory) = (8 << 20, 8 << 20);
     let limits = Limits { request_memory, response_memory, complete_within: STALL, ..Limits::default() };
@@ -203,7 +203,7 @@ async fn requests_that_are_never_ended_hold_memory_for_a_while_and_not_for_ever(
 
 /// A gap notification also needs memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_that_are_told_of_gaps_do_not_wait_for_each_other() {
+async fn concurrent_gap_notifications_do_not_deadlock_on_memory() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits { response_memory: 4 << 20, ..Limits::default() };
     let mut node = start(dir.path(), limits).await;
@@ -232,7 +232,7 @@ async fn readers_that_are_told_of_gaps_do_not_wait_for_each_other() {
 }
 
 #[tokio::test]
-async fn what_is_too_large_is_refused_and_disturbs_no_other_call() {
+async fn oversized_requests_are_refused_without_affecting_other_calls() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = start(dir.path(), Limits::default()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -261,7 +261,7 @@ async fn what_is_too_large_is_refused_and_disturbs_no_other_call() {
 }
 
 #[tokio::test]
-async fn calls_have_places_and_long_ones_leave_those_of_short_ones_alone() {
+async fn long_call_limit_does_not_block_short_calls() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = start(dir.path(), Limits { max_long_calls: 2, ..Limits::default() }).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -281,7 +281,7 @@ async fn calls_have_places_and_long_ones_leave_those_of_short_ones_alone() {
 }
 
 #[tokio::test]
-async fn reads_by_key_have_places_of_their_own() {
+async fn reads_by_key_have_their_own_concurrency_limit() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = start(dir.path(), Limits { max_key_reads: 1, ..Limits::default() }).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -365,7 +365,7 @@ async fn ten_thousand_calls_that_never_read_stay_below_512_mib() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_that_are_no_streams_stay_below_512_mib_when_nobody_reads_them() {
+async fn unread_unary_responses_stay_below_512_mib() {
     const CALLS: usize = 600;
     let dir = tempfile::tempdir().unwrap();
     let binary = env!("CARGO_BIN_EXE_hstream-server").into();

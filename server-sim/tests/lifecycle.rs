@@ -46,7 +46,7 @@ async fn streams_and_records_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn a_stream_deleted_by_force_lives_on_for_its_subscriptions() {
+async fn force_deleted_stream_stays_readable_for_its_subscriptions() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -80,7 +80,7 @@ async fn a_stream_deleted_by_force_lives_on_for_its_subscriptions() {
 }
 
 #[tokio::test]
-async fn only_holders_of_a_token_may_call() {
+async fn calls_without_a_token_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig {
         port: 0,
@@ -97,7 +97,7 @@ async fn only_holders_of_a_token_may_call() {
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_said_before_the_data_is_touched() {
+async fn port_in_use_is_reported_before_the_data_directory_is_created() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let data_dir = dir.path().join("never");
@@ -111,7 +111,7 @@ async fn a_port_in_use_is_said_before_the_data_is_touched() {
 }
 
 #[tokio::test]
-async fn probes_learn_without_a_token_whether_a_node_serves() {
+async fn health_checks_need_no_token_and_report_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig {
         port: 0,
@@ -148,7 +148,7 @@ async fn probes_learn_without_a_token_whether_a_node_serves() {
 }
 
 #[tokio::test]
-async fn a_node_tells_which_release_it_is() {
+async fn node_reports_its_version_and_commit() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let cluster = node.client.describe_cluster(()).await.unwrap().into_inner();

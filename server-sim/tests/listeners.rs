@@ -33,7 +33,7 @@ fn addresses(nodes: &[ServerNode]) -> Vec<(String, u32)> {
 }
 
 #[tokio::test]
-async fn every_lookup_answers_with_the_addresses_of_the_listener_it_came_through() {
+async fn lookups_return_the_addresses_of_the_listener_used() {
     let dir = tempfile::tempdir().unwrap();
     let listeners =
         "inside:hstream://inside.test:0,outside:hstream://one.test:0,outside:hstream://two.test:0";
@@ -93,7 +93,7 @@ async fn data_is_the_same_through_every_listener_and_all_close_together() {
 }
 
 #[tokio::test]
-async fn listeners_that_cannot_be_opened_are_refused_before_the_data_is_touched() {
+async fn invalid_listeners_are_refused_before_the_data_directory_is_created() {
     let dir = tempfile::tempdir().unwrap();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
@@ -163,7 +163,7 @@ async fn can_call(port: u16, tls: ClientTlsConfig) -> bool {
 }
 
 #[tokio::test]
-async fn a_tls_listener_serves_who_trusts_it_and_nobody_in_plain_text() {
+async fn tls_listener_serves_trusting_clients_and_refuses_plain_text() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new();
     let tls = Some(authority.files(None));
@@ -187,7 +187,7 @@ async fn a_tls_listener_serves_who_trusts_it_and_nobody_in_plain_text() {
 }
 
 #[tokio::test]
-async fn with_an_authority_for_clients_only_its_clients_come_in() {
+async fn client_ca_admits_only_certificates_that_it_signed() {
     let dir = tempfile::tempdir().unwrap();
     let (servers, clients) = (Authority::new(), Authority::new());
     let tls = Some(servers.files(Some(clients.path("ca.pem"))));
@@ -201,7 +201,7 @@ async fn with_an_authority_for_clients_only_its_clients_come_in() {
 }
 
 #[tokio::test]
-async fn the_internal_port_is_for_nodes_whatever_clients_have_to_show() {
+async fn internal_port_refuses_clients_under_any_tls_setting() {
     let (servers, clients) = (Authority::new(), Authority::new());
     for authorities in [None, Some(clients.path("ca.pem"))] {
         let dir = tempfile::tempdir().unwrap();
@@ -217,7 +217,7 @@ async fn the_internal_port_is_for_nodes_whatever_clients_have_to_show() {
 }
 
 #[tokio::test]
-async fn certificates_and_authorities_count_as_soon_as_their_files_have_changed() {
+async fn changed_certificate_and_ca_files_are_reloaded() {
     let dir = tempfile::tempdir().unwrap();
     let (servers, clients, later) = (Authority::new(), Authority::new(), Authority::new());
     let files = servers.files(Some(clients.path("ca.pem")));
@@ -249,7 +249,7 @@ async fn certificates_and_authorities_count_as_soon_as_their_files_have_changed(
 }
 
 #[tokio::test]
-async fn each_listener_speaks_what_the_map_says() {
+async fn protocol_map_sets_tls_per_listener() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new();
     let mut config = config(dir.path(), "secret:hstream://a.test:0,open:hstream://b.test:0");
@@ -267,7 +267,7 @@ async fn each_listener_speaks_what_the_map_says() {
 }
 
 #[tokio::test]
-async fn tls_without_key_and_certificate_is_refused_and_says_for_which_listener() {
+async fn missing_tls_key_and_certificate_error_names_the_listener() {
     let dir = tempfile::tempdir().unwrap();
     let main = NodeConfig { enable_tls: true, ..config(&dir.path().join("never"), "") };
     let error = Node::start(main).await.unwrap_err().to_string();
@@ -280,7 +280,7 @@ async fn tls_without_key_and_certificate_is_refused_and_says_for_which_listener(
 }
 
 #[tokio::test]
-async fn a_stalled_handshake_holds_up_nobody_and_ends() {
+async fn stalled_handshakes_time_out_without_blocking_other_clients() {
     use tokio::io::AsyncReadExt as _;
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new();

@@ -39,7 +39,7 @@ fn below(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_users_can_read_neither_data_nor_core_dumps_whatever_the_server_was_started_with() {
+async fn data_is_private_and_core_dumps_are_off_despite_umask_and_ulimit() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--port", "0", "--data-dir", "data", "--file-log-path", "log"];
     let server = Killed(after("umask 000; ulimit -S -c unlimited", &flags, dir.path()).spawn().unwrap());
@@ -60,7 +60,7 @@ async fn other_users_can_read_neither_data_nor_core_dumps_whatever_the_server_wa
 }
 
 #[test]
-fn the_folder_of_a_server_for_tests_is_for_the_user_of_the_test() {
+fn test_server_folder_is_private() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = after("umask 000", &["--for-tests"], dir.path());
     let mut server = Killed(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
@@ -77,7 +77,7 @@ fn the_folder_of_a_server_for_tests_is_for_the_user_of_the_test() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_file_descriptors_says_what_to_raise() {
+async fn file_descriptor_exhaustion_logs_the_limit_to_raise() {
     const LIMIT: usize = 100;
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
@@ -100,7 +100,7 @@ async fn a_server_without_file_descriptors_says_what_to_raise() {
 
 /// Captures this process's logging output, which no other test here uses.
 #[tokio::test]
-async fn a_log_without_room_says_that_appends_are_refused() {
+async fn full_disk_logs_once_that_appends_are_refused() {
     let mut lines = tempfile::NamedTempFile::new().unwrap();
     tracing_subscriber::fmt().with_writer(Mutex::new(lines.reopen().unwrap())).with_ansi(false).init();
     let disk = FaultDisk::new();

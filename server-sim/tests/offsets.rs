@@ -114,7 +114,7 @@ async fn read(
 
 /// Three batches share one millisecond. The read starts at the second and ends at that time.
 #[tokio::test]
-async fn a_read_until_a_time_may_start_at_any_batch_of_it() {
+async fn read_until_a_time_can_start_at_any_batch_of_that_millisecond() {
     let options = EmbeddedOptions { clock: Arc::new(|| 7), ..EmbeddedOptions::default() };
     let store = EmbeddedStore::open(Arc::new(FaultDisk::new()), options).await.unwrap();
     let spec = ShardSpec { shard: SHARD, retention_secs: 0, replicas: 1 };
@@ -143,7 +143,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_read_delivers_exactly_what_its_offsets_mean(
+    fn read_returns_exactly_the_batches_that_its_offsets_select(
         // Time between consecutive batches. Equal timestamps are common.
         steps in proptest::collection::vec(0u64..5, 0..10),
         trim in 0usize..10,

@@ -148,7 +148,7 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 #[tokio::test]
-async fn a_consumer_at_the_wrong_node_is_told_which_one_it_is() {
+async fn non_owner_refuses_a_consumer_and_names_the_owner() {
     let stack = Stack::fresh().await;
     let _consumer = stack.two.consumer().await;
     assert_eq!((stack.one.owner().await, stack.two.owner().await), (2, 2));
@@ -163,7 +163,7 @@ async fn a_consumer_at_the_wrong_node_is_told_which_one_it_is() {
 }
 
 #[tokio::test]
-async fn one_node_tells_the_lag_of_a_subscription_whether_it_has_consumers_or_not() {
+async fn exactly_one_node_reports_the_lag_with_or_without_consumers() {
     let stack = Stack::fresh().await;
     for _ in 0..2 {
         stack.append().await;
@@ -182,7 +182,7 @@ async fn one_node_tells_the_lag_of_a_subscription_whether_it_has_consumers_or_no
 }
 
 #[tokio::test]
-async fn an_owner_that_loses_the_store_ends_its_consumers_within_a_lease_and_the_other_one_goes_on() {
+async fn owner_without_the_store_ends_its_consumers_and_another_takes_over() {
     let stack = Stack::fresh().await;
     for _ in 0..3 {
         stack.append().await;
@@ -207,7 +207,7 @@ async fn an_owner_that_loses_the_store_ends_its_consumers_within_a_lease_and_the
 }
 
 #[tokio::test]
-async fn what_waits_to_leave_stays_here_after_a_pause_that_was_longer_than_the_lease() {
+async fn queued_batches_are_not_sent_after_a_pause_longer_than_the_lease() {
     let stack = Stack::fresh().await;
     for _ in 0..3 {
         stack.append().await;
@@ -224,7 +224,7 @@ async fn what_waits_to_leave_stays_here_after_a_pause_that_was_longer_than_the_l
 }
 
 #[tokio::test]
-async fn acknowledgements_that_were_not_written_before_a_move_end_the_call_with_an_error() {
+async fn acks_not_written_before_a_takeover_fail_the_call() {
     let stack = Stack::fresh().await;
     stack.append().await;
     let mut consumer = stack.one.consumer().await;
@@ -246,7 +246,7 @@ async fn acknowledgements_that_were_not_written_before_a_move_end_the_call_with_
 }
 
 #[tokio::test]
-async fn before_a_stop_consumers_are_sent_to_a_node_that_knows_all_they_acknowledged() {
+async fn drain_hands_over_consumers_with_all_their_acks() {
     let stack = Stack::fresh().await;
     for _ in 0..3 {
         stack.append().await;
@@ -272,7 +272,7 @@ async fn before_a_stop_consumers_are_sent_to_a_node_that_knows_all_they_acknowle
 }
 
 #[tokio::test]
-async fn a_deleted_subscription_leaves_no_owner_behind() {
+async fn deleting_a_subscription_removes_its_owner_entry() {
     let stack = Stack::fresh().await;
     let _consumer = stack.one.consumer().await;
     assert_eq!(stack.keys("owner/").await, ["owner/subscription/sub"]);
@@ -282,7 +282,7 @@ async fn a_deleted_subscription_leaves_no_owner_behind() {
 }
 
 #[tokio::test]
-async fn a_subscription_of_a_deleted_stream_is_ended_by_the_node_that_serves_it() {
+async fn owner_ends_the_subscription_of_a_deleted_stream() {
     for is_created_again in [false, true] {
         let stack = Stack::fresh().await;
         let Stack { one, two, .. } = &stack;
@@ -323,7 +323,7 @@ async fn a_subscription_of_a_deleted_stream_is_ended_by_the_node_that_serves_it(
 }
 
 #[tokio::test]
-async fn a_polled_reader_is_polled_at_its_owner_and_goes_on_elsewhere_where_it_was() {
+async fn polled_reader_is_served_by_its_owner_and_resumes_after_a_move() {
     let stack = Stack::fresh().await;
     for _ in 0..4 {
         stack.append().await;
@@ -353,7 +353,7 @@ async fn a_polled_reader_is_polled_at_its_owner_and_goes_on_elsewhere_where_it_w
 }
 
 #[tokio::test]
-async fn a_node_that_has_its_store_to_itself_writes_nothing_about_owners() {
+async fn node_with_an_exclusive_store_writes_no_owner_entries() {
     let stack = Stack::fresh().await;
     let alone = Ownership::alone(Arc::new(Session::exclusive(NodeId(9))));
     let before = stack.keys("").await;

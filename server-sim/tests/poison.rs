@@ -140,7 +140,7 @@ async fn reads_of_whole_batches_return_poison_as_stored() {
 }
 
 #[tokio::test]
-async fn a_read_by_key_gets_past_poison_with_all_that_can_be_had() {
+async fn read_by_key_returns_all_decodable_records_around_poison() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -178,7 +178,7 @@ async fn a_read_by_key_gets_past_poison_with_all_that_can_be_had() {
 }
 
 #[tokio::test]
-async fn a_subscription_delivers_and_redelivers_poison_and_gets_to_its_end() {
+async fn subscription_delivers_redelivers_and_commits_poison_batches() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

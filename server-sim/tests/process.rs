@@ -107,7 +107,7 @@ fn a_signal_ends_a_server_that_is_still_starting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn several_nodes_of_one_process_serve_one_store_and_stop_in_order() {
+async fn nodes_of_one_process_share_a_store_and_stop_gracefully() {
     let dir = tempfile::tempdir().unwrap();
     let start = || ServerProcess::start(&ServerOptions { nodes: 3, ..options(dir.path()) }).unwrap();
     let server = start();
@@ -256,7 +256,7 @@ async fn read_ids(client: &mut Client, shards: &[u64]) -> std::collections::Hash
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn surprise_23_a_started_server_says_so_in_the_published_words_and_answers_lookups_at_once() {
+async fn surprise_23_server_logs_upstream_ready_markers_and_answers_lookups() {
     let dir = tempfile::tempdir().unwrap();
     // The server counts as ready once both markers appear in its log output.
     let server = ServerProcess::start(&options(dir.path())).unwrap();
@@ -274,7 +274,7 @@ mod command_line {
     use super::*;
 
     #[test]
-    fn what_cannot_work_is_refused_in_one_sentence() {
+    fn invalid_startup_options_are_refused_with_the_reason() {
         let dir = tempfile::tempdir().unwrap();
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port().to_string();
@@ -304,7 +304,7 @@ mod command_line {
     }
 
     #[test]
-    fn a_log_file_says_why_the_server_ended() {
+    fn log_file_records_the_fatal_error() {
         let dir = tempfile::tempdir().unwrap();
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port().to_string();
@@ -318,7 +318,7 @@ mod command_line {
 
     /// An unread pipe simulates an unresponsive disk.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_log_file_that_stands_still_holds_up_neither_clients_nor_the_end() {
+    async fn blocked_log_file_delays_neither_clients_nor_shutdown() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
@@ -429,7 +429,7 @@ mod command_line {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_service_of_kubernetes_called_like_the_server_does_not_keep_it_from_starting() {
+    async fn kubernetes_service_variables_do_not_prevent_startup() {
         let dir = tempfile::tempdir().unwrap();
         let (log, path) = (dir.path().join("log"), dir.path().join("config.yaml"));
         std::fs::write(&path, "hserver:\n  port: 0\n  internal-port: 0\n").unwrap();
@@ -458,7 +458,7 @@ mod command_line {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_node_whose_name_cannot_be_looked_up_yet_waits_and_says_so() {
+    async fn node_with_an_unresolvable_name_waits_and_reports_the_name() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         // The label is too long for DNS, so resolution fails without querying a name server.
@@ -481,7 +481,7 @@ mod command_line {
     }
 
     #[test]
-    fn several_nodes_say_who_speaks_and_what_they_are_for() {
+    fn multi_node_process_tags_lines_by_node_and_warns_of_test_only_use() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         let mut child = Command::new(BINARY);
@@ -544,7 +544,7 @@ mod embedded {
 
     #[cfg(target_os = "linux")]
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_snapshot_of_a_running_server_opens_with_everything_acknowledged_before() {
+    async fn snapshot_of_a_running_server_has_all_acknowledged_records() {
         let dir = tempfile::tempdir().unwrap();
         let server = ServerProcess::start(&embedded_options(dir.path())).unwrap();
         let mut client = connect(server.port()).await;

@@ -147,7 +147,7 @@ async fn one_call_starts_reads_and_closes_a_query_and_received_rows_are_not_kept
 }
 
 #[tokio::test]
-async fn only_the_resume_token_with_the_right_to_read_reaches_the_rows() {
+async fn rows_require_the_resume_token_and_the_read_right() {
     let scene = Fixture::new().await;
     let mut call = scene.call("", start()).await.unwrap();
     scene.append("a").await;
@@ -175,7 +175,7 @@ async fn only_the_resume_token_with_the_right_to_read_reaches_the_rows() {
 }
 
 #[tokio::test]
-async fn a_query_without_a_client_expires_with_all_that_it_has_stored() {
+async fn abandoned_push_query_expires_with_its_stored_data() {
     let scene = Fixture::new().await;
     drop(scene.call("", start()).await.unwrap());
     let (meta, key) = (scene.store.meta(), format!("query/def/{}", scene.query().await.0));

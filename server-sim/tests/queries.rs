@@ -56,7 +56,7 @@ async fn results(client: &mut Client, stream: &str, rows: &[&str]) {
 }
 
 #[tokio::test]
-async fn what_is_appended_after_a_query_was_created_is_in_its_result_once() {
+async fn records_appended_after_query_creation_are_processed_once() {
     let folder = TempDir::new().unwrap();
     let mut node = start(folder.path()).await;
     let shard = create(&mut node.client, "rows", 1).await[0];
@@ -86,7 +86,7 @@ async fn what_is_appended_after_a_query_was_created_is_in_its_result_once() {
 }
 
 #[tokio::test]
-async fn a_query_keeps_its_place_through_all_that_its_user_does() {
+async fn query_keeps_its_position_across_pause_terminate_and_replace() {
     let folder = TempDir::new().unwrap();
     let mut node = start(folder.path()).await;
     let client = &mut node.client;
@@ -131,7 +131,7 @@ async fn a_query_keeps_its_place_through_all_that_its_user_does() {
 }
 
 #[tokio::test]
-async fn what_makes_no_query_is_refused_with_the_codes_that_clients_know() {
+async fn invalid_queries_are_refused_with_upstream_error_codes() {
     let folder = TempDir::new().unwrap();
     let mut node = start(folder.path()).await;
     let client = &mut node.client;
@@ -169,7 +169,7 @@ async fn what_makes_no_query_is_refused_with_the_codes_that_clients_know() {
 }
 
 #[tokio::test]
-async fn a_source_stays_while_a_query_reads_it_and_a_lost_result_is_told() {
+async fn query_protects_its_source_and_aborts_if_a_stream_is_deleted() {
     let folder = TempDir::new().unwrap();
     let mut node = start(folder.path()).await;
     let client = &mut node.client;
@@ -253,7 +253,7 @@ async fn append_is_refused(client: &mut Client, shard: u64) -> bool {
 }
 
 #[tokio::test]
-async fn no_client_reaches_a_journal() {
+async fn journal_shards_are_inaccessible_to_clients() {
     let folder = TempDir::new().unwrap();
     let mut node = start(folder.path()).await;
     let client = &mut node.client;
@@ -292,7 +292,7 @@ async fn select(client: &mut Client, view: &str) -> Result<Vec<(String, f64)>, S
 }
 
 #[tokio::test]
-async fn a_view_has_what_its_reader_has_appended_before() {
+async fn view_read_reflects_all_earlier_appends() {
     let folder = TempDir::new().unwrap();
     let mut node = start(folder.path()).await;
     let shard = create(&mut node.client, "rows", 1).await[0];
@@ -364,7 +364,7 @@ impl Operator for Failing {
 }
 
 #[tokio::test]
-async fn a_query_that_keeps_failing_is_never_shown_as_running_and_is_aborted_after_one_retry() {
+async fn failing_query_is_aborted_after_one_retry_and_not_shown_as_running() {
     let (folder, engine) = (TempDir::new().unwrap(), Failing::default());
     let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(engine.clone()) as _));
     let mut node = TestNode::start_with(NodeConfig { port: 0, data_dir, sql, ..NodeConfig::default() }).await;

@@ -72,7 +72,7 @@ async fn fresh(disk: &FaultDisk) -> (Stack, Vec<Lsn>) {
 }
 
 #[tokio::test]
-async fn before_its_position_is_saved_a_reader_starts_over_after_a_power_loss() {
+async fn reader_without_a_saved_position_starts_over_after_a_power_loss() {
     let disk = FaultDisk::new();
     let (stack, lsns) = fresh(&disk).await;
     assert_eq!(stack.poll(2).await, lsns[..2]);
@@ -80,7 +80,7 @@ async fn before_its_position_is_saved_a_reader_starts_over_after_a_power_loss() 
 }
 
 #[tokio::test]
-async fn after_a_power_loss_a_reader_repeats_its_last_answer_and_passes_nothing_over() {
+async fn reader_repeats_its_last_response_after_a_power_loss() {
     let disk = FaultDisk::new();
     let (stack, lsns) = fresh(&disk).await;
     assert_eq!(stack.poll(1).await, lsns[..1]);
@@ -97,7 +97,7 @@ async fn after_a_power_loss_a_reader_repeats_its_last_answer_and_passes_nothing_
 }
 
 #[tokio::test]
-async fn after_an_orderly_stop_a_reader_goes_on_exactly_where_it_was() {
+async fn reader_resumes_exactly_after_a_graceful_stop() {
     let disk = FaultDisk::new();
     let (stack, lsns) = fresh(&disk).await;
     assert_eq!(stack.poll(3).await, lsns[..3]);
@@ -106,7 +106,7 @@ async fn after_an_orderly_stop_a_reader_goes_on_exactly_where_it_was() {
 }
 
 #[tokio::test]
-async fn a_position_belongs_to_one_reader_and_goes_with_it() {
+async fn position_is_deleted_with_its_reader_and_never_inherited() {
     let disk = FaultDisk::new();
     let (stack, lsns) = fresh(&disk).await;
     assert_eq!(stack.poll(3).await, lsns[..3]);

@@ -40,7 +40,7 @@ async fn a_read_without_end_follows_the_tail() {
 }
 
 #[tokio::test]
-async fn ends_are_inclusive_and_conflicts_are_refused() {
+async fn range_bounds_are_inclusive_and_conflicting_bounds_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -67,7 +67,7 @@ async fn ends_are_inclusive_and_conflicts_are_refused() {
 }
 
 #[tokio::test]
-async fn large_batches_are_cut_into_messages_every_client_takes() {
+async fn large_batches_are_spread_over_messages_within_the_size_limit() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -84,7 +84,7 @@ async fn large_batches_are_cut_into_messages_every_client_takes() {
 }
 
 #[tokio::test]
-async fn a_whole_stream_is_read_over_all_its_shards_and_an_empty_one_ends() {
+async fn stream_read_covers_all_shards_and_ends_if_the_stream_is_empty() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -117,7 +117,7 @@ async fn a_whole_stream_is_read_over_all_its_shards_and_an_empty_one_ends() {
 }
 
 #[tokio::test]
-async fn several_shards_are_read_in_one_call_each_from_its_own_place() {
+async fn one_call_reads_several_shards_from_separate_offsets() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shards = create(&mut node.client, "s", 4).await;
@@ -164,7 +164,7 @@ async fn several_shards_are_read_in_one_call_each_from_its_own_place() {
 }
 
 #[tokio::test]
-async fn records_of_one_key_come_as_fast_as_asked_for() {
+async fn read_by_key_delivers_records_up_to_its_credit() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -243,7 +243,7 @@ async fn polled_readers_advance_wait_and_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn a_poll_answers_with_as_many_batches_as_were_asked_for() {
+async fn poll_returns_up_to_the_requested_number_of_batches() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -270,7 +270,7 @@ async fn a_poll_answers_with_as_many_batches_as_were_asked_for() {
 
 /// An empty poll here would stop programs that read until a poll is empty.
 #[tokio::test]
-async fn a_polled_reader_that_begins_behind_a_batch_gives_the_next_one() {
+async fn polled_reader_starting_past_a_batch_end_returns_the_next_batch() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -317,7 +317,7 @@ fn append_time(received: &ReceivedRecord) -> i64 {
 }
 
 #[tokio::test]
-async fn times_select_exactly_what_was_appended_then() {
+async fn time_offsets_select_exactly_the_batches_in_range() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -367,7 +367,7 @@ async fn times_select_exactly_what_was_appended_then() {
 }
 
 #[tokio::test]
-async fn reads_by_key_of_nothing_end_and_bad_ones_are_refused() {
+async fn read_by_key_ends_without_matches_and_refuses_invalid_requests() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -394,7 +394,7 @@ async fn reads_by_key_of_nothing_end_and_bad_ones_are_refused() {
 }
 
 #[tokio::test]
-async fn the_ends_of_the_number_range_are_offsets_like_others() {
+async fn extreme_offset_values_work_for_reads_and_trims() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

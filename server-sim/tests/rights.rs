@@ -196,7 +196,7 @@ async fn state(node: &TestNode) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_call_does_anything_with_a_stream_that_the_token_does_not_allow() {
+async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
     let dir = tempfile::tempdir().unwrap();
     let (node, shard) = start(&dir).await;
     let before = state(&node).await;
@@ -245,7 +245,7 @@ async fn no_call_does_anything_with_a_stream_that_the_token_does_not_allow() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_command_tells_or_does_anything_with_a_stream_that_the_token_does_not_allow() {
+async fn admin_commands_neither_reveal_nor_change_a_forbidden_stream() {
     let dir = tempfile::tempdir().unwrap();
     let (node, _) = start(&dir).await;
     let before = state(&node).await;
@@ -330,7 +330,7 @@ fn body(document: &Value, schema: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_path_does_anything_with_a_stream_that_the_token_does_not_allow() {
+async fn http_paths_neither_reveal_nor_change_a_forbidden_stream() {
     let dir = tempfile::tempdir().unwrap();
     let (node, shard) = start(&dir).await;
     let before = state(&node).await;
@@ -396,7 +396,7 @@ async fn no_path_does_anything_with_a_stream_that_the_token_does_not_allow() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_token_allows_is_done() {
+async fn requests_within_the_rights_of_the_token_succeed() {
     let dir = tempfile::tempdir().unwrap();
     let (node, _) = start(&dir).await;
     let port = node.node.http_address().unwrap();

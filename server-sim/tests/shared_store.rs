@@ -30,7 +30,7 @@ fn config(url: &str, id: u32) -> NodeConfig {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_finds_its_streams_and_records_again_wherever_it_starts() {
+async fn restarted_node_finds_its_streams_and_records_in_the_store() {
     let url = url();
     let mut first = TestNode::start_with(config(&url, 1)).await;
     let shard = create(&mut first.client, "s", 2).await[0];
@@ -48,7 +48,7 @@ async fn a_node_finds_its_streams_and_records_again_wherever_it_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_node_that_knows_nobody_is_refused_while_the_first_one_runs() {
+async fn second_node_without_seeds_is_refused_while_the_first_runs() {
     let url = url();
     let mut short = config(&url, 1);
     // The lease is short because the test waits for it, but long enough for timely renewal on a busy machine.
@@ -67,7 +67,7 @@ async fn a_second_node_that_knows_nobody_is_refused_while_the_first_one_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_cannot_be_used_ends_the_start_with_one_sentence() {
+async fn unusable_store_fails_startup_with_a_one_line_error() {
     let mut wrong = config("nats://127.0.0.1:1/x", 1);
     wrong.store.as_mut().unwrap().open_within = Duration::from_millis(300);
     let text = Node::start(wrong).await.unwrap_err().to_string();
@@ -78,7 +78,7 @@ async fn a_store_that_cannot_be_used_ends_the_start_with_one_sentence() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn appends_are_refused_while_the_servers_are_away_and_go_on_afterwards() {
+async fn appends_fail_during_a_store_outage_and_succeed_afterwards() {
     let nats = Nats::start(NatsOptions { max_payload: Some(8 << 20), ..NatsOptions::default() }).unwrap();
     let mut config = config(&nats.store_url("x"), 1);
     config.store.as_mut().unwrap().timeout = Duration::from_secs(1);
@@ -157,7 +157,7 @@ async fn processes_with_the_same_seeds_over_one_store_are_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn several_nodes_of_one_process_stand_on_the_store() {
+async fn nodes_of_one_process_use_the_shared_store() {
     let mut options = ServerOptions::new("/nowhere/at/all");
     (options.store, options.nodes) = (Store::At(url()), 3);
     let process = tokio::task::spawn_blocking(move || ServerProcess::start(&options)).await.unwrap().unwrap();

@@ -31,7 +31,7 @@ fn of_subscription(stat: SubscriptionStats) -> Stat {
 }
 
 #[tokio::test]
-async fn every_statistic_there_is_has_a_map() {
+async fn every_known_statistic_is_answered_and_unknown_ones_are_errors() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -70,7 +70,7 @@ async fn every_statistic_there_is_has_a_map() {
 }
 
 #[tokio::test]
-async fn questions_without_a_statistic_are_refused_and_repeated_ones_answered_once() {
+async fn empty_stats_requests_are_refused_and_duplicates_answered_once() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -174,7 +174,7 @@ async fn deliveries_acknowledgements_and_redeliveries_are_counted_for_their_subs
 }
 
 #[tokio::test]
-async fn what_is_deleted_is_forgotten_and_what_is_created_again_starts_at_zero() {
+async fn stats_are_removed_on_deletion_and_restart_at_zero_on_recreation() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -203,7 +203,7 @@ async fn what_is_deleted_is_forgotten_and_what_is_created_again_starts_at_zero()
 }
 
 #[tokio::test]
-async fn an_archived_stream_is_counted_no_more() {
+async fn reads_of_an_archived_stream_do_not_count_for_its_successor() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -276,7 +276,7 @@ async fn time_series_answer_one_rate_per_interval() {
 }
 
 #[tokio::test]
-async fn time_series_refuse_what_is_not_remembered() {
+async fn time_series_refuse_unknown_methods_and_unsupported_intervals() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -55,7 +55,7 @@ async fn shards_cover_the_key_space_and_are_listed_in_text_order() {
 }
 
 #[tokio::test]
-async fn of_two_creators_exactly_one_wins() {
+async fn concurrent_stream_creations_have_one_winner() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let creators = (0..16).map(|_| {
@@ -73,7 +73,7 @@ async fn of_two_creators_exactly_one_wins() {
 }
 
 #[tokio::test]
-async fn a_name_used_again_is_another_stream() {
+async fn recreated_stream_is_empty_and_has_new_shards() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -120,7 +120,7 @@ async fn malformed_requests_are_refused_with_published_statuses_and_codes() {
 }
 
 #[tokio::test]
-async fn trims_remove_what_they_name() {
+async fn trims_remove_exactly_the_requested_records() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -215,7 +215,7 @@ async fn trims_before_a_time_leave_the_records_of_that_time() {
 }
 
 #[tokio::test]
-async fn the_cluster_is_this_node() {
+async fn single_node_describes_itself_as_the_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let answer = node.client.describe_cluster(()).await.unwrap();
@@ -242,7 +242,7 @@ async fn the_cluster_is_this_node() {
 }
 
 #[tokio::test]
-async fn counts_that_were_negative_are_refused_as_they_were_typed() {
+async fn negative_counts_are_refused_and_shown_as_signed() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -105,7 +105,7 @@ impl Stack {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_before_a_clean_end_survives_a_power_loss() {
+async fn acks_before_a_clean_close_survive_a_power_loss() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let mut lsns = Vec::new();
@@ -127,7 +127,7 @@ async fn what_was_acknowledged_before_a_clean_end_survives_a_power_loss() {
 }
 
 #[tokio::test]
-async fn the_end_waits_for_the_disk() {
+async fn consumer_close_waits_for_the_checkpoint_sync() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let lsn = stack.append(shard).await;
@@ -150,7 +150,7 @@ async fn the_end_waits_for_the_disk() {
 }
 
 #[tokio::test]
-async fn an_end_without_its_checkpoint_is_an_error_and_the_record_comes_again() {
+async fn failed_checkpoint_fails_the_close_and_the_record_is_redelivered() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let lsn = stack.append(shard).await;
@@ -168,7 +168,7 @@ async fn an_end_without_its_checkpoint_is_an_error_and_the_record_comes_again() 
 }
 
 #[tokio::test]
-async fn acknowledgements_that_open_a_call_count() {
+async fn acks_in_the_first_request_are_applied() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let lsn = stack.append(shard).await;
@@ -181,7 +181,7 @@ async fn acknowledgements_that_open_a_call_count() {
 }
 
 #[tokio::test]
-async fn acknowledgements_that_arrived_before_a_cancel_count() {
+async fn acks_received_before_a_cancel_are_applied() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let mut lsn = 0;
@@ -205,7 +205,7 @@ async fn acknowledgements_that_arrived_before_a_cancel_count() {
 }
 
 #[tokio::test]
-async fn a_batch_that_was_delivered_in_part_comes_again_without_what_is_acknowledged_again() {
+async fn resent_acks_are_omitted_when_a_partial_batch_is_redelivered() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let lsn = stack.append_records(shard, 250).await;
@@ -292,7 +292,7 @@ async fn trimmed_records_move_the_checkpoint() {
 /// Consumers attach, acknowledge some records and disconnect in various ways while appends continue. In the end, the checkpoint must
 /// show that every record was delivered and acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_lost_while_consumers_come_and_go() {
+async fn no_record_is_lost_while_consumers_attach_and_disconnect() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     // Use a short ack timeout, so that abandoned records are redelivered quickly.
@@ -370,7 +370,7 @@ async fn lag(stack: &Stack) -> (Lag, usize) {
 }
 
 #[tokio::test]
-async fn the_lag_is_what_is_not_acknowledged_with_and_without_consumers() {
+async fn lag_counts_unacknowledged_records_with_and_without_consumers() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     assert_eq!(lag(&stack).await, (Lag::default(), 0));

@@ -10,7 +10,7 @@ use tonic::Code;
 use tonic::metadata::MetadataMap;
 
 #[tokio::test]
-async fn a_moved_subscription_starts_there_also_after_a_power_loss() {
+async fn seek_position_applies_and_survives_a_power_loss() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let mut lsns = Vec::new();
@@ -84,7 +84,7 @@ async fn a_subscription_moved_to_a_record_starts_with_that_record() {
 }
 
 #[tokio::test]
-async fn a_shard_that_stays_keeps_what_is_acknowledged_of_it() {
+async fn seek_in_one_shard_keeps_the_acks_of_other_shards() {
     let disk = FaultDisk::new();
     let stack = Stack::open(&disk).await;
     let new = NewStream { name: "s".into(), replication_factor: None, backlog_secs: 0, shard_count: 2 };
@@ -121,7 +121,7 @@ async fn a_shard_that_stays_keeps_what_is_acknowledged_of_it() {
 }
 
 #[tokio::test]
-async fn a_subscription_that_cannot_be_moved_stays_where_it_is() {
+async fn failed_seek_keeps_the_position() {
     let disk = FaultDisk::new();
     let (stack, shard) = Stack::fresh(&disk).await;
     let lsns = [stack.append(shard).await, stack.append(shard).await];

@@ -79,7 +79,7 @@ async fn records_delivered_too_often_go_to_the_dead_letter_stream_once() {
 type Case<'a> = (&'a [(&'static str, &'a str)], Option<&'a [u8]>, Code, &'a str);
 
 #[tokio::test]
-async fn a_policy_that_makes_no_sense_is_refused_and_nothing_is_created() {
+async fn invalid_policy_is_refused_and_creates_no_subscription() {
     let dir = tempfile::tempdir().unwrap();
     let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
     create(&mut client, "s", 1).await;
@@ -106,7 +106,7 @@ async fn a_policy_that_makes_no_sense_is_refused_and_nothing_is_created() {
 }
 
 #[tokio::test]
-async fn what_a_lost_consumer_had_reaches_another_at_once_if_asked_for() {
+async fn redeliver_on_disconnect_passes_records_to_another_consumer() {
     let dir = tempfile::tempdir().unwrap();
     let TestNode { node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];
@@ -124,7 +124,7 @@ async fn what_a_lost_consumer_had_reaches_another_at_once_if_asked_for() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_asks_is_told_which_acknowledgements_are_durable() {
+async fn consumer_gets_ack_confirmations_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];
@@ -210,7 +210,7 @@ async fn operators_see_the_lag_and_move_a_subscription() {
 }
 
 #[tokio::test]
-async fn operators_change_the_policy_of_a_subscription_and_consumers_feel_it() {
+async fn policy_changes_apply_to_attached_consumers_and_are_durable() {
     let dir = tempfile::tempdir().unwrap();
     let TestNode { node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];

@@ -79,7 +79,7 @@ async fn subscriptions_are_listed_and_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn earliest_sees_everything_and_latest_what_came_after_its_creation() {
+async fn earliest_delivers_all_records_and_latest_only_new_records() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -192,7 +192,7 @@ async fn fetching_is_refused_with_the_published_errors() {
 }
 
 #[tokio::test]
-async fn only_unacknowledged_records_come_again_in_the_same_compression() {
+async fn only_unacknowledged_records_are_redelivered_in_the_same_compression() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -226,7 +226,7 @@ async fn only_unacknowledged_records_come_again_in_the_same_compression() {
 }
 
 #[tokio::test]
-async fn delivery_pauses_at_the_window_and_goes_on_with_acknowledgements() {
+async fn delivery_pauses_at_the_window_and_resumes_after_acks() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -274,7 +274,7 @@ async fn consumers_share_shards_and_take_over_from_each_other() {
 }
 
 #[tokio::test]
-async fn a_joining_consumer_waits_a_moment_for_one_that_acknowledges_nothing() {
+async fn joining_consumer_gets_a_shard_from_a_consumer_that_never_acks() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shards = create(&mut node.client, "s", 2).await;
@@ -355,7 +355,7 @@ async fn consumers_share_large_batches_within_the_window_and_do_every_job_once()
 }
 
 #[tokio::test]
-async fn a_consumer_that_allows_batches_one_by_one_gets_them_so() {
+async fn batch_credit_limits_delivery() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -384,7 +384,7 @@ async fn a_consumer_that_allows_batches_one_by_one_gets_them_so() {
 }
 
 #[tokio::test]
-async fn ids_are_in_short_for_consumers_that_ask_for_it() {
+async fn ids_are_run_length_encoded_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -417,7 +417,7 @@ async fn ids_are_in_short_for_consumers_that_ask_for_it() {
 }
 
 #[tokio::test]
-async fn what_a_consumer_has_goes_to_others_at_once_when_it_says_that_it_leaves() {
+async fn records_of_a_consumer_that_announces_leaving_are_redelivered_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let mut keys = MetadataMap::new();
@@ -442,7 +442,7 @@ async fn what_a_consumer_has_goes_to_others_at_once_when_it_says_that_it_leaves(
 }
 
 #[tokio::test]
-async fn deleting_asks_for_force_while_consumers_are_attached() {
+async fn deletion_requires_force_while_consumers_are_attached() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -470,7 +470,7 @@ async fn deleting_asks_for_force_while_consumers_are_attached() {
 }
 
 #[tokio::test]
-async fn a_subscription_outlives_its_streams_name_and_never_adopts_another_stream() {
+async fn subscription_stays_bound_to_its_deleted_stream() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

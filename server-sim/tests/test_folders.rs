@@ -41,7 +41,7 @@ fn answer(output: &mut Lines<BufReader<ChildStdout>>) -> Vec<String> {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn the_next_start_removes_what_killed_servers_have_left_and_nothing_else() {
+async fn startup_removes_only_folders_of_killed_servers() {
     let location = tempfile::tempdir().unwrap();
     let [running, killed, mut paused] = [(); 3].map(|()| ForTests::start(location.path()));
     paused.pause();

@@ -123,7 +123,7 @@ mod tests {
     const ID: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn a_stamp_is_read_or_absent() {
+    fn complete_stamp_is_parsed_and_missing_stamp_yields_no_error() {
         assert_eq!(parse(None, None, None), Ok(None));
         let expected = ProducerStamp { id: 0x0123456789abcdef0123456789abcdef, epoch: 2, sequence: 3 };
         assert_eq!(parse(Some(ID), Some("2"), Some("3")), Ok(Some(expected)));

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_are_told_states_they_know_and_never_of_a_node_that_left() {
+    fn member_states_map_to_upstream_node_states_and_omit_departed_nodes() {
         for (member, phase, reported) in [
             (MemberState::Alive, Phase::Starting, Some(NodeState::Starting)),
             (MemberState::Alive, Phase::Running, Some(NodeState::Running)),

@@ -43,7 +43,7 @@ mod tests {
     use hstreamdb_proto::internal::SubscriptionFigures;
 
     #[test]
-    fn a_short_list_arrives_and_a_long_one_marks_everything() {
+    fn short_id_list_round_trips_and_a_long_one_marks_all_lags_estimated() {
         let ids = |range: std::ops::Range<usize>| range.map(|number| format!("s{number}"));
         let subscriptions = ids(0..1000).map(|id| SubscriptionFigures { id, ..Default::default() }).collect();
         let figures = Figures { subscriptions, ..Figures::default() };

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_introduction_counts_at_the_node_it_is_for_and_only_as_it_was_written() {
+    fn forwarded_identity_is_valid_only_unmodified_and_at_its_target_node() {
         let (key, caller) = (CallKey::own(), Principal::anonymous());
         let written = encode(&key, NodeId(7), &caller).to_bytes().unwrap();
         assert_eq!(read(&key, NodeId(7), &written), Some(caller));

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_node_is_told_the_client_and_what_it_sent_and_nothing_of_the_connection() {
+    fn forwarded_metadata_keeps_client_headers_and_drops_transport_headers() {
         let mut request = request(&[
             ("authorization", "Basic abc"),
             ("user-agent", "grpc-python/1.60"),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_proxy_in_front_said_is_passed_on_as_it_was() {
+    fn existing_proxy_headers_are_forwarded_unchanged() {
         let request = request(&[
             ("x-forwarded-for", "ipv4:1.2.3.4:5"),
             ("proxy-agent", "java/1"),

@@ -207,7 +207,7 @@ mod tests {
     use std::convert::Infallible;
 
     #[test]
-    fn only_percent_signs_and_what_is_not_printable_ascii_are_encoded() {
+    fn only_percent_signs_and_unprintable_or_non_ascii_bytes_are_encoded() {
         let text = "{\"extra\": \"100% <a> `b`? #1 ~\",\n\"é\u{7f}\"}";
         let mut headers = HeaderMap::new();
         Status::unavailable(text).add_header(&mut headers).unwrap();
@@ -247,14 +247,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_out_of_time_is_told_so_before_anything_else_ends_it() {
+    async fn call_gets_deadline_exceeded_just_before_its_timeout() {
         let (status, after) = end("Append", "5S", false).await;
         assert_eq!((status.code(), after), (Code::DeadlineExceeded, Duration::from_millis(4998)));
         assert_eq!(end("Append", "1n", false).await.0.code(), Code::DeadlineExceeded);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_waits_for_a_shared_store_is_told_to_come_again_before_its_time_is_up() {
+    async fn call_waiting_for_a_shared_store_gets_unavailable_before_its_timeout() {
         for (method, timeout, expected) in [("Append", "5S", 4500), ("LookupShard", "1000m", 900)] {
             let (status, after) = end(method, timeout, true).await;
             assert_eq!((status.code(), after), (Code::Unavailable, Duration::from_millis(expected)));

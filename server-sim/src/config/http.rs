@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_host_alone_is_refused_with_an_example() {
+    fn invalid_host_name_is_refused_with_an_example() {
         for wrong in ["https://a.example.com", "a.example.com:443", "*.example.com", "bücher.example", " "] {
             let flag = hosts(&["--http-host", wrong], "").unwrap_err();
             let file = hosts(&[], &format!("hserver:\n  http-hosts: [\"{wrong}\"]\n")).unwrap_err();

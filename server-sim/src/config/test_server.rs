@@ -35,7 +35,7 @@ mod tests {
     use clap::Parser as _;
 
     #[test]
-    fn acknowledged_data_survive_a_power_loss_unless_that_is_declined() {
+    fn sync_is_on_by_default_and_no_sync_warns() {
         let settings = |flags: &[&str]| {
             let arguments = Arguments::try_parse_from(["hstream-server"].iter().chain(flags)).unwrap();
             arguments.over(File::default()).unwrap()
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_keeps_its_port_whatever_else_is_said() {
+    fn supervised_port_overrides_the_port_flag() {
         let flags = ["hstream-server", "--supervised", "40123", "--port", "0"];
         let settings = Arguments::try_parse_from(flags).unwrap().over(File::default()).unwrap();
         assert_eq!(settings.node.port, 40123);

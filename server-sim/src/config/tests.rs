@@ -15,7 +15,7 @@ fn settle(words: &[&str], yaml: &str) -> Result<Settings, String> {
 }
 
 #[test]
-fn flags_of_published_deployments_are_taken_and_named_as_meaningless() {
+fn upstream_flags_are_accepted_and_reported_as_ignored() {
     let settings = settle(
         &[
             "--bind-address",
@@ -53,7 +53,7 @@ fn flags_of_published_deployments_are_taken_and_named_as_meaningless() {
 }
 
 #[test]
-fn commands_take_a_folder_and_the_settings_of_a_node() {
+fn commands_accept_a_folder_and_node_settings() {
     let settings = settle(&["backup", "/b/1", "--store", "nats://h/x"], "").unwrap();
     assert_eq!(settings.command, Some((Command::Backup, "/b/1".into())));
     assert_eq!((settings.log.level, settings.node.store.is_some()), (Level::WARN, true));
@@ -95,7 +95,7 @@ fn unknown_flags_and_values_out_of_range_are_refused_by_name() {
 }
 
 #[test]
-fn without_flags_and_file_the_defaults_of_the_library_hold() {
+fn library_defaults_apply_without_flags_or_file() {
     let (settings, default) = (settle(&[], "").unwrap(), NodeConfig::default());
     assert_eq!(settings.node.data_dir, default.data_dir);
     assert_eq!(settings.node.max_record_size, default.max_record_size);
@@ -160,7 +160,7 @@ kafka:
 "#;
 
 #[test]
-fn the_internal_ports_of_several_nodes_are_none_of_their_client_ports() {
+fn default_internal_ports_do_not_overlap_client_ports() {
     for (args, internal) in [
         (&["--nodes=3"][..], 6571),
         (&["--nodes=3", "--port=6571"], 6572),
@@ -174,7 +174,7 @@ fn the_internal_ports_of_several_nodes_are_none_of_their_client_ports() {
 }
 
 #[test]
-fn the_file_sets_what_flags_leave_open() {
+fn file_settings_apply_unless_overridden_by_flags() {
     let settings =
         settle(&["--port", "1", "--tls-ca-path", "/other.pem", "--log-level", "info"], YAML).unwrap();
     let node = &settings.node;
@@ -206,7 +206,7 @@ fn the_file_sets_what_flags_leave_open() {
 }
 
 #[test]
-fn the_file_says_how_a_node_takes_part_in_a_cluster() {
+fn cluster_settings_are_read_from_the_file() {
     let cluster = settle(&[], YAML).unwrap().node.cluster;
     assert_eq!(cluster.seed_nodes, ["h1", "h2:7000"]);
     assert_eq!(cluster.gossip_address.as_deref(), Some("inside.example.com"));
@@ -227,7 +227,7 @@ fn the_file_says_how_a_node_takes_part_in_a_cluster() {
 }
 
 #[test]
-fn flags_say_more_about_the_cluster_than_the_file() {
+fn cluster_flags_override_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("key");
     std::fs::write(&path, "000102030405060708090a0b0c0d0e0f\n").unwrap();
@@ -248,7 +248,7 @@ fn flags_say_more_about_the_cluster_than_the_file() {
 }
 
 #[test]
-fn without_seeds_a_node_is_alone_and_one_seed_is_no_reason_to_warn_of_separate_stores() {
+fn seed_warnings_depend_on_the_seed_count_and_the_gossip_key() {
     let alone = settle(&[], "").unwrap();
     assert_eq!((alone.node.cluster.seed_nodes.len(), alone.warnings.len()), (0, 0));
     let warnings = |words: &[&str]| settle(words, "").unwrap().warnings.join("\n");
@@ -262,7 +262,7 @@ fn without_seeds_a_node_is_alone_and_one_seed_is_no_reason_to_warn_of_separate_s
 }
 
 #[test]
-fn wrong_settings_of_the_cluster_are_refused_with_one_sentence() {
+fn invalid_cluster_settings_are_refused_in_one_line() {
     for (words, yaml, says) in [
         (&["--seed-nodes=a:0"][..], "", "--seed-nodes: \"a:0\" has port 0"),
         (&["--seed-nodes=a,b c"], "", "--seed-nodes: \"b c\" names no host"),
@@ -307,7 +307,7 @@ fn wrong_settings_of_the_cluster_are_refused_with_one_sentence() {
 }
 
 #[test]
-fn the_key_of_gossip_shows_nowhere() {
+fn debug_output_hides_the_gossip_key() {
     const KEY: &str = "000102030405060708090a0b0c0d0e0f";
     let words = ["--gossip-key", KEY];
     let shown = format!("{:?} {:?}", parse(&words).unwrap(), settle(&words, "").unwrap());
@@ -317,7 +317,7 @@ fn the_key_of_gossip_shows_nowhere() {
 }
 
 #[test]
-fn the_example_file_has_every_key_and_is_taken() {
+fn example_file_is_valid_and_lists_every_key() {
     let text = include_str!("../../config.example.yaml");
     assert_eq!(settle(&[], text).unwrap().meaningless, Vec::<String>::new());
     // The error for an unknown key lists all known keys.
@@ -337,7 +337,7 @@ fn the_example_file_has_every_key_and_is_taken() {
 }
 
 #[test]
-fn what_is_on_in_the_file_or_as_a_flag_is_on() {
+fn switch_is_enabled_by_either_the_flag_or_the_file() {
     let both = |flags: &[&str], yaml: &str| {
         let node = settle(flags, yaml).unwrap().node;
         (node.serve_damaged_log, node.verify_log)
@@ -370,7 +370,7 @@ hstore:
 ";
 
 #[test]
-fn the_file_of_the_original_is_taken_and_its_keys_for_tls_are_refused_with_ours() {
+fn upstream_file_is_accepted_and_its_tls_keys_are_refused_with_a_hint() {
     let settings = settle(&[], UPSTREAM_YAML).unwrap();
     assert_eq!(settings.meaningless, ["hserver.hstream-io.tasks-network"]);
     for key in ["hserver.metastore-uri: NO ZOOKEEPER", "hserver.connector-meta-store: NO ZOOKEEPER"] {
@@ -383,7 +383,7 @@ fn the_file_of_the_original_is_taken_and_its_keys_for_tls_are_refused_with_ours(
 }
 
 #[test]
-fn a_listener_that_asks_for_no_certificate_beside_an_authority_is_warned_of() {
+fn listener_that_bypasses_client_certificates_causes_a_warning() {
     let warnings = |more: &[&str]| {
         let tls = ["--tls-key-path=k", "--tls-cert-path=c", "--advertised-listeners=in:hstream://h:1"];
         settle(&[&tls, more].concat(), "").unwrap().warnings
@@ -434,7 +434,7 @@ fn a_wrong_file_is_refused_with_line_and_key() {
 }
 
 #[test]
-fn errors_in_the_file_do_not_repeat_what_may_be_secret() {
+fn file_errors_do_not_leak_tokens() {
     for yaml in ["hserver:\n  tokens: hunter2\n", "hserver:\n  tokens:\n    - {a: hunter2}\n"] {
         let error = settle(&[], yaml).unwrap_err();
         assert!(!error.contains("hunter2"), "{error}");
@@ -483,7 +483,7 @@ fn a_store_is_named_by_flag_or_file_and_the_flag_wins() {
 }
 
 #[test]
-fn over_a_store_leases_are_longer_and_seeds_are_no_reason_to_warn_of_separate_stores() {
+fn shared_store_lengthens_the_lease_and_changes_the_warnings() {
     let key = "--gossip-key=000102030405060708090a0b0c0d0e0f";
     let settings = settle(&["--store=nats://a", "--seed-nodes=a,b", key], "").unwrap();
     assert_eq!(settings.node.cluster.lease, Duration::from_secs(10));
@@ -498,7 +498,7 @@ fn over_a_store_leases_are_longer_and_seeds_are_no_reason_to_warn_of_separate_st
 }
 
 #[test]
-fn wrong_settings_of_the_store_are_refused_with_one_sentence_and_without_the_password() {
+fn invalid_store_settings_are_refused_in_one_line_without_the_password() {
     for (words, yaml, says) in [
         (&["--store=nats://me:hunter2@"][..], "", "--store: it names no host"),
         (&["--store=zk://me:hunter2@a"], "", "--store: it begins with neither nats:// nor tls://"),
@@ -548,7 +548,7 @@ fn wrong_settings_of_the_store_are_refused_with_one_sentence_and_without_the_pas
 }
 
 #[test]
-fn the_store_of_the_example_file_is_one_once_it_is_uncommented() {
+fn store_section_of_the_example_file_is_valid_when_uncommented() {
     let text = include_str!("../../config.example.yaml");
     let (_, store) = text.split_once("#store:").unwrap();
     let text = format!("store:{}", store.replace("\n  #  ", "\n  "));
@@ -562,7 +562,7 @@ fn the_store_of_the_example_file_is_one_once_it_is_uncommented() {
 }
 
 #[test]
-fn a_file_is_read_however_it_was_saved() {
+fn file_is_read_as_utf8_or_utf16_and_code_pages_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("config.yaml");
     let text = "hserver:\r\n  id: 7\r\n  cluster-name: Zürich\r\n";
@@ -641,7 +641,7 @@ hserver:
 }
 
 #[test]
-fn published_settings_of_connectors_start_the_server_whatever_they_hold() {
+fn upstream_connector_settings_are_accepted_with_any_value() {
     for value in ["1", "a text", "[1, {a: b}]", "{a: [1]}", "true", "~", "\"\""] {
         let keys = [
             "tasks-path",
@@ -671,7 +671,7 @@ fn published_settings_of_connectors_start_the_server_whatever_they_hold() {
 }
 
 #[test]
-fn wrong_programs_are_refused_with_the_key_and_what_to_write() {
+fn invalid_program_settings_are_refused_with_the_key_and_expected_form() {
     let at = "hserver.hstream-io.sources.a";
     for (entry, says) in [
         ("{command: []}", format!("{at}.command must be the command of a program")),

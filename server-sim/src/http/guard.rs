@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_that_may_be_those_of_a_page_are_refused_unless_tls_has_proved_them() {
+    fn untrusted_hosts_are_refused_except_over_tls() {
         for (host, refused) in [
             ("127.0.0.1:6572", 0),
             ("localhost:6572", 0),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_does_not_hide_which_host_its_client_has_asked_for() {
+    fn forwarded_host_is_checked_in_addition_to_the_host() {
         let behind = |host| [("host", "127.0.0.1:6572"), ("x-forwarded-host", host)];
         assert_eq!(refusal(local(), "GET", "/", &behind(LISTED)), 0);
         assert_eq!(
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_change_things_only_at_the_server_that_they_are_from() {
+    fn cross_origin_writes_are_refused() {
         let listed = format!("https://{LISTED}");
         let to_node = ("host", "10.0.0.1:6572");
         for (origin, refused) in [
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_cannot_send_what_a_form_could() {
+    fn browser_requests_with_form_content_types_are_refused() {
         let from_here = [("host", "localhost:6572"), ("origin", "http://localhost:6572")];
         for (kind, refused) in [
             ("application/json", 0),
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn other_pages_may_lead_to_what_only_shows_something() {
+    fn cross_site_requests_are_allowed_only_as_navigation_to_read_only_pages() {
         let from =
             |site, kind| [("host", "localhost:6572"), ("sec-fetch-site", site), ("sec-fetch-dest", kind)];
         for (site, kind, path, refused) in [
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_are_answered_without_tls_and_everything_else_over_tls_where_the_port_speaks_it() {
+    fn only_probes_are_answered_in_plain_text_on_a_tls_port() {
         let plain = ConnectionInfo { transport: Transport::LacksTls, ..open() };
         let odd =
             [("host", "evil.example"), ("origin", "http://evil.example:1"), ("sec-fetch-site", "cross-site")];

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_served_unless_a_page_of_the_internet_can_have_its_name() {
+    fn public_host_names_are_refused_unless_configured() {
         let hosts = hosts(&[]);
         // The host, whether it is accepted, and whether it is accepted on loopback.
         for (host, passes, locally) in [
@@ -159,19 +159,19 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_the_machine_is_one_of_the_node() {
+    fn machine_host_name_is_allowed() {
         // `procfs` has no accessor for the host name.
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
         assert!(hosts(&[]).allows(machine.trim(), true), "{machine}");
     }
 
     #[test]
-    fn where_callers_need_a_token_any_name_will_do() {
+    fn any_host_is_allowed_when_tokens_are_required() {
         assert!(hosts(&["secret"]).allows("evil.example", true));
     }
 
     #[test]
-    fn only_listed_hosts_have_pages_that_may_change_things() {
+    fn only_listed_hosts_are_trusted_as_origins() {
         let hosts = hosts(&[]);
         assert!(hosts.are_given("Console.example.com"));
         assert!(!hosts.are_given("hstream.example.com") && !hosts.are_given("localhost"));

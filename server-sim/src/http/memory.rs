@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_waits_for_memory_and_is_refused_after_a_while() {
+    async fn memory_reservation_times_out_with_429() {
         let memory = ResponseMemory::new(&Limits { response_memory: 100, ..Limits::default() });
         let large = memory.content(1000).await.unwrap();
         assert_eq!(large.bytes(), 100, "it is served alone");

@@ -161,7 +161,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_loses_its_connection_and_a_slow_one_does_not() {
+    async fn stalled_client_times_out_and_slow_client_does_not() {
         let (server, mut client) = duplex(10);
         let mut server = WatchedSocket::new(server);
         let writing = tokio::spawn(async move { server.write_all(&[7; 50]).await });
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_without_a_text_gets_one_and_others_stay_as_they_are() {
+    async fn empty_error_response_gets_a_json_body_and_others_are_unchanged() {
         let own = "HTTP/1.1 431 X\r\ncontent-length: 2\r\n\r\n{}";
         let bare = "HTTP/1.1 431 X\r\ncontent-length: 0\r\n\r\n";
         let mut reported = Vec::new();

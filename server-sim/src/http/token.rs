@@ -55,7 +55,7 @@ mod tests {
     use base64::prelude::BASE64_STANDARD;
 
     #[test]
-    fn a_token_is_taken_as_tools_and_browsers_send_it() {
+    fn token_is_accepted_in_bearer_and_basic_forms() {
         // The header that a browser sends for the user "me" and the password "s3cret".
         let typed = BASE64_STANDARD.encode("me:s3cret");
         let both = BASE64_STANDARD.encode("ops:both");

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_stands_still_in_the_middle_of_a_call_holds_up_nobody() {
+    async fn node_paused_during_a_call_does_not_block_other_calls() {
         let disk = FaultDisk::new();
         let (store, log, _threads) = store(&disk).await;
         let node = Threads::start("node".into(), 1, None).unwrap();
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_goes_on_when_the_node_that_made_it_is_gone() {
+    async fn call_completes_after_its_caller_is_dropped() {
         let disk = FaultDisk::new();
         let (store, log, _threads) = store(&disk).await;
         disk.hold_syncs();

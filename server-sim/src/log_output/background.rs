@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_waits_for_the_last_lines() {
+    fn shutdown_flushes_queued_lines() {
         let written = Written::default();
         let (mut log, end) = write_to(written.clone(), Line::Text { color: false });
         for number in 0..1000 {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_output_that_stands_still_holds_up_no_thread_and_the_log_says_what_is_missing() {
+    fn blocked_output_drops_and_counts_lines_without_blocking_threads() {
         let written = Written::default();
         let (mut log, end) = write_to(written.clone(), Line::Text { color: false });
         // Writes block while the test holds this lock.

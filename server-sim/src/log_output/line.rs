@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_the_form_that_tools_for_published_servers_parse() {
+    fn line_format_matches_the_upstream_server() {
         let line = logged(false);
         let parts: Vec<&str> = line.trim_end().splitn(5, ['[', ']']).collect();
         assert_eq!((parts[0], parts[1]), ("", "WARNING"), "{line}");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_of_one_node_among_several_says_which() {
+    fn node_thread_lines_include_the_node_id() {
         let line = std::thread::spawn(|| {
             of_node(12);
             logged(false)
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_json_event_is_one_line_whatever_its_text_and_fields() {
+    fn json_event_with_newlines_is_written_as_one_line() {
         let text = "two\nlines \"é\"";
         let line = logged_as(Line::Json, || tracing::warn!(shard = u64::MAX, level = "x", "{text}"));
         assert_eq!(line.lines().count(), 1, "{line}");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_event_is_one_line_whatever_its_text_and_fields() {
+    fn text_event_with_newlines_is_written_as_one_line() {
         let text = "two\r\nlines";
         let line = logged_as(Line::Text { color: false }, || tracing::warn!(error = %text, "{text}"));
         assert!(line.ends_with("]two\\r\\nlines error=two\\r\\nlines\n"), "{line:?}");

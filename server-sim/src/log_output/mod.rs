@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_shows_what_the_server_does_and_not_each_frame_of_its_connections() {
+    fn debug_level_omits_debug_events_of_dependencies() {
         for (level, seen) in [
             (Level::INFO, vec!["own info", "other info"]),
             (Level::DEBUG, vec!["own info", "own debug", "other info"]),

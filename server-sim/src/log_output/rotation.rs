@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn full_files_are_put_aside_and_the_oldest_go() {
+    fn full_files_are_rotated_and_the_oldest_is_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let settings = settings(&dir, 3);
         let mut log = RotatingFile::open(&settings).unwrap();
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_another_program_archives_begins_anew() {
+    fn externally_removed_or_truncated_file_is_restarted() {
         let dir = tempfile::tempdir().unwrap();
         let settings = settings(&dir, 2);
         let mut log = RotatingFile::open(&settings).unwrap();
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_file_begins_anew() {
+    fn single_file_is_truncated_when_full() {
         let dir = tempfile::tempdir().unwrap();
         let settings = settings(&dir, 1);
         let mut log = RotatingFile::open(&settings).unwrap();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_cannot_be_put_aside_loses_no_line() {
+    fn failed_rotation_loses_no_line() {
         let dir = tempfile::tempdir().unwrap();
         let settings = settings(&dir, 2);
         let mut log = RotatingFile::open(&settings).unwrap();

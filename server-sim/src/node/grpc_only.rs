@@ -76,7 +76,7 @@ mod tests {
     use std::convert::Infallible;
 
     #[tokio::test]
-    async fn only_grpc_that_no_page_has_sent_is_served() {
+    async fn non_grpc_and_browser_requests_are_refused() {
         let inner = tower::service_fn(|_: http::Request<Body>| async {
             Ok::<_, Infallible>(http::Response::new(Body::empty()))
         });

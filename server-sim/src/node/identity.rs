@@ -61,7 +61,7 @@ mod tests {
     use tonic::Code;
 
     #[test]
-    fn a_call_for_another_cluster_is_refused_before_its_token_is_looked_at() {
+    fn cluster_id_is_checked_before_the_token() {
         let identity = Identity::default();
         let tokens = Tokens::new(["secret".to_owned()]);
         let mut entrance = ClusterCheck { identity: identity.clone(), tokens };

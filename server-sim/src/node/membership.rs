@@ -345,7 +345,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     #[tokio::test(start_paused = true)]
-    async fn a_name_that_leads_nowhere_yet_is_looked_up_until_it_does() {
+    async fn name_resolution_is_retried_until_it_succeeds() {
         let (progress, tries) = (Progress::new(), AtomicU32::new(0));
         let there: SocketAddr = "10.0.0.7:6571".parse().unwrap();
         let look_up = || async {
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_for_both_families_takes_a_name_of_either() {
+    fn dual_stack_socket_accepts_ipv4_and_ipv6_addresses() {
         let of = |text: &str| text.parse::<SocketAddr>().unwrap();
         let (four, six) = (of("10.0.0.7:1"), of("[fd00::7]:1"));
         for (found, bound, expected) in [

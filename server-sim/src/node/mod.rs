@@ -418,7 +418,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_takes_little_of_the_stack() {
+    fn start_future_is_smaller_than_16_kib() {
         let start = Node::start_alone(NodeConfig::default());
         let size = std::mem::size_of_val(&start);
         assert!(size < 16 * 1024, "{size} bytes");

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_wait_without_end_ends_the_start_and_says_what_it_was_for() {
+    async fn startup_timeout_names_the_pending_step() {
         let progress = Progress::new();
         let besides = Duration::from_secs(3);
         let never = progress.wait("acquiring its lease", besides, std::future::pending::<()>());
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_store_that_does_not_answer_is_asked_again_and_one_that_refuses_is_not() {
+    async fn startup_retries_unreachable_store_but_not_other_errors() {
         let progress = Progress::new();
         let answers = [
             Err(StoreError::Unreachable("no leader".into())),

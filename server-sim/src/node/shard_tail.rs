@@ -106,7 +106,7 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn the_newest_batches_are_those_that_hold_the_records_asked_for() {
+    async fn newest_returns_enough_batches_for_the_requested_records() {
         let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
         let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
         let log = EmbeddedStore::open(disk, options).await.unwrap().log();

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_waits_until_the_node_has_started_but_not_for_long() {
+    async fn call_waits_a_bounded_time_for_node_startup() {
         let service = tower::service_fn(|_: http::Request<Body>| async {
             Ok::<_, Infallible>(http::Response::builder().status(299).body(Body::empty()).unwrap())
         });

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn only_queries_of_the_first_dialect_have_the_format_and_journal_name_that_the_first_release_knows() {
+    fn only_first_dialect_queries_keep_the_first_release_format() {
         let mut query = definition();
         query.name_new_journal();
         let stored: Value = serde_json::from_slice(&query.encode().unwrap()).unwrap();
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_definition_keeps_what_later_releases_have_added() {
+    fn definition_preserves_unknown_fields_of_later_releases() {
         let stored = definition();
         assert_eq!(Definition::decode("k", &stored.encode().unwrap()).unwrap(), stored);
         let mut written: Value = serde_json::from_slice(&stored.encode().unwrap()).unwrap();

@@ -105,7 +105,7 @@ mod tests {
     use tokio::time::sleep;
 
     #[tokio::test(start_paused = true)]
-    async fn queries_go_on_when_a_request_is_taken_back_and_by_themselves_if_nobody_does() {
+    async fn queries_resume_when_the_request_is_withdrawn_or_expires() {
         let (feeds, quiesce) = (MetaFeeds::default(), QuiesceGate::default());
         tokio::spawn(follow(feeds.watch(REQUEST), quiesce.clone(), CancellationToken::new()));
         let publish = |value: Option<&'static str>, version| {
@@ -130,7 +130,7 @@ mod tests {
 
     /// A backup is taken while its request exists, so a restored store contains the request.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_node_follows_no_request_that_is_older_than_its_start() {
+    async fn node_ignores_a_request_made_before_its_start() {
         let url = Nats::shared().unwrap().store_url(&format!("standstill_{}", std::process::id()));
         let open = async || JetStreamStore::open(JetStreamOptions::new(url.parse().unwrap())).await.unwrap();
         let backup = open().await;

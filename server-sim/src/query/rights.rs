@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_runs_as_long_as_its_maker_may_do_what_it_does() {
+    fn query_runs_only_while_its_creator_has_the_rights() {
         let mut query = query();
         for (rights, allowed) in [
             ("read:rides write:late manage:late", true),

@@ -74,7 +74,7 @@ mod tests {
     use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
     #[test]
-    fn a_server_comes_and_goes_on_kept_ports() {
+    fn reserved_ports_can_be_bound_repeatedly() {
         let ports = Ports::keep(Ipv4Addr::LOCALHOST.into(), 0, 3).unwrap();
         for port in [ports.first, ports.first + 10, ports.first + 20] {
             for _ in 0..2 {
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_on_which_another_server_listens_is_an_error() {
+    fn reserving_a_port_in_use_fails() {
         let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = server.local_addr().unwrap().port();
         let taken = Ports::keep(Ipv4Addr::LOCALHOST.into(), port, 1).unwrap_err();

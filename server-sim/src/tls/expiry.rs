@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chain_in_a_file_ends_with_its_first_certificate_to_expire() {
+    fn chain_expires_with_its_earliest_expiring_certificate() {
         let pem = |end_year| {
             let mut params = rcgen::CertificateParams::default();
             params.not_before = rcgen::date_time_ymd(2030, 1, 1);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn warnings_begin_near_the_end_and_become_more_frequent() {
+    fn expiry_warnings_become_more_frequent_near_expiry() {
         for (lifetime_days, hours_left, hours_since_warning, is_due) in [
             (365, 15 * 24, None, false),
             (365, 13 * 24, None, true),

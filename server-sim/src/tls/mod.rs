@@ -63,14 +63,14 @@ mod tests {
     }
 
     #[test]
-    fn key_and_certificate_that_belong_together_are_taken() {
+    fn matching_key_and_certificate_are_accepted() {
         let files = Files::new();
         assert_eq!(files.load("a.key", "a.pem", None), Ok(()));
         assert_eq!(files.load("a.key", "a.pem", Some("b.pem")), Ok(()));
     }
 
     #[test]
-    fn files_that_windows_has_saved_as_unicode_are_taken() {
+    fn utf16_pem_files_are_accepted() {
         let files = Files::new();
         for name in ["a.key", "a.pem"] {
             let path = files.dir.path().join(name);
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_cannot_be_used_are_named_with_their_flag() {
+    fn unusable_file_error_names_its_flag() {
         let files = Files::new();
         for (key, certificate, authority, words) in [
             ("missing", "a.pem", None, ["--tls-key-path", "No such file"]),

@@ -24,7 +24,7 @@ async fn start() -> (tempfile::TempDir, TestNode, Client) {
 }
 
 #[tokio::test]
-async fn it_connects_finds_its_shards_and_appends() {
+async fn client_connects_looks_up_shards_and_appends() {
     let (_dir, node, mut client) = start().await;
     let port = u32::from(node.node.address().port());
     let echo = client.echo(signed_in(EchoRequest { msg: "elixir-ping".into() })).await.unwrap();
@@ -56,7 +56,7 @@ async fn it_connects_finds_its_shards_and_appends() {
 }
 
 #[tokio::test]
-async fn its_fold_over_a_key_ends_with_a_request_for_nothing() {
+async fn fold_over_a_key_ends_with_a_zero_credit_request() {
     let (_dir, node, mut client) = start().await;
     client.create_stream(signed_in(stream("s", 1))).await.unwrap();
     let shard = shards(&mut client, "s").await[0];
@@ -99,7 +99,7 @@ async fn its_fold_over_a_key_ends_with_a_request_for_nothing() {
 }
 
 #[tokio::test]
-async fn a_record_of_another_shard_is_a_shard_mismatch_in_the_trailers() {
+async fn offset_of_another_shard_fails_with_a_mismatch_in_the_trailers() {
     let (_dir, node, mut client) = start().await;
     client.create_stream(signed_in(stream("s", 2))).await.unwrap();
     let ids = shards(&mut client, "s").await;

@@ -35,7 +35,7 @@ fn assert_counts_agree(received: &ReceivedRecord) {
 }
 
 #[tokio::test]
-async fn its_calls_are_answered_with_a_token_nobody_asked_for() {
+async fn calls_with_an_unneeded_token_are_answered() {
     let (_dir, node, mut client) = start().await;
     create_stream(&mut client, "s", 1).await;
     // The client calls `GetServerInfo` every thirty seconds and joins host and port into an address.
@@ -60,7 +60,7 @@ async fn its_calls_are_answered_with_a_token_nobody_asked_for() {
 }
 
 #[tokio::test]
-async fn deletions_after_a_forced_one_are_all_forced() {
+async fn forced_deletion_can_be_repeated() {
     // The client keeps its delete options in package-level variables.
     let (_dir, node, mut client) = start().await;
     create_stream(&mut client, "s", 1).await;
@@ -72,7 +72,7 @@ async fn deletions_after_a_forced_one_are_all_forced() {
 }
 
 #[tokio::test]
-async fn every_message_has_as_many_ids_as_its_batch_claims_records_also_when_it_comes_again() {
+async fn id_count_matches_batch_size_in_deliveries_and_redeliveries() {
     let (_dir, node, mut client) = start().await;
     let shard = create_stream(&mut client, "s", 1).await[0];
     client.create_subscription(authorized(subscription("sub", "s", 1))).await.unwrap();
@@ -100,7 +100,7 @@ async fn every_message_has_as_many_ids_as_its_batch_claims_records_also_when_it_
 }
 
 #[tokio::test]
-async fn what_it_acknowledges_before_it_cancels_its_call_counts() {
+async fn acks_sent_before_a_cancel_are_applied() {
     let (_dir, node, mut client) = start().await;
     let shard = create_stream(&mut client, "s", 1).await[0];
     client.create_subscription(authorized(subscription("sub", "s", 1))).await.unwrap();
@@ -125,7 +125,7 @@ async fn what_it_acknowledges_before_it_cancels_its_call_counts() {
 }
 
 #[tokio::test]
-async fn a_batch_larger_than_the_window_comes_in_parts_that_count_right() {
+async fn batch_larger_than_the_window_is_split_with_matching_id_counts() {
     let (_dir, node, mut client) = start().await;
     let shard = create_stream(&mut client, "s", 1).await[0];
     let narrow = Subscription { max_unacked_records: 8, ..subscription("sub", "s", 600) };
@@ -146,7 +146,7 @@ async fn a_batch_larger_than_the_window_comes_in_parts_that_count_right() {
 }
 
 #[tokio::test]
-async fn its_shard_reader_prefetches_batch_by_batch_and_takes_a_missing_reader_for_another_node() {
+async fn shard_reader_polls_by_batch_and_fails_precondition_once_deleted() {
     let (_dir, node, mut client) = start().await;
     let shard = create_stream(&mut client, "s", 1).await[0];
     for number in 0..3 {
@@ -185,7 +185,7 @@ async fn its_shard_reader_prefetches_batch_by_batch_and_takes_a_missing_reader_f
 }
 
 #[tokio::test]
-async fn read_stream_reads_as_many_batches_as_asked_for_over_all_shards() {
+async fn read_stream_batch_limit_applies_across_shards() {
     let (_dir, node, mut client) = start().await;
     let ids = create_stream(&mut client, "s", 4).await;
     for shard in &ids {

@@ -70,7 +70,7 @@ fn signed(id: &str) -> [i64; 3] {
 }
 
 #[tokio::test]
-async fn it_bootstraps_writes_and_reads_its_ids_as_signed_longs() {
+async fn client_bootstraps_appends_and_parses_ids_as_signed_longs() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let mut client = connect_as(node.node.address().port(), AGENT).await;
@@ -94,7 +94,7 @@ async fn it_bootstraps_writes_and_reads_its_ids_as_signed_longs() {
 }
 
 #[tokio::test]
-async fn errors_are_json_of_three_members_where_it_expects_them() {
+async fn errors_have_the_json_body_that_the_client_expects() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let mut client = connect_as(node.node.address().port(), AGENT).await;
@@ -121,7 +121,7 @@ async fn errors_are_json_of_three_members_where_it_expects_them() {
 }
 
 #[tokio::test]
-async fn an_append_to_a_stream_that_is_gone_is_worth_five_tries_and_then_an_error() {
+async fn append_to_a_deleted_stream_is_unavailable_on_all_five_tries() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let mut client = connect_as(node.node.address().port(), AGENT).await;
@@ -147,7 +147,7 @@ async fn start_consumer(client: &mut Client, id: &str, name: &str) -> Consumer {
 }
 
 #[tokio::test]
-async fn its_consumer_survives_a_restart_because_every_end_of_a_stopping_server_is_unavailable() {
+async fn consumer_gets_unavailable_on_shutdown_and_resumes_after_restart() {
     let dir = tempfile::tempdir().unwrap();
     let port = hstream_testkit::free_port();
     let config = NodeConfig { port, data_dir: dir.path().to_owned(), ..NodeConfig::default() };
@@ -215,7 +215,7 @@ async fn get_subscription_shows_progress_at_the_owner() {
 }
 
 #[tokio::test]
-async fn its_key_reader_asks_for_one_record_at_a_time_until_the_server_ends() {
+async fn key_reader_grants_one_record_at_a_time_until_the_call_ends() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let mut client = connect_as(node.node.address().port(), AGENT).await;
@@ -250,7 +250,7 @@ async fn its_key_reader_asks_for_one_record_at_a_time_until_the_server_ends() {
 }
 
 #[tokio::test]
-async fn its_streaming_shard_reader_looks_up_a_random_id_and_names_no_stream() {
+async fn streaming_shard_reader_works_with_a_random_id_and_no_stream_name() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let mut client = connect_as(node.node.address().port(), AGENT).await;

@@ -18,7 +18,7 @@ async fn start() -> (tempfile::TempDir, TestNode, Client) {
 }
 
 #[tokio::test]
-async fn it_keeps_running_nodes_only_and_appends_by_range_to_twelve_shards() {
+async fn client_finds_running_nodes_and_appends_by_hash_range() {
     let (_dir, node, mut client) = start().await;
     let cluster = client.describe_cluster(()).await.unwrap().into_inner();
     let running: Vec<ServerNode> = cluster
@@ -58,7 +58,7 @@ async fn it_keeps_running_nodes_only_and_appends_by_range_to_twelve_shards() {
 }
 
 #[tokio::test]
-async fn it_acknowledges_record_by_record_while_the_call_goes_on() {
+async fn per_record_acks_on_an_open_call_prevent_redelivery() {
     let (_dir, node, mut client) = start().await;
     client.create_stream(stream("s", 1)).await.unwrap();
     let shard = shards(&mut client, "s").await[0];
@@ -89,7 +89,7 @@ async fn it_acknowledges_record_by_record_while_the_call_goes_on() {
 }
 
 #[tokio::test]
-async fn its_zstd_without_content_size_is_split_for_redelivery_and_for_keys() {
+async fn zstd_without_content_size_is_split_for_redelivery_and_key_reads() {
     let (_dir, node, mut client) = start().await;
     client.create_stream(stream("s", 1)).await.unwrap();
     let shard = shards(&mut client, "s").await[0];
@@ -124,7 +124,7 @@ async fn its_zstd_without_content_size_is_split_for_redelivery_and_for_keys() {
 }
 
 #[tokio::test]
-async fn its_polled_reader_takes_the_first_three_kinds_of_offset_and_an_empty_answer() {
+async fn polled_reader_starts_at_earliest_latest_or_a_record() {
     let (_dir, node, mut client) = start().await;
     client.create_stream(stream("s", 1)).await.unwrap();
     let shard = shards(&mut client, "s").await[0];

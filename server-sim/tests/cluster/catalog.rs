@@ -45,7 +45,7 @@ async fn unsubscribe(clients: &mut [Client], id: &str) {
 }
 
 #[tokio::test]
-async fn what_one_node_has_answered_every_other_one_knows() {
+async fn catalog_changes_are_immediately_visible_on_all_nodes() {
     let cluster = crate::support::cluster(3).await;
     let mut clients = clients(&cluster).await;
     for round in 0..9 {
@@ -82,7 +82,7 @@ async fn what_one_node_has_answered_every_other_one_knows() {
 }
 
 #[tokio::test]
-async fn of_creations_of_one_name_on_all_nodes_one_wins() {
+async fn concurrent_stream_creations_on_all_nodes_have_one_winner() {
     let cluster = crate::support::cluster(3).await;
     let mut clients = clients(&cluster).await;
     for round in 0..10 {
@@ -102,7 +102,7 @@ async fn of_creations_of_one_name_on_all_nodes_one_wins() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_cut_off_from_the_store_knows_afterwards_what_it_missed() {
+async fn node_catches_up_after_losing_the_store() {
     let cluster = crate::support::cluster(2).await;
     let mut clients = clients(&cluster).await;
     create(&mut clients[0], "before", 1).await;

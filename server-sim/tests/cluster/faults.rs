@@ -18,7 +18,7 @@ async fn three_nodes_find_each_other_and_serve() {
 }
 
 #[tokio::test]
-async fn a_killed_node_is_found_dead_and_comes_back_on_the_same_ports_as_a_later_run() {
+async fn killed_node_is_declared_dead_and_rejoins_with_a_new_generation() {
     let cluster = cluster(3).await;
     let generation = |members: &hstream_server::cluster::Members| {
         members.get(hstream_server::cluster::NodeId(2)).map(|member| member.generation)
@@ -36,7 +36,7 @@ async fn a_killed_node_is_found_dead_and_comes_back_on_the_same_ports_as_a_later
 }
 
 #[tokio::test]
-async fn a_paused_node_is_found_dead_and_refutes_it_when_it_goes_on() {
+async fn paused_node_is_declared_dead_and_refutes_it_on_resume() {
     let cluster = cluster(3).await;
     cluster.pause(3).await.unwrap();
     assert_eq!(cluster.members(3).await.unwrap().map(|_| ()), None, "what stands still sees nothing");
@@ -46,7 +46,7 @@ async fn a_paused_node_is_found_dead_and_refutes_it_when_it_goes_on() {
 }
 
 #[tokio::test]
-async fn a_stopped_node_has_left_at_once() {
+async fn stopped_node_is_seen_as_left() {
     let cluster = cluster(3).await;
     cluster.stop(1).await.unwrap();
     cluster.await_seen(1, MemberState::Left, DEADLINE).await.unwrap();
@@ -57,7 +57,7 @@ async fn a_stopped_node_has_left_at_once() {
 }
 
 #[tokio::test]
-async fn a_node_that_comes_back_has_its_ports_whatever_happened_to_them_meanwhile() {
+async fn stopped_node_keeps_its_ports_reserved_for_its_restart() {
     let cluster = cluster(1).await;
     let address = cluster.address(1).unwrap();
     cluster.stop(1).await.unwrap();
@@ -78,7 +78,7 @@ async fn a_node_that_comes_back_has_its_ports_whatever_happened_to_them_meanwhil
 }
 
 #[tokio::test]
-async fn parted_nodes_find_each_other_dead_and_together_again() {
+async fn partitioned_nodes_declare_each_other_dead_and_rejoin_after_healing() {
     let cluster = cluster(3).await;
     cluster.partition(1).await.unwrap();
     cluster.await_seen(1, MemberState::Down, DEADLINE).await.unwrap();
@@ -91,7 +91,7 @@ async fn parted_nodes_find_each_other_dead_and_together_again() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_refused_with_what_to_do_instead() {
+async fn invalid_test_cluster_operations_are_refused() {
     let cluster = cluster(1).await;
     let error = cluster.kill(7).await.unwrap_err();
     assert_eq!(error.to_string(), "there is no node 7; this cluster has the nodes 1 to 1");

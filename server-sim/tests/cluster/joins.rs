@@ -27,7 +27,7 @@ async fn results(client: &Client, stream: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_join_with_a_view_of_any_node_sees_every_earlier_change_across_failovers() {
+async fn join_with_a_remote_view_sees_all_earlier_changes_across_failovers() {
     let cluster = cluster(3).await;
     let client = Client::connect(&cluster.url()).await.unwrap();
     for sql in COUNTS {

@@ -41,7 +41,7 @@ pub fn another(owner: u32, nodes: u32) -> u32 {
 }
 
 #[tokio::test]
-async fn all_nodes_give_the_same_answers_and_spread_what_they_place() {
+async fn lookups_agree_on_all_nodes_and_spread_resources() {
     let cluster = crate::support::cluster(3).await;
     let mut clients = clients(&cluster).await;
     let mut placed: Vec<BTreeSet<u32>> = Vec::new();
@@ -90,7 +90,7 @@ async fn all_nodes_give_the_same_answers_and_spread_what_they_place() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_serve_a_subscription_says_so_in_the_published_words() {
+async fn non_owner_refuses_subscription_calls_with_wrong_server() {
     let cluster = crate::support::cluster(3).await;
     let mut clients = clients(&cluster).await;
     create(&mut clients[0], "s", 1).await;
@@ -124,7 +124,7 @@ async fn a_node_that_does_not_serve_a_subscription_says_so_in_the_published_word
 }
 
 #[tokio::test]
-async fn a_subscription_that_no_node_has_claimed_is_deleted_by_the_one_that_is_asked() {
+async fn unclaimed_subscription_can_be_deleted_on_any_node() {
     let cluster = crate::support::cluster(3).await;
     let mut clients = clients(&cluster).await;
     create(&mut clients[0], "s", 1).await;
@@ -137,7 +137,7 @@ async fn a_subscription_that_no_node_has_claimed_is_deleted_by_the_one_that_is_a
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_serve_a_reader_says_so_in_the_published_words() {
+async fn non_owner_refuses_reader_calls_with_wrong_server() {
     let cluster = crate::support::cluster(3).await;
     let mut clients = clients(&cluster).await;
     let shard = create(&mut clients[0], "s", 1).await[0];
@@ -169,7 +169,7 @@ async fn a_node_that_does_not_serve_a_reader_says_so_in_the_published_words() {
 }
 
 #[tokio::test]
-async fn lookups_store_nothing_until_something_is_served() {
+async fn owner_is_stored_on_attach_and_not_on_lookup() {
     let cluster = crate::support::cluster(2).await;
     let mut clients = clients(&cluster).await;
     create(&mut clients[0], "s", 1).await;

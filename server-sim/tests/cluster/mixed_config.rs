@@ -26,7 +26,7 @@ async fn start(config: NodeConfig, data_dir: &Path, nodes: u32) -> TestCluster {
 }
 
 #[tokio::test]
-async fn through_a_listener_that_only_one_node_has_everything_is_reached_there() {
+async fn listener_on_only_one_node_routes_all_resources_to_that_node() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = start(NodeConfig::default(), dir.path(), 2).await;
     for (node, listener) in [(1, "inside:hstream://one.test:0"), (2, "outside:hstream://two.test:0")] {
@@ -111,7 +111,7 @@ async fn the_gossip_key_is_changed_while_the_cluster_runs() {
 }
 
 #[tokio::test]
-async fn a_start_that_fails_leaves_no_lease_that_others_would_wait_for() {
+async fn failed_start_leaves_no_lease() {
     let store = EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap();
     let start = async |server_id, cluster_name: &str| {
         let internal_port = free_port();

@@ -65,7 +65,7 @@ async fn every_node_describes_the_whole_cluster_and_itself_first() {
 }
 
 #[tokio::test]
-async fn the_time_a_cluster_is_up_counts_from_its_founding_and_is_the_same_everywhere() {
+async fn cluster_uptime_survives_a_node_restart() {
     let cluster = crate::support::builder().nodes(2).start().await.unwrap();
     let mut one = client(&cluster, 1).await;
     poll("a second has passed", async || describe(&mut one).await.cluster_up_time >= 1).await;
@@ -82,7 +82,7 @@ async fn patient() -> TestCluster {
 }
 
 #[tokio::test]
-async fn a_suspect_is_dead_when_its_lease_is_over() {
+async fn suspect_is_declared_dead_when_its_lease_expires() {
     let cluster = patient().await;
     cluster.kill(2).await.unwrap();
     let within = Duration::from_secs(30);
@@ -94,7 +94,7 @@ async fn a_suspect_is_dead_when_its_lease_is_over() {
 }
 
 #[tokio::test]
-async fn a_suspect_that_renews_its_lease_is_given_its_time() {
+async fn suspect_that_renews_its_lease_is_not_declared_dead_early() {
     let cluster = patient().await;
     cluster.partition(2).await.unwrap();
     cluster.await_seen_by(&[1], 2, MemberState::Suspect, DEADLINE).await.unwrap();
@@ -105,7 +105,7 @@ async fn a_suspect_that_renews_its_lease_is_given_its_time() {
 }
 
 #[tokio::test]
-async fn a_node_that_falls_silent_is_unavailable_before_it_is_dead_and_no_client_is_sent_to_it() {
+async fn silent_node_is_unavailable_then_dead_and_not_offered_to_clients() {
     let cluster = crate::support::cluster(3).await;
     let mut one = client(&cluster, 1).await;
     poll("all are running", async || usable(&describe(&mut one).await).len() == 3).await;
@@ -130,7 +130,7 @@ async fn a_node_that_falls_silent_is_unavailable_before_it_is_dead_and_no_client
 }
 
 #[tokio::test]
-async fn a_node_that_left_in_order_is_not_listed_any_more() {
+async fn gracefully_stopped_node_is_no_longer_listed() {
     let cluster = crate::support::cluster(3).await;
     let mut one = client(&cluster, 1).await;
     poll("all are running", async || usable(&describe(&mut one).await).len() == 3).await;
@@ -141,7 +141,7 @@ async fn a_node_that_left_in_order_is_not_listed_any_more() {
 }
 
 #[tokio::test]
-async fn a_client_of_a_listener_gets_the_addresses_of_its_key_on_every_node() {
+async fn clients_get_the_addresses_of_their_listener_for_every_node() {
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig {
         extra_listeners: parse_listeners("inside:hstream://inside.test:0").unwrap(),
@@ -177,7 +177,7 @@ async fn a_client_of_a_listener_gets_the_addresses_of_its_key_on_every_node() {
 }
 
 #[tokio::test]
-async fn several_seeds_wait_for_init_and_lookups_wait_with_them() {
+async fn cluster_with_several_seeds_delays_lookups_until_init() {
     let cluster = crate::support::builder().nodes(3).auto_init(false).start().await.unwrap();
     let mut clients = Vec::new();
     for node in 1..=3 {
@@ -220,7 +220,7 @@ async fn several_seeds_wait_for_init_and_lookups_wait_with_them() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_was_down_as_a_whole_comes_back_without_a_second_init() {
+async fn cluster_restarts_after_a_full_outage_without_a_second_init() {
     let cluster = crate::support::builder().nodes(2).auto_init(false).start().await.unwrap();
     command(&mut client(&cluster, 1).await, "server init").await;
     cluster.await_ready(DEADLINE).await.unwrap();

@@ -52,7 +52,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn a_consumer_at_another_node_has_all_it_would_have_at_the_owner() {
+async fn proxied_consumer_gets_records_metadata_and_ack_confirmations() {
     let scene = Fixture::new().await;
     scene.append(&["a", "b"]).await;
     let mut keys = MetadataMap::new();
@@ -88,7 +88,7 @@ async fn a_consumer_at_another_node_has_all_it_would_have_at_the_owner() {
 }
 
 #[tokio::test]
-async fn the_owner_lists_the_client_and_not_the_node_in_between() {
+async fn owner_lists_the_client_address_and_not_the_proxy() {
     let scene = Fixture::new().await;
     // Connect with an address and a user agent that no node uses.
     let port = scene.cluster.address(scene.other).unwrap().port();
@@ -115,7 +115,7 @@ async fn the_owner_lists_the_client_and_not_the_node_in_between() {
 }
 
 #[tokio::test]
-async fn what_the_owner_refuses_is_refused_in_its_words() {
+async fn owner_errors_are_forwarded_unchanged() {
     let scene = Fixture::new().await;
     let first = Consumer::attach(&scene.at(scene.owner), "sub", "c").await.unwrap();
     let through = refusal(Consumer::attach(&scene.at(scene.other), "sub", "c").await.map(|_| ()));
@@ -136,7 +136,7 @@ async fn what_the_owner_refuses_is_refused_in_its_words() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_breaks_off_leaves_the_owner_at_once() {
+async fn disconnected_proxied_consumer_is_removed_at_the_owner() {
     let scene = Fixture::new().await;
     let consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     assert_eq!(scene.consumers().await.len(), 1);
@@ -146,7 +146,7 @@ async fn a_consumer_that_breaks_off_leaves_the_owner_at_once() {
 }
 
 #[tokio::test]
-async fn what_a_consumer_acknowledges_before_it_cancels_its_call_reaches_the_owner() {
+async fn acks_sent_before_a_cancel_reach_the_owner() {
     let scene = Fixture::new().await;
     let texts: Vec<String> = (0..200).map(|number| number.to_string()).collect();
     scene.append(&texts.iter().map(String::as_str).collect::<Vec<_>>()).await;
@@ -181,7 +181,7 @@ async fn what_a_consumer_acknowledges_before_it_cancels_its_call_reaches_the_own
 }
 
 #[tokio::test]
-async fn when_the_owner_dies_the_consumer_is_told_to_look_again_and_finds_it_elsewhere() {
+async fn proxied_consumer_gets_unavailable_and_reattaches_if_the_owner_dies() {
     let scene = Fixture::new().await;
     scene.append(&["a", "b"]).await;
     let mut consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
@@ -215,7 +215,7 @@ async fn when_the_owner_dies_the_consumer_is_told_to_look_again_and_finds_it_els
 
 /// The owner gets no notification: the connection between the two nodes goes silent, like the consumer's connection.
 #[tokio::test]
-async fn when_the_node_in_between_dies_its_consumers_leave_the_owner_within_seconds() {
+async fn owner_removes_consumers_of_a_dead_proxy_within_seconds() {
     let scene = Fixture::new().await;
     let _consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     assert_eq!(scene.consumers().await.len(), 1);
@@ -227,7 +227,7 @@ async fn when_the_node_in_between_dies_its_consumers_leave_the_owner_within_seco
 }
 
 #[tokio::test]
-async fn a_consumer_whose_node_in_between_died_is_served_by_the_owner_at_once() {
+async fn consumer_reattaches_at_the_owner_immediately_after_its_proxy_dies() {
     let scene = Fixture::new().await;
     let mut keys = MetadataMap::new();
     keys.insert(metadata::CONSUMER_INSTANCE, "this one".parse().unwrap());
@@ -246,7 +246,7 @@ async fn a_consumer_whose_node_in_between_died_is_served_by_the_owner_at_once() 
 }
 
 #[tokio::test]
-async fn a_consumer_that_does_not_read_holds_nobody_up() {
+async fn stalled_proxied_consumer_does_not_block_others() {
     let scene = Fixture::new().await;
     // Another subscription with the same owner.
     let mut name = 0;
@@ -274,7 +274,7 @@ async fn a_consumer_that_does_not_read_holds_nobody_up() {
 }
 
 #[tokio::test]
-async fn a_call_that_was_passed_on_is_not_passed_on_again() {
+async fn forwarded_call_is_not_forwarded_again() {
     let scene = Fixture::new().await;
     let held = Consumer::attach(&scene.at(scene.owner), "sub", "c").await.unwrap();
     // Simulate a forwarded call that reaches a node other than the owner.
@@ -292,7 +292,7 @@ async fn a_call_that_was_passed_on_is_not_passed_on_again() {
 }
 
 #[tokio::test]
-async fn tokens_are_asked_for_on_the_way_and_at_the_owner() {
+async fn proxy_accepts_client_tokens_and_the_internal_port_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let (tokens, data_dir) = (Tokens::new(["secret".to_owned()]), dir.path().to_owned());
     let config = NodeConfig { tokens, data_dir, ..NodeConfig::default() };
@@ -345,7 +345,7 @@ async fn tokens_are_asked_for_on_the_way_and_at_the_owner() {
 }
 
 #[tokio::test]
-async fn a_node_that_stops_lets_the_consumers_it_passes_on_go() {
+async fn stopping_proxy_ends_its_consumers_with_unavailable() {
     let scene = Fixture::new().await;
     let mut consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     scene.cluster.stop(scene.other).await.unwrap();

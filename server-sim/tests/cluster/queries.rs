@@ -69,7 +69,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn each_result_is_written_once_whatever_becomes_of_the_node_that_runs_the_query() {
+async fn results_are_written_once_across_every_kind_of_owner_failure() {
     let mut scene = Fixture::new().await;
     scene.append(30).await;
     scene.check("at first").await;
@@ -121,7 +121,7 @@ async fn shown(node: &mut Wire, field: &str) -> f64 {
 }
 
 #[tokio::test]
-async fn every_node_shows_a_new_query_as_running_with_the_lag_that_its_owner_sees() {
+async fn every_node_shows_a_new_query_as_running_with_the_same_lag() {
     let cluster = cluster(3).await;
     let mut nodes = wires(&cluster).await;
     let shard = create(&mut nodes[0], "s", 1).await[0];
@@ -189,7 +189,7 @@ async fn running_and_paused_views_are_read_during_a_failover() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_created_again_through_another_node_gets_a_query_of_its_name() {
+async fn stream_recreated_through_another_node_reuses_its_query_name() {
     let cluster = cluster(3).await;
     let mut nodes = wires(&cluster).await;
     execute(&mut nodes[0], "CREATE STREAM s;").await;

@@ -39,7 +39,7 @@ async fn say_more(meta: &dyn MetaStore) -> usize {
 }
 
 #[tokio::test]
-async fn fields_that_a_later_release_adds_to_the_metadata_are_passed_over() {
+async fn unknown_metadata_fields_of_a_later_release_are_ignored() {
     let store = EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap();
     let node = start(&store).await;
     let mut client = connect(node.address().port()).await;

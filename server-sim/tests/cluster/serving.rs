@@ -8,7 +8,7 @@ use std::time::Duration;
 use tonic::Code;
 
 #[tokio::test]
-async fn what_is_created_on_one_node_is_there_on_all_others_at_once() {
+async fn stream_creation_and_deletion_are_immediately_visible_on_all_nodes() {
     let cluster = cluster(3).await;
     let mut wires = wires(&cluster).await;
     for creator in 0..3 {
@@ -70,7 +70,7 @@ async fn records_are_appended_and_read_through_any_node() {
 }
 
 #[tokio::test]
-async fn appends_go_on_while_every_node_in_turn_is_stopped_and_started() {
+async fn appends_continue_during_a_rolling_restart() {
     let cluster = cluster(3).await;
     let client = Client::connect(&cluster.url()).await.unwrap();
     client.create_stream("s", StreamOptions::new().shard_count(3)).await.unwrap();

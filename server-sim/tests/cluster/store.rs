@@ -14,7 +14,7 @@ async fn follow(client: &mut Client, shard_id: u64) -> Streaming<ReadShardStream
 }
 
 #[tokio::test]
-async fn a_node_without_the_store_ends_its_reads_and_nobody_is_sent_to_it() {
+async fn node_without_the_store_ends_its_reads_and_is_omitted_from_lookups() {
     let cluster = cluster(3).await;
     let mut clients = clients(&cluster).await;
     let shard = create(&mut clients[0], "s", 1).await[0];
@@ -45,7 +45,7 @@ async fn a_node_without_the_store_ends_its_reads_and_nobody_is_sent_to_it() {
 }
 
 #[tokio::test]
-async fn reads_wait_for_a_store_that_is_gone_for_all() {
+async fn reads_stay_open_while_all_nodes_lack_the_store() {
     // Leases expire up to one renewal interval apart. That must be less than the time a node waits for the others.
     let lease = Duration::from_secs(3);
     let cluster = builder().lease(lease).start().await.unwrap();
@@ -79,7 +79,7 @@ async fn reads_wait_for_a_store_that_is_gone_for_all() {
 }
 
 #[tokio::test]
-async fn appends_do_not_wait_for_a_store_that_other_nodes_reach() {
+async fn node_without_the_store_tells_producers_to_retry_elsewhere() {
     let cluster = builder().lease(Duration::from_secs(1)).start().await.unwrap();
     let mut clients = clients(&cluster).await;
     let shard = create(&mut clients[1], "s", 1).await[0];

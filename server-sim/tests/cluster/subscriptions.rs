@@ -86,7 +86,7 @@ async fn take(consumer: &Consumer, wanted: std::ops::Range<u32>) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn a_subscription_moves_when_its_owner_is_killed_and_what_was_committed_does_not_come_again() {
+async fn failover_does_not_redeliver_committed_records() {
     let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(20).await;
@@ -106,7 +106,7 @@ async fn a_subscription_moves_when_its_owner_is_killed_and_what_was_committed_do
 
 /// The node's in-memory state is stale and its store is unreachable. It must still notify consumers and lookup callers.
 #[tokio::test]
-async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_is_over() {
+async fn cut_off_owner_fails_consumers_and_lookups_when_its_lease_expires() {
     let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(5).await;
@@ -156,7 +156,7 @@ async fn a_node_cut_off_from_the_store_sends_everybody_elsewhere_once_its_lease_
 }
 
 #[tokio::test]
-async fn an_owner_that_was_paused_wakes_up_and_serves_nothing_any_more() {
+async fn resumed_former_owner_stops_serving() {
     let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(5).await;
@@ -202,7 +202,7 @@ async fn an_owner_that_was_paused_wakes_up_and_serves_nothing_any_more() {
 }
 
 #[tokio::test]
-async fn a_node_cut_off_from_the_store_stops_serving_within_its_lease_and_comes_back() {
+async fn cut_off_owner_stops_serving_within_its_lease_and_recovers() {
     let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     scene.append(5).await;
@@ -238,7 +238,7 @@ async fn a_node_cut_off_from_the_store_stops_serving_within_its_lease_and_comes_
 }
 
 #[tokio::test]
-async fn nothing_is_lost_and_little_comes_twice_while_every_node_in_turn_is_restarted() {
+async fn rolling_restart_loses_no_records() {
     let mut scene = Fixture::new().await;
     let consumer = scene.consumer().await;
     let mut taken = Vec::new();

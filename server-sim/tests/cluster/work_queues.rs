@@ -10,7 +10,7 @@ use hstreamdb_proto::metadata::STRICT_ORDER;
 use std::time::{Duration, Instant};
 
 #[tokio::test]
-async fn the_next_owner_keeps_the_delay_the_count_and_the_order_of_a_failed_record() {
+async fn failover_keeps_the_delay_count_and_order_of_a_nacked_record() {
     let cluster = cluster(3).await;
     let mut node = wire(&cluster, cluster.nodes().next().unwrap()).await;
     let shard = create(&mut node, "s", 1).await[0];

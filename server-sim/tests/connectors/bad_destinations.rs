@@ -26,7 +26,7 @@ async fn everything_arrives(node: &IoNode) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_message_is_a_line_in_the_log_and_nothing_else() {
+async fn non_protocol_output_is_only_logged() {
     let own = json!({"events": [
         {"at": 3, "do": "write", "text": "thank you for using this destination"},
         {"at": 4, "do": "write", "text": "\u{ff}\u{fe}"},
@@ -41,7 +41,7 @@ async fn what_is_no_message_is_a_line_in_the_log_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_destination_that_dies_gets_what_it_has_not_confirmed_again() {
+async fn crashed_destination_gets_its_unconfirmed_records_again() {
     let own = json!({"events": [
         {"at": 46, "do": "kill", "runs": [1]},
         {"at": 23, "do": "exit", "error": "the disk is full", "runs": [2]},
@@ -78,7 +78,7 @@ async fn a_wrong_configuration_fails_the_sink_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stubborn_destination_and_its_children_are_killed() {
+async fn destination_that_ignores_sigterm_is_killed_with_its_children() {
     let own = json!({"events": [
         {"at": 46, "do": "stubborn"},
         {"at": 46, "do": "child"},

@@ -22,7 +22,7 @@ async fn fails(node: &IoNode, name: &str, says: &[&str]) -> Connector {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_message_is_a_line_in_the_log_and_nothing_else() {
+async fn non_protocol_output_is_only_logged() {
     let node = IoNode::start().await;
     let own = with(json!([
         {"at": 3, "do": "write", "text": "thank you for using this source"},
@@ -170,7 +170,7 @@ async fn a_refused_check_refuses_the_connector() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_state_replaces_no_good_one() {
+async fn empty_state_does_not_replace_a_saved_state() {
     let node = IoNode::start().await;
     let state = |value: Value| {
         let stream = json!({"stream_descriptor": {"name": "items"}, "stream_state": value});
@@ -206,7 +206,7 @@ async fn a_silent_source_runs_on_unless_the_operator_set_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stubborn_source_and_its_children_are_killed() {
+async fn source_that_ignores_sigterm_is_killed_with_its_children() {
     let node = IoNode::start().await;
     let events = json!([
         {"at": 46, "do": "stubborn"},

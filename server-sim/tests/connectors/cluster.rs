@@ -188,7 +188,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tests_reach_a_node_with_the_program_and_resets_and_view_sinks_survive_a_failover() {
+async fn inspections_are_forwarded_and_resets_and_view_sinks_survive_failover() {
     let mut cluster =
         Cluster::start(&[AllowedPrograms::Nothing, AllowedPrograms::Both, AllowedPrograms::Both]).await;
     let client = cluster.client.clone();
@@ -244,7 +244,7 @@ async fn tests_reach_a_node_with_the_program_and_resets_and_view_sinks_survive_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connectors_go_on_when_their_owner_dies_or_stands_still() {
+async fn connectors_fail_over_when_their_owner_is_killed_or_paused() {
     let (rounds, mut random) = plan();
     let rounds = rounds.min(20).div_ceil(2);
     let mut cluster = Cluster::start(&[AllowedPrograms::Both; 3]).await;
@@ -292,7 +292,7 @@ async fn connectors_go_on_when_their_owner_dies_or_stands_still() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_planned_stop_moves_connectors_in_order() {
+async fn graceful_stop_moves_connectors_with_their_saved_state() {
     let mut cluster = Cluster::start(&[AllowedPrograms::Both; 2]).await;
     cluster.source("people", endless()).await;
     cluster.until_records("people_items", 1).await;
@@ -387,7 +387,7 @@ async fn only_nodes_with_the_program_run_a_connector() {
 
 /// `dev/upgrade.sh` sets the path of the older server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_of_the_release_before_never_get_a_connector() {
+async fn nodes_of_the_previous_release_never_get_a_connector() {
     let Some(old) = std::env::var_os("HSTREAM_OLD_SERVER").map(PathBuf::from) else {
         println!("passed over: HSTREAM_OLD_SERVER names no older server; dev/upgrade.sh builds one");
         return;

@@ -63,7 +63,7 @@ async fn a_destination_gets_the_text_of_every_record() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_json_object_is_wrapped() {
+async fn non_object_payloads_are_wrapped() {
     let node = IoNode::start().await;
     create(&mut node.client(), "items", 1).await;
     append_texts(&node, "items", ["plain text".to_owned(), "[1, 2]".to_owned()]).await;
@@ -109,37 +109,37 @@ async fn arrives_once(echo: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn states_may_come_back_one_by_one() {
+async fn records_arrive_once_if_each_state_is_echoed() {
     arrives_once("each").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn states_may_come_back_twice() {
+async fn records_arrive_once_if_states_are_echoed_twice() {
     arrives_once("twice").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn states_may_come_back_after_newer_ones() {
+async fn records_arrive_once_if_states_are_echoed_out_of_order() {
     arrives_once("back").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn states_may_come_back_without_their_message() {
+async fn records_arrive_once_if_states_are_echoed_without_an_envelope() {
     arrives_once("bare").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn states_may_come_back_at_the_end_of_input() {
+async fn records_arrive_once_if_states_are_echoed_at_the_end_of_input() {
     arrives_once("late").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_last_state_may_come_back() {
+async fn records_arrive_once_if_only_the_last_state_is_echoed() {
     arrives_once("last").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_state_covers_those_before_it() {
+async fn echoed_state_confirms_all_earlier_states() {
     let node = IoNode::start().await;
     create(&mut node.client(), "items", 1).await;
     append_items(&node, "items", 1..=95).await;
@@ -158,7 +158,7 @@ async fn one_state_covers_those_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sink_may_begin_with_what_comes_next() {
+async fn sink_from_latest_skips_existing_records() {
     let node = IoNode::start().await;
     create(&mut node.client(), "items", 1).await;
     append_items(&node, "items", 1..=20).await;
@@ -172,7 +172,7 @@ async fn a_sink_may_begin_with_what_comes_next() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rotation_ends_the_program_in_order_and_repeats_nothing() {
+async fn rotation_restarts_the_program_without_duplicates() {
     let node = IoNode::start().await;
     create(&mut node.client(), "items", 1).await;
     append_items(&node, "items", 1..=100).await;
@@ -183,7 +183,7 @@ async fn rotation_ends_the_program_in_order_and_repeats_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_destination_goes_on_in_restored_servers_behind_what_it_had_at_the_backup() {
+async fn sink_resumes_from_its_backed_up_offset_after_a_restore() {
     let nats = Nats::shared().unwrap();
     let [before, after] =
         ["before", "after"].map(|name| nats.store_url(&format!("{name}_{}", std::process::id())));

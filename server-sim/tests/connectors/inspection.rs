@@ -18,7 +18,7 @@ fn refresh(command: &str, runs: &[u32], password: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_test_finds_mistakes_without_showing_secrets_or_creating_anything() {
+async fn config_test_reports_errors_without_leaking_secrets_or_storing_state() {
     let node = IoNode::start().await;
     let client = node.library().await;
     let test =
@@ -66,7 +66,7 @@ async fn a_test_finds_mistakes_without_showing_secrets_or_creating_anything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tests_that_hang_fill_their_queue_but_do_not_delay_a_new_connector() {
+async fn hanging_config_tests_fill_their_queue_without_delaying_creation() {
     let node = IoNode::start().await;
     let client = node.library().await;
     let hangs = json!({"config": {"events": [{"at": 0, "do": "sleep", "command": "check"}]}}).to_string();
@@ -100,7 +100,7 @@ async fn a_connector_keeps_a_token_that_its_test_has_refreshed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_streams_of_a_connector_show_how_it_reads_them() {
+async fn connector_streams_list_their_sync_mode_target_and_columns() {
     let node = IoNode::start().await;
     let fields =
         json!({"id": {"type": "integer"}, "at": {"type": "string", "format": "date-time"}, "odd": {}});

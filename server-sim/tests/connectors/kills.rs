@@ -104,7 +104,7 @@ fn members(stored: &[Stored]) -> Vec<(u64, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_record_arrives_whatever_is_killed() {
+async fn every_record_arrives_despite_random_kills() {
     let (rounds, mut random) = plan();
     let mut node = IoNode::start().await;
     node.source("people", endless(), json!({})).await;
@@ -127,7 +127,7 @@ async fn every_record_arrives_whatever_is_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
-async fn a_table_has_every_record_once_whatever_is_killed() {
+async fn table_has_every_record_once_despite_random_kills() {
     let (rounds, mut random) = plan();
     let postgres = Postgres::start().expect("a PostgreSQL server");
     // The destination binary is next to the server binary.

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lag_of_a_sink_is_what_its_destination_has_not_confirmed() {
+async fn sink_lag_counts_unconfirmed_records() {
     let mut node = IoNode::start_with(Store::default(), &["--http-port".into(), "0".into()]).await;
     create(&mut node.client(), "items", 1).await;
     node.sink("lake", "items", json!({}), json!({"state_every": "100ms"})).await;

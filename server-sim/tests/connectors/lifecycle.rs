@@ -17,7 +17,7 @@ fn endless() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_are_refused_with_the_published_errors() {
+async fn invalid_calls_are_refused_with_upstream_errors() {
     let node = IoNode::start().await;
     let none = json!({});
     assert_eq!(code(node.create("1st", "SOURCE", TARGET, &none).await), (Code::InvalidArgument, 603));
@@ -39,7 +39,7 @@ async fn calls_are_refused_with_the_published_errors() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_can_ask_what_a_program_wants_to_know() {
+async fn get_connector_spec_returns_the_spec_of_the_program() {
     let node = IoNode::start().await;
     let request = GetConnectorSpecRequest { r#type: "SOURCE".into(), target: TARGET.into() };
     let answer = node.client().get_connector_spec(request).await.expect("a specification").into_inner();
@@ -48,7 +48,7 @@ async fn a_user_can_ask_what_a_program_wants_to_know() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_source_goes_on_where_it_was() {
+async fn paused_source_resumes_from_its_last_state() {
     let node = IoNode::start().await;
     node.source("people", endless(), json!({})).await;
     node.until_ids("people_items", 20).await;
@@ -68,7 +68,7 @@ async fn a_paused_source_goes_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_changed_configuration_takes_effect_at_once_if_it_brings_its_secrets() {
+async fn config_change_applies_immediately_if_it_resends_the_secrets() {
     let node = IoNode::start().await;
     let mut own = endless();
     own["password"] = json!("hunter2");
@@ -95,7 +95,7 @@ async fn a_changed_configuration_takes_effect_at_once_if_it_brings_its_secrets()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_left_of_a_deleted_connector() {
+async fn deleted_connector_leaves_no_process_folder_or_state() {
     let node = IoNode::start().await;
     node.source("people", endless(), json!({})).await;
     node.until_ids("people_items", 10).await;
@@ -113,7 +113,7 @@ async fn nothing_is_left_of_a_deleted_connector() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connectors_of_a_killed_node_go_on_with_it() {
+async fn connectors_resume_when_a_killed_node_restarts() {
     let mut node = IoNode::start().await;
     let mut own = endless();
     own["events"] = json!([{"at": 15, "do": "child"}]);

@@ -28,7 +28,7 @@ async fn stays_flat(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_store_holds_a_source_back_that_never_stops() {
+async fn slow_store_applies_backpressure_to_an_endless_source() {
     let nats = Nats::shared().expect("a NATS server");
     let link = Link::start(nats.port(0), 1).await.expect("a link");
     link.set(Way::ToServer, Flow { bytes_per_second: Some(4 << 20), ..Flow::default() });
@@ -72,7 +72,7 @@ async fn a_destination_that_reads_ten_records_a_second_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_destination_that_confirms_nothing_is_not_written_to_without_end() {
+async fn destination_that_never_confirms_fails_with_bounded_memory() {
     let ours = json!({"state_every": {"records": 10}, "rotate_after": {"records": 2500}});
     let (node, idle) = behind(json!({"echo": "never"}), ours).await;
     stays_flat(&node, (idle, 16), "25 MB that are not confirmed", async || {

@@ -57,7 +57,7 @@ async fn assert_exact_results(client: &Client, orders: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_busy_server_moves_to_a_cluster_with_its_records_positions_queries_and_connectors() {
+async fn busy_server_migrates_to_a_cluster_with_all_its_state() {
     // The cluster has another name than the server.
     let mut node = IoNode::start_with(Store::Embedded, &["--cluster-name=single".to_owned()]).await;
     let [data, busy, last, copy] = ["data", "busy", "last", "copy"].map(|name| node.folder().join(name));

@@ -72,7 +72,7 @@ mod some {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "run by dev/connectors.sh"]
-    async fn people_from_the_faker_go_into_a_lake() {
+    async fn faker_source_records_reach_the_ailake_destination() {
         let faker = installed("faker", "source-faker");
         let lake = installed("ailake", "airbyte-destination-ailake");
         let entries =
@@ -125,7 +125,7 @@ mod others {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "run by dev/connectors.sh all"]
-    async fn rows_of_a_file_arrive() {
+    async fn file_source_delivers_csv_rows() {
         let node = node("source", "file", &installed("file", "source-file").display().to_string()).await;
         let path = node.folder().join("people.csv");
         let rows: String = (1..=300).map(|id| format!("{id},person {id},{}.5\n", id % 7)).collect();
@@ -143,7 +143,7 @@ mod others {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "run by dev/connectors.sh all"]
-    async fn pages_of_an_api_arrive_by_a_description_in_yaml() {
+    async fn declarative_yaml_source_delivers_api_pages() {
         let api = Api::start(250);
         let program = installed("faker", "source-declarative-manifest");
         let node = node("source", "api", &program.display().to_string()).await;
@@ -158,7 +158,7 @@ mod others {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "run by dev/connectors.sh all"]
-    async fn issues_of_github_arrive() {
+    async fn github_source_delivers_issues() {
         let api = Api::start(250);
         let node =
             node("source", "github", &installed("github", "source-github").display().to_string()).await;

@@ -5,7 +5,7 @@ use hstreamdb::ErrorKind;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_starts_on_request_unless_one_is_in_progress_or_the_connector_is_paused() {
+async fn manual_run_starts_unless_the_connector_is_running_or_paused() {
     let node = IoNode::start().await;
     let client = node.library().await;
     let blocks = json!({"at": 11, "do": "sleep", "runs": [2]});

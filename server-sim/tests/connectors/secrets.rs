@@ -5,7 +5,7 @@ use hstreamdb_proto::api::ListConnectorsRequest;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secret_is_seen_by_the_program_only() {
+async fn secret_is_visible_only_to_the_program() {
     let node = IoNode::start().await;
     let secret = "hunter2/ä";
     let line = "cannot connect to db://me:$password@host";
@@ -32,7 +32,7 @@ async fn a_secret_is_seen_by_the_program_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_gets_a_short_environment_and_a_folder_of_its_own() {
+async fn program_gets_a_minimal_environment_and_its_own_folder() {
     let node = IoNode::start().await;
     node.source("people", json!({"events": [{"at": 5, "do": "sleep"}]}), json!({})).await;
     let start = hstream_testkit::eventually("the run", TIMEOUT, || async {

@@ -9,7 +9,7 @@ const NUMBERS: &str =
     r#"{"id": $id, "price": 1.2500, "large": 9007199254740993, "huge": 1.8e308, "text": "\u00e4 ä"}"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_arrive_as_they_came_keyed_and_in_order() {
+async fn records_are_stored_verbatim_keyed_and_in_order() {
     let node = IoNode::start().await;
     let streams = json!([{"name": "items", "records": 250, "data": NUMBERS}]);
     let created = node.source("people", json!({"streams": streams}), json!({})).await;
@@ -72,7 +72,7 @@ async fn a_source_resumes_from_a_legacy_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_an_interval_only_new_records_come() {
+async fn interval_runs_read_only_new_records() {
     let node = IoNode::start().await;
     let own = json!({"streams": [{"name": "items", "records": 25, "more": 5}]});
     node.source("people", own, json!({"interval": "1s"})).await;
@@ -85,7 +85,7 @@ async fn with_an_interval_only_new_records_come() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_stream_of_a_source_gets_one_of_ours() {
+async fn each_selected_source_stream_gets_its_own_stream() {
     let node = IoNode::start().await;
     let own = json!({"streams": [
         {"name": "users", "namespace": "shop", "records": 12},
@@ -112,7 +112,7 @@ async fn every_stream_of_a_source_gets_one_of_ours() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_is_there_is_added_to() {
+async fn source_appends_to_an_existing_stream() {
     let node = IoNode::start().await;
     create(&mut node.client(), "people_items", 1).await;
     append_items(&node, "people_items", 1000..=1001).await;
@@ -122,7 +122,7 @@ async fn a_stream_that_is_there_is_added_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_configuration_is_stored_from_every_command_at_once() {
+async fn config_updates_from_check_and_read_are_stored_immediately() {
     let node = IoNode::start().await;
     let renewed = |ticket: &str, command: &str, at: u64| {
         let config = json!({"ticket": ticket, "notes": node.folder().join("notes/people")});

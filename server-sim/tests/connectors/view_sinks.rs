@@ -112,7 +112,7 @@ async fn a_sink_reports_keys_that_differ_only_in_type() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_view_needs_a_key_and_its_sink_a_free_name() {
+async fn view_sink_needs_a_keyed_view_and_a_free_stream_name() {
     let node = IoNode::start().await;
     for sql in [
         "CREATE STREAM rides;",

@@ -27,7 +27,7 @@ const SLACK_FACTOR: u32 = 3;
 const BAD: PathConditions = PathConditions { delay_ms: 20, jitter_ms: 10, loss: 0.05, blocked: false };
 
 #[test]
-fn a_bad_network_keeps_nobody_away_and_hides_no_death() {
+fn nodes_join_and_detect_failures_on_a_bad_network() {
     let Some(mut cluster) = Cluster::start(5, BAD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
 
@@ -53,7 +53,7 @@ fn a_bad_network_keeps_nobody_away_and_hides_no_death() {
 }
 
 #[test]
-fn a_process_that_stands_still_is_suspected_and_comes_back() {
+fn paused_process_is_suspected_and_rejoins_on_resume() {
     let Some(mut cluster) = Cluster::start(5, PathConditions::GOOD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
 
@@ -83,7 +83,7 @@ fn a_process_that_stands_still_is_suspected_and_comes_back() {
 }
 
 #[test]
-fn a_node_that_one_other_cannot_hear_is_kept_alive_by_the_rest() {
+fn indirect_probes_keep_a_node_alive_despite_a_blocked_link() {
     let Some(mut cluster) = Cluster::start(5, PathConditions::GOOD) else { return };
     cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);
     // Block traffic from node 2 to node 1 only.

@@ -17,7 +17,7 @@ discover) echo '{"type":"CATALOG","catalog":{"streams":[{"name":"users","json_sc
 esac"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connectors_are_tested_listed_run_and_reset_by_those_who_may_create_them() {
+async fn connector_test_list_run_and_reset_require_the_rights_to_create_it() {
     let dir = tempfile::tempdir().unwrap();
     let program = |kind| {
         let mut program = Program::new(kind, "script", "/bin/sh");

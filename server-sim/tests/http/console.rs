@@ -21,7 +21,7 @@ fn names(list: &Value, name: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_page_runs_nothing_but_its_own_files() {
+async fn content_security_policy_allows_only_same_origin_files() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.http_address().unwrap();
@@ -49,7 +49,7 @@ async fn the_page_runs_nothing_but_its_own_files() {
 }
 
 #[tokio::test]
-async fn lists_are_filtered_sorted_and_cut_by_the_server() {
+async fn lists_are_filtered_sorted_and_paginated_by_the_server() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.http_address().unwrap();
@@ -74,7 +74,7 @@ async fn lists_are_filtered_sorted_and_cut_by_the_server() {
 }
 
 #[tokio::test]
-async fn newest_records_are_told_once_and_one_is_told_whole() {
+async fn newest_records_are_previewed_and_one_record_is_returned_in_full() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.http_address().unwrap();
@@ -102,7 +102,7 @@ async fn newest_records_are_told_once_and_one_is_told_whole() {
 }
 
 #[tokio::test]
-async fn any_node_shows_the_whole_cluster_and_since_when_one_is_down() {
+async fn any_node_shows_the_whole_cluster_and_when_a_node_went_down() {
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig { internal_port: 0, ..with_http(dir.path()) };
     let cluster = TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap();

@@ -20,7 +20,7 @@ fn stream(name: &str) -> String {
 }
 
 #[tokio::test]
-async fn pages_from_elsewhere_and_names_that_lead_here_are_refused() {
+async fn cross_origin_requests_and_unknown_hosts_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let node = start_node(with_http(dir.path())).await.unwrap();
     let address = node.http_address().unwrap();
@@ -42,7 +42,7 @@ async fn pages_from_elsewhere_and_names_that_lead_here_are_refused() {
 
 /// The headers that nginx, Caddy, Traefik and Apache send for a page at `PUBLIC`, with and without TLS in front.
 #[tokio::test]
-async fn a_page_behind_a_reverse_proxy_can_read_and_change_things() {
+async fn page_behind_a_reverse_proxy_can_read_and_write() {
     let dir = tempfile::tempdir().unwrap();
     let node = start_node(NodeConfig { http_hosts: vec![PUBLIC.to_owned()], ..with_http(dir.path()) })
         .await
@@ -82,7 +82,7 @@ async fn a_page_behind_a_reverse_proxy_can_read_and_change_things() {
 }
 
 #[tokio::test]
-async fn browsers_keep_no_answer_and_show_it_to_no_other_page() {
+async fn responses_forbid_caching_sniffing_and_cross_origin_use() {
     let dir = tempfile::tempdir().unwrap();
     let node = start_node(with_http(dir.path())).await.unwrap();
     let address = node.http_address().unwrap();
@@ -121,7 +121,7 @@ async fn call(address: SocketAddr, method: &str, headers: &[(&str, &str)], messa
 }
 
 #[tokio::test]
-async fn the_port_for_clients_obeys_no_page() {
+async fn grpc_port_refuses_browser_requests() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.address();

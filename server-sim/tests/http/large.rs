@@ -36,7 +36,7 @@ fn found<'a>(records: impl IntoIterator<Item = &'a Value>) -> (usize, usize) {
 }
 
 #[tokio::test]
-async fn large_records_are_read_whole_by_every_call_although_there_is_memory_for_one_batch_at_a_time() {
+async fn large_records_are_read_in_full_with_memory_for_only_one_batch() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits { response_memory: 2 * RECORD, ..Limits::default() };
     let mut node = TestNode::start_with(NodeConfig { limits, ..with_http(dir.path()) }).await;
@@ -101,7 +101,7 @@ async fn exchange(address: SocketAddr, request: Vec<u8>) -> (String, Value) {
 }
 
 #[tokio::test]
-async fn every_refusal_has_a_text_and_reaches_clients_that_send_everything_before_they_read() {
+async fn errors_have_a_body_and_reach_clients_that_write_before_reading() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.http_address().unwrap();

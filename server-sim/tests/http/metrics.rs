@@ -55,7 +55,7 @@ fn named_in(path: &str) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn every_name_is_there_from_the_start_and_what_others_are_told_of_exists() {
+async fn documented_metric_names_match_the_metrics_exported_at_startup() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start_with(with_http(dir.path())).await;
     let (families, samples) = names(&scrape(node.node.http_address().unwrap()).await);
@@ -76,7 +76,7 @@ async fn every_name_is_there_from_the_start_and_what_others_are_told_of_exists()
 }
 
 #[tokio::test]
-async fn what_happens_is_in_the_next_answer() {
+async fn next_scrape_reflects_appends_and_acks() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.http_address().unwrap();

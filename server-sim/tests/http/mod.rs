@@ -37,7 +37,7 @@ pub fn with_http(data_dir: &Path) -> NodeConfig {
 }
 
 #[tokio::test]
-async fn probes_need_no_token_and_everything_else_does() {
+async fn only_probes_are_served_without_a_token() {
     let dir = tempfile::tempdir().unwrap();
     let tokens = Tokens::new(["c2VjcmV0".to_owned()]);
     let node = start_node(NodeConfig { tokens, ..with_http(dir.path()) }).await.unwrap();
@@ -60,7 +60,7 @@ async fn probes_need_no_token_and_everything_else_does() {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_an_error_only_if_it_was_asked_for() {
+async fn http_port_in_use_is_an_error_unless_it_is_optional() {
     let dir = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = taken.local_addr().unwrap();

@@ -68,7 +68,7 @@ fn ids(records: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn users_of_the_published_gateway_only_change_the_address() {
+async fn api_is_compatible_with_the_upstream_gateway() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     let success = json!({"msg": "success"});
@@ -120,7 +120,7 @@ async fn users_of_the_published_gateway_only_change_the_address() {
 }
 
 #[tokio::test]
-async fn a_wrong_request_is_told_what_is_wrong_with_it() {
+async fn invalid_requests_get_a_status_a_code_and_a_reason() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s"})).await;
@@ -221,7 +221,7 @@ async fn records_are_appended_in_every_form_to_the_shard_of_their_key() {
 }
 
 #[tokio::test]
-async fn lines_are_stored_as_they_come_up_to_the_one_that_is_wrong() {
+async fn ndjson_lines_are_stored_up_to_the_first_invalid_line() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s", "shard_count": 2})).await;
@@ -255,7 +255,7 @@ async fn lines_are_stored_as_they_come_up_to_the_one_that_is_wrong() {
 }
 
 #[tokio::test]
-async fn reads_go_page_by_page_and_tell_what_is_missing() {
+async fn reads_are_paginated_and_report_gaps() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s"})).await;
@@ -317,7 +317,7 @@ async fn reads_go_page_by_page_and_tell_what_is_missing() {
 }
 
 #[tokio::test]
-async fn a_read_by_lines_follows_what_is_appended_until_the_node_stops() {
+async fn ndjson_read_follows_appends_until_the_node_stops() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s", "shard_count": 2})).await;
@@ -336,7 +336,7 @@ async fn a_read_by_lines_follows_what_is_appended_until_the_node_stops() {
 }
 
 #[tokio::test]
-async fn what_is_fetched_and_not_acknowledged_comes_again() {
+async fn fetched_records_are_redelivered_unless_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s"})).await;
@@ -425,7 +425,7 @@ async fn requests_at_the_same_time_share_the_records_of_a_shard() {
 }
 
 #[tokio::test]
-async fn any_node_of_a_cluster_answers_for_what_another_one_serves() {
+async fn any_node_serves_subscriptions_owned_by_another_node() {
     let config = NodeConfig { http: with_http(std::path::Path::new("")).http, ..NodeConfig::default() };
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig { data_dir: dir.path().to_owned(), port: 0, internal_port: 0, ..config };
@@ -482,7 +482,7 @@ async fn any_node_of_a_cluster_answers_for_what_another_one_serves() {
 }
 
 #[tokio::test]
-async fn the_document_describes_every_call() {
+async fn openapi_document_describes_every_operation() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     let document = port.get("/openapi.json").await;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test]
-async fn a_size_limit_holds_while_records_are_appended_and_each_call_needs_its_rights() {
+async fn size_limit_trims_the_stream_and_changes_require_rights() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("tokens");
     std::fs::write(&path, "admin\nviewer describe:s\nowner manage:s\n").unwrap();

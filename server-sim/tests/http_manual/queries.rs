@@ -132,7 +132,7 @@ async fn a_query_is_made_paused_resumed_terminated_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_are_taken_as_tools_send_them_and_refusals_name_the_place() {
+async fn statements_are_accepted_in_any_content_type_and_errors_are_specific() {
     let server = Server::start().await;
     let statement = "INSERT INTO rides (line, delay) VALUES ('U2', 410);";
     let form = ("content-type", "application/x-www-form-urlencoded");
@@ -172,7 +172,7 @@ async fn statements_are_taken_as_tools_send_them_and_refusals_name_the_place() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_come_on_lines_until_the_client_goes_or_the_node_stops() {
+async fn changes_stream_as_lines_until_disconnect_or_shutdown() {
     let server = Server::start().await;
     let reads = async || {
         let metrics = ask(server.http, Method::GET, "/metrics", &[], "").await.body;
@@ -212,7 +212,7 @@ fn value(metrics: &str, sample: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metrics_and_console_tell_how_far_queries_are_and_what_they_dropped() {
+async fn metrics_and_console_report_query_progress_and_dropped_records() {
     let server = Server::start().await;
     server.sql(LATE).await;
     server.ride(&[100, 400]).await;

@@ -58,7 +58,7 @@ fn numbers(rows: &[String], letter: &str) -> Vec<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_that_was_backed_up_under_load_goes_on_in_new_servers() {
+async fn cluster_backed_up_under_load_continues_on_new_servers() {
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (cluster_before, client) = cluster(&nats.store_url("before"), folder.path()).await;
     client.create_stream("rows", StreamOptions::new().shard_count(2)).await.unwrap();
@@ -210,7 +210,7 @@ async fn a_join_with_a_view_that_was_backed_up_under_load_continues_exactly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_commands_say_what_is_wrong_and_end_with_1() {
+async fn failed_backup_and_restore_print_the_reason_and_exit_with_1() {
     let (nats, folder) = (Nats::shared().unwrap(), tempfile::tempdir().unwrap());
     let none = nats.store_url(&format!("none_{}", std::process::id()));
     for (command, reason) in [("backup", "holds no HStreamDB cluster"), ("restore", "has no manifest.json")] {
@@ -285,7 +285,7 @@ fn each_command_has_its_own_help_and_flags() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_names_the_streams_of_an_unreachable_lane_and_can_leave_them_out() {
+async fn backup_reports_unreachable_streams_and_skips_them_on_request() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
     let (folder, store) = (tempfile::tempdir().unwrap(), nats.store_url("before"));
     let (cluster_before, client) = cluster(&store, folder.path()).await;

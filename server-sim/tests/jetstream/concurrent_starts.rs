@@ -34,7 +34,7 @@ async fn answer(client: async_nats::Client, missing: usize) {
 
 /// A stream name is taken as soon as another node requests it, but NATS reports the stream as missing for a while.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_another_node_is_making_is_waited_for() {
+async fn open_waits_for_a_nats_stream_that_another_node_is_creating() {
     let mappings = STREAMS.map(|stream| format!("\"$JS.API.STREAM.INFO.{stream}\": \"info.{stream}\""));
     let further = format!("mappings {{ {} }}", mappings.join(", "));
     let nats = Nats::start(NatsOptions { further, ..NatsOptions::for_nodes() }).unwrap();

@@ -72,7 +72,7 @@ impl Drop for Deployment {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_example_survives_the_loss_of_a_peer_and_a_node_and_keeps_its_data_over_a_stop() {
+async fn example_survives_losing_a_peer_and_a_node_and_a_full_restart() {
     let dir = tempfile::tempdir().unwrap();
     let deployment = Deployment::new(&dir.path().join("with a blank"));
     let url = deployment.start();
@@ -117,7 +117,7 @@ async fn the_example_survives_the_loss_of_a_peer_and_a_node_and_keeps_its_data_o
 
 /// The binaries must accept every flag and setting of the containers.
 #[test]
-fn the_compose_file_gives_flags_that_the_server_takes_and_a_configuration_that_nats_takes() {
+fn compose_file_has_valid_server_flags_and_nats_configuration() {
     let folder = Path::new(SCRIPT).parent().unwrap();
     let compose: serde_json::Value =
         serde_saphyr::from_str(&std::fs::read_to_string(folder.join("compose.yaml")).unwrap()).unwrap();

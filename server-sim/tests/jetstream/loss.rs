@@ -56,7 +56,7 @@ async fn consumed(client: &mut Client) -> (u64, consumer::Consumer) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_the_store_appends_are_unavailable_and_with_it_everything_goes_on_by_itself() {
+async fn appends_are_unavailable_during_a_store_outage_and_then_recover() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let server = ServerProcess::start(&options(&nats, dir.path())).unwrap();
@@ -91,7 +91,7 @@ async fn without_the_store_appends_are_unavailable_and_with_it_everything_goes_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_stands_still_refuses_appends_in_time_and_stores_none_twice() {
+async fn appends_to_a_frozen_store_fail_in_time_and_are_not_duplicated() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let server = ServerProcess::start(&options(&nats, dir.path())).unwrap();
@@ -132,7 +132,7 @@ fn with_older_log(newer: &Path, older: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_records_are_delivered_although_the_log_has_lost_some_that_were_acknowledged() {
+async fn new_records_are_delivered_after_the_log_lost_acknowledged_records() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let server = ServerProcess::start(&options(&nats, dir.path())).unwrap();
@@ -168,7 +168,7 @@ async fn new_records_are_delivered_although_the_log_has_lost_some_that_were_ackn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_goes_on_where_it_was_when_the_store_comes_back() {
+async fn consumer_continues_after_a_store_restart() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let server = ServerProcess::start(&options(&nats, dir.path())).unwrap();
@@ -208,7 +208,7 @@ async fn a_consumer_goes_on_where_it_was_when_the_store_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_killed_and_starts_again_does_not_wait_for_its_own_lease() {
+async fn restarted_node_does_not_wait_for_its_own_lease() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let mut options = options(&nats, dir.path());
@@ -228,7 +228,7 @@ async fn a_node_that_was_killed_and_starts_again_does_not_wait_for_its_own_lease
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_starts_without_one_peer_serves_what_the_others_have() {
+async fn node_starts_with_one_peer_down_and_serves_replicated_streams() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
     let server = ServerProcess::start(&options(&nats, dir.path())).unwrap();

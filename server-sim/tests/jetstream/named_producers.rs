@@ -26,7 +26,7 @@ async fn run(producer: &Producer, records: u64, awaited: u64) -> RecordId {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn runs_that_are_cut_off_together_with_a_node_store_each_record_once() {
+async fn producer_runs_interrupted_by_node_kills_store_each_record_once() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let ports = [(); NODES].map(|()| [Port::keep(), Port::keep()]);
@@ -81,7 +81,7 @@ async fn runs_that_are_cut_off_together_with_a_node_store_each_record_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_is_refused_if_its_records_vanish_while_no_node_runs() {
+async fn producer_name_is_refused_if_its_records_were_lost_while_offline() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let options =

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn appends_are_refused_while_leases_and_trims_have_room_and_go_on_after_a_trim() {
+async fn full_quota_refuses_only_appends_until_a_trim() {
     const LIMIT: usize = 24_000_000;
     const RECORD: usize = 250_000;
     let account = "jetstream: { max_file: 24MB, max_mem: 24MB }, users: [{ user: a, password: b }]";

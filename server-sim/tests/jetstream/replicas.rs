@@ -33,7 +33,7 @@ async fn start(nats: &Nats, name: &str, min_stream_replicas: usize) -> TestNode 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_named() {
+async fn streams_default_to_three_replicas_and_check_names_degraded_streams() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
     let mut node = start(&nats, "b", 3).await;
     assert_eq!(copies(&mut node.client, one_copy("few", 1)).await, 3, "requests for fewer are not refused");
@@ -77,7 +77,7 @@ async fn streams_have_three_copies_unless_chosen_and_those_without_a_peer_are_na
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams_with_one_replica_are_named_until_they_are_raised() {
+async fn check_reports_single_replica_streams_until_replicas_are_raised() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
     let mut node = start(&nats, "a", 1).await;
     let client = &mut node.client;

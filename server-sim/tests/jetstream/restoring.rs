@@ -225,7 +225,7 @@ async fn running_clients_continue_on_a_copy_that_is_restored_in_place() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_fails_and_other_clients_continue_on_a_copy_that_is_started_directly() {
+async fn directly_started_copy_fails_readers_and_serves_other_clients() {
     let (folder, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let options = ServerOptions { port: port.number(), ..embedded(folder.path(), "data") };
     let (running, copy) = ahead_of_a_copy(&options, 1).await;
@@ -288,7 +288,7 @@ async fn running_clients_skip_nothing_when_the_old_server_replaces_nats() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_acknowledgements_do_not_discard_the_new_records_of_a_copy_that_is_started_directly() {
+async fn late_acks_do_not_discard_new_records_of_a_directly_started_copy() {
     // The new records take the ids of the lost ones before the consumer attaches again, or after it.
     for is_ahead in [true, false] {
         let (folder, port) = (tempfile::tempdir().unwrap(), Port::keep());
@@ -367,7 +367,7 @@ async fn distant(port: u16) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_distant_producer_continues_after_a_restore() {
+async fn high_latency_producer_continues_after_a_restore() {
     let (folder, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let (folder, port) = (folder.path(), port.number());
     let options = ServerOptions { port, ..embedded(folder, "first") };

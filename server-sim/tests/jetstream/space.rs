@@ -65,7 +65,7 @@ async fn assert_recovered(node: &mut TestNode, shard: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn raising_is_refused_and_a_node_without_a_lease_lowers_replicas_that_do_not_fit() {
+async fn full_store_refuses_raising_replicas_and_allows_lowering_without_lease() {
     let (nats, mut node, shard, lane) = partly_full().await;
     let refused = refusal(&mut node.client, "server stream raise-replicas").await;
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");

@@ -8,7 +8,7 @@ use hstreamdb_proto::api::*;
 const NODES: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_killed_node_served_goes_on_long_before_its_lease_is_over() {
+async fn subscription_of_a_killed_node_moves_before_its_lease_expires() {
     let dir = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let internal = [(); NODES].map(|()| free_port());

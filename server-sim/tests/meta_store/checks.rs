@@ -25,7 +25,7 @@ fn impatient(nats: &Nats) -> JetStreamOptions {
 }
 
 #[tokio::test]
-async fn a_server_without_jetstream() {
+async fn server_without_jetstream_is_refused() {
     let nats = Nats::start(NatsOptions { jetstream: false, ..NatsOptions::default() }).unwrap();
     let began = Instant::now();
     let (error, text) = refusal(impatient(&nats)).await;
@@ -38,7 +38,7 @@ async fn a_server_without_jetstream() {
 }
 
 #[tokio::test]
-async fn an_account_without_jetstream() {
+async fn account_without_jetstream_is_refused() {
     let further =
         "accounts { A { users: [{ user: a, password: hunter2 }] }, B { jetstream: enabled, users: [] } }";
     let nats = Nats::start(NatsOptions { further: further.into(), ..NatsOptions::default() }).unwrap();
@@ -50,7 +50,7 @@ async fn an_account_without_jetstream() {
 }
 
 #[tokio::test]
-async fn messages_that_are_too_small_for_the_largest_batch() {
+async fn max_payload_below_the_largest_batch_is_refused() {
     let small = Nats::start(NatsOptions::default()).unwrap();
     let mut options = impatient(&small);
     options.max_batch_bytes = 1 << 20;
@@ -70,7 +70,7 @@ async fn messages_that_are_too_small_for_the_largest_batch() {
 }
 
 #[tokio::test]
-async fn a_wrong_user_or_password_and_none_at_all() {
+async fn wrong_or_missing_credentials_are_refused() {
     let user = Some(("me".to_owned(), "hunter2@/:".to_owned()));
     let nats = Nats::start(NatsOptions { user, ..NatsOptions::default() }).unwrap();
     JetStreamStore::open(impatient(&nats)).await.unwrap();
@@ -126,7 +126,7 @@ async fn tls_refusal(options: JetStreamOptions) -> String {
 }
 
 #[tokio::test]
-async fn tls_with_authorities_of_ones_own() {
+async fn tls_verifies_the_server_against_a_custom_ca() {
     let authority = Authority::new();
     let nats = authority.servers("127.0.0.1", false);
     let plain = format!("nats://127.0.0.1:{}/x", nats.port(0));
@@ -154,7 +154,7 @@ async fn tls_with_authorities_of_ones_own() {
 }
 
 #[tokio::test]
-async fn tls_for_another_host_and_with_certificates_of_clients() {
+async fn tls_checks_the_host_name_and_supports_client_certificates() {
     let authority = Authority::new();
     let nats = authority.servers("elsewhere.example.com", false);
     let mut options = impatient(&nats);
@@ -172,7 +172,7 @@ async fn tls_for_another_host_and_with_certificates_of_clients() {
 }
 
 #[tokio::test]
-async fn tls_that_the_server_does_not_speak() {
+async fn tls_url_for_a_plain_text_server_is_refused() {
     let mut options = impatient(nats());
     options.url = format!("tls://127.0.0.1:{}/x", nats().port(0)).parse().unwrap();
     options.open_within = Duration::from_secs(2);
@@ -204,7 +204,7 @@ async fn server_of(version: &str) -> u16 {
 }
 
 #[tokio::test]
-async fn a_server_that_is_too_old() {
+async fn outdated_server_version_is_refused() {
     for version in ["2.9.10", "2.11.8"] {
         let mut options = impatient(nats());
         options.url = format!("nats://127.0.0.1:{}/x", server_of(version).await).parse().unwrap();
@@ -215,7 +215,7 @@ async fn a_server_that_is_too_old() {
 }
 
 #[tokio::test]
-async fn more_copies_than_a_lone_server_can_have() {
+async fn three_replicas_on_a_single_server_are_refused() {
     let mut options = impatient(nats());
     options.replicas = Some(3);
     let (error, text) = refusal(options).await;
@@ -224,7 +224,7 @@ async fn more_copies_than_a_lone_server_can_have() {
 }
 
 #[tokio::test]
-async fn a_lone_server_with_a_leaf_node_beside_it_keeps_one_copy() {
+async fn single_server_with_a_leaf_node_uses_one_replica() {
     // With a leaf node configured, the server reports itself as a cluster.
     let further = "leafnodes { remotes: [{ url: \"nats-leaf://127.0.0.1:1\" }] }".to_owned();
     let nats = Nats::start(NatsOptions { further, ..NatsOptions::default() }).unwrap();
@@ -241,7 +241,7 @@ async fn a_lone_server_with_a_leaf_node_beside_it_keeps_one_copy() {
 }
 
 #[tokio::test]
-async fn a_stream_of_that_name_that_is_somebody_elses() {
+async fn foreign_bucket_with_the_same_name_is_refused_and_untouched() {
     let options = impatient(nats());
     let name = options.url.name().to_owned();
     let client = async_nats::connect(nats().urls()).await.unwrap();
@@ -255,7 +255,7 @@ async fn a_stream_of_that_name_that_is_somebody_elses() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_that_are_not_there_are_waited_for_and_not_for_ever() {
+async fn open_waits_for_unreachable_servers_until_its_timeout() {
     let nats = Nats::start(NatsOptions::default()).unwrap();
     nats.kill(0).unwrap();
     let mut options = options(&nats, "x");
@@ -276,7 +276,7 @@ async fn servers_that_are_not_there_are_waited_for_and_not_for_ever() {
 }
 
 #[tokio::test]
-async fn hosts_that_have_no_address_or_do_not_answer_do_not_hold_up_the_others() {
+async fn unresolvable_or_unreachable_hosts_do_not_prevent_opening() {
     let mut options = options(nats(), &namespace());
     let port = nats().port(0);
     options.url = format!("nats://nowhere.invalid,127.0.0.1:1,127.0.0.1:{port}/x").parse().unwrap();

@@ -25,22 +25,22 @@ macro_rules! contract {
 
 contract! {
     a_write_happens_only_if_its_expectation_holds
-    removing_follows_the_same_expectations
-    a_key_that_comes_back_has_a_version_it_never_had
+    delete_happens_only_if_its_expectation_holds
+    recreated_key_gets_a_higher_version
     keys_are_listed_by_prefix_in_order
-    every_key_and_value_comes_back_as_it_was
-    what_one_node_was_answered_another_one_reads
-    a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_versions
-    a_change_is_in_every_watch_of_the_node_before_its_write_is_answered
-    settling_brings_what_others_wrote_into_the_watches
-    values_are_written_only_under_the_version_of_the_guard
-    a_removed_guard_lets_nothing_through
-    many_values_are_written_and_the_last_one_of_a_key_counts
-    of_many_who_write_one_version_one_wins
-    counting_by_compare_and_set_loses_nothing
+    unusual_keys_and_values_round_trip
+    acknowledged_write_is_visible_on_other_nodes
+    watch_delivers_changes_of_its_prefix_in_version_order
+    local_watches_see_a_change_before_its_write_returns
+    settle_delivers_writes_of_other_nodes_to_watches
+    guarded_write_requires_the_current_guard_version
+    deleted_guard_refuses_all_guarded_writes
+    put_many_writes_all_keys_and_the_last_duplicate_wins
+    concurrent_writes_of_one_version_have_one_winner
+    compare_and_set_counter_loses_no_increment
     all_nodes_find_the_same_identity_of_the_store
-    a_copy_in_memory_follows_all_nodes
-    closed_metadata_say_so
+    mirror_follows_writes_of_all_nodes
+    closed_store_fails_calls_and_ends_watches
 }
 
 async fn value_of(meta: &Arc<dyn MetaStore>, key: &str) -> Option<Bytes> {
@@ -71,7 +71,7 @@ async fn a_write_happens_only_if_its_expectation_holds(engine: Engine) {
     assert_eq!(value_of(&meta, "new").await, Some(value("e")));
 }
 
-async fn removing_follows_the_same_expectations(engine: Engine) {
+async fn delete_happens_only_if_its_expectation_holds(engine: Engine) {
     let meta = engine.meta();
     let first = meta.put("k", value("a"), Expect::Absent).await.unwrap();
     assert_eq!(meta.delete("k", Expect::Version(first + 1)).await, conflict("k"));
@@ -90,7 +90,7 @@ async fn removing_follows_the_same_expectations(engine: Engine) {
     assert_eq!(value_of(&meta, "k").await, None);
 }
 
-async fn a_key_that_comes_back_has_a_version_it_never_had(engine: Engine) {
+async fn recreated_key_gets_a_higher_version(engine: Engine) {
     let meta = engine.meta();
     let mut watch = meta.watch("");
     let mut last = 0;
@@ -124,7 +124,7 @@ async fn keys_are_listed_by_prefix_in_order(engine: Engine) {
     assert_eq!(meta.list("b/3").await.unwrap(), []);
 }
 
-async fn every_key_and_value_comes_back_as_it_was(engine: Engine) {
+async fn unusual_keys_and_values_round_trip(engine: Engine) {
     let meta = engine.meta();
     let long = "x".repeat(600);
     let keys = ["a.b", "*", ">", "a b\tc", "=41", "ü/日本", "$KV.x", "/", "a//b", ".", "..", &long];
@@ -152,7 +152,7 @@ async fn every_key_and_value_comes_back_as_it_was(engine: Engine) {
     assert!(matches!(next(&mut watch).await, Some(WatchEvent::Change(change)) if change.key == "a.b"));
 }
 
-async fn what_one_node_was_answered_another_one_reads(engine: Engine) {
+async fn acknowledged_write_is_visible_on_other_nodes(engine: Engine) {
     let (one, two) = (engine.meta(), engine.another().await);
     let mut version = one.put("k/0", value("0"), Expect::Absent).await.unwrap();
     for round in 1..100 {
@@ -169,7 +169,7 @@ async fn what_one_node_was_answered_another_one_reads(engine: Engine) {
     }
 }
 
-async fn a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_versions(engine: Engine) {
+async fn watch_delivers_changes_of_its_prefix_in_version_order(engine: Engine) {
     let meta = engine.meta();
     let other = engine.another().await;
     meta.put("a/1", value("before"), Expect::Any).await.unwrap();
@@ -199,7 +199,7 @@ async fn a_watch_shows_the_changes_of_its_prefix_in_order_and_with_their_version
     }
 }
 
-async fn a_change_is_in_every_watch_of_the_node_before_its_write_is_answered(engine: Engine) {
+async fn local_watches_see_a_change_before_its_write_returns(engine: Engine) {
     let meta = engine.meta();
     let mut watches = [meta.watch("k/"), meta.watch("k/"), meta.watch("")];
     for n in 0..50 {
@@ -220,7 +220,7 @@ async fn a_change_is_in_every_watch_of_the_node_before_its_write_is_answered(eng
     }
 }
 
-async fn settling_brings_what_others_wrote_into_the_watches(engine: Engine) {
+async fn settle_delivers_writes_of_other_nodes_to_watches(engine: Engine) {
     let (one, two) = (engine.meta(), engine.another().await);
     let mut watch = one.watch("k/");
     for n in 0..50 {
@@ -232,7 +232,7 @@ async fn settling_brings_what_others_wrote_into_the_watches(engine: Engine) {
     }
 }
 
-async fn values_are_written_only_under_the_version_of_the_guard(engine: Engine) {
+async fn guarded_write_requires_the_current_guard_version(engine: Engine) {
     let (meta, other) = (engine.meta(), engine.another().await);
     let held = meta.put("owner", value("me"), Expect::Absent).await.unwrap();
     let values = |text: &str| vec![("a".to_owned(), value(text)), ("b".to_owned(), value(text))];
@@ -265,7 +265,7 @@ async fn values_are_written_only_under_the_version_of_the_guard(engine: Engine) 
     assert_eq!(meta.put("a", value("9"), Expect::Version(version)).await, conflict("a"));
 }
 
-async fn a_removed_guard_lets_nothing_through(engine: Engine) {
+async fn deleted_guard_refuses_all_guarded_writes(engine: Engine) {
     let (meta, other) = (engine.meta(), engine.another().await);
     let held = meta.put("owner", value("me"), Expect::Absent).await.unwrap();
     let mut watch = meta.watch("owner");
@@ -283,7 +283,7 @@ async fn a_removed_guard_lets_nothing_through(engine: Engine) {
     assert_eq!(value_of(&meta, "a").await, None);
 }
 
-async fn many_values_are_written_and_the_last_one_of_a_key_counts(engine: Engine) {
+async fn put_many_writes_all_keys_and_the_last_duplicate_wins(engine: Engine) {
     let meta = engine.meta();
     let mut values: Vec<_> = (0..500).map(|n| (format!("k/{n:03}"), value("old"))).collect();
     values.push(("k/007".to_owned(), value("new")));
@@ -296,7 +296,7 @@ async fn many_values_are_written_and_the_last_one_of_a_key_counts(engine: Engine
     meta.put_many(Vec::new(), None).await.unwrap();
 }
 
-async fn of_many_who_write_one_version_one_wins(engine: Engine) {
+async fn concurrent_writes_of_one_version_have_one_winner(engine: Engine) {
     let nodes = [engine.meta(), engine.another().await];
     let mut version = None;
     for round in 0..10 {
@@ -333,7 +333,7 @@ async fn count_one(meta: &Arc<dyn MetaStore>, key: &str) {
     }
 }
 
-async fn counting_by_compare_and_set_loses_nothing(engine: Engine) {
+async fn compare_and_set_counter_loses_no_increment(engine: Engine) {
     let nodes = [engine.meta(), engine.another().await];
     let work = (0..8).map(|n| {
         let meta = nodes[n % 2].clone();
@@ -356,7 +356,7 @@ async fn all_nodes_find_the_same_identity_of_the_store(engine: Engine) {
     assert!(ids.iter().all(|id| *id == ids[0]), "{ids:?}");
 }
 
-async fn a_copy_in_memory_follows_all_nodes(engine: Engine) {
+async fn mirror_follows_writes_of_all_nodes(engine: Engine) {
     type Copy = BTreeMap<String, Versioned>;
     let (one, two) = (engine.meta(), engine.another().await);
     one.put("k/0", value("0"), Expect::Absent).await.unwrap();
@@ -377,7 +377,7 @@ async fn a_copy_in_memory_follows_all_nodes(engine: Engine) {
     }
 }
 
-async fn closed_metadata_say_so(engine: Engine) {
+async fn closed_store_fails_calls_and_ends_watches(engine: Engine) {
     let meta = engine.meta();
     let mut watch = meta.watch("");
     engine.close().await;

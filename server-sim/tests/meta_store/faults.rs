@@ -72,7 +72,7 @@ fn saboteur(link: Arc<Link>, mut rng: StdRng) -> tokio::task::JoinHandle<()> {
 
 /// A late renewal loses the lease, so other traffic must not delay renewals.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_renewal_does_not_wait_behind_records() {
+async fn lease_renewal_is_not_delayed_by_record_traffic() {
     const SHARDS: u64 = 16;
     const BATCH: usize = 60 << 10;
     let pair = Pair::start(DEADLINE).await;
@@ -123,7 +123,7 @@ async fn a_renewal_does_not_wait_behind_records() {
 
 /// NATS keeps only the latest change of a key, so a slow node never receives a value that was overwritten first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_read_is_old_on_a_node_that_gets_changes_late() {
+async fn reads_are_never_stale_on_a_lagging_node() {
     let pair = Pair::start(DEADLINE).await;
     pair.near.put("n", value("0"), Expect::Absent).await.unwrap();
     pair.link.set(Way::ToClient, Flow { bytes_per_second: Some(4 << 20), ..Flow::default() });
@@ -151,7 +151,7 @@ async fn no_read_is_old_on_a_node_that_gets_changes_late() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_becomes_of_a_write_is_found_out_or_left_open_and_never_told_wrong() {
+async fn write_outcome_is_correct_or_unknown_under_connection_faults() {
     let pair = Pair::start(Duration::from_secs(5)).await;
     let seed = rand::random();
     println!("seed {seed}");
@@ -200,7 +200,7 @@ async fn what_becomes_of_a_write_is_found_out_or_left_open_and_never_told_wrong(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_writes_that_were_overtaken_it_is_found_out_whether_they_came_first() {
+async fn contended_writes_apply_exactly_as_reported_under_connection_faults() {
     let pair = Pair::start(Duration::from_secs(5)).await;
     let seed = rand::random();
     println!("seed {seed}");
@@ -250,7 +250,7 @@ fn next_of(found: Option<&Versioned>) -> Bytes {
 
 /// A frozen former leader rejects a write based on stale state, while the new leader stores the same message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_that_was_stored_is_no_conflict_because_who_led_before_says_so() {
+async fn rejection_by_a_stale_leader_is_not_reported_as_a_conflict() {
     // Syncing makes the new leader reply later than the former leader.
     let options_of = NatsOptions { sync_interval: Some("always".into()), ..NatsOptions::for_nodes() };
     let nats = Nats::start(options_of).unwrap();
@@ -275,7 +275,7 @@ async fn a_write_that_was_stored_is_no_conflict_because_who_led_before_says_so()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_end_in_time_while_the_store_is_silent_or_away_and_work_again_afterwards() {
+async fn calls_time_out_during_a_store_outage_and_succeed_afterwards() {
     const TIMEOUT: Duration = Duration::from_millis(700);
     let pair = Pair::start(TIMEOUT).await;
     let version = pair.far.put("k", value("a"), Expect::Absent).await.unwrap();
@@ -312,7 +312,7 @@ async fn calls_end_in_time_while_the_store_is_silent_or_away_and_work_again_afte
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_not_sent_while_the_connection_was_down_is_not_sent_later() {
+async fn writes_refused_while_disconnected_are_not_sent_later() {
     let pair = Pair::start(Duration::from_millis(300)).await;
     pair.link.refuse();
     pair.link.cut(Ending::Reset);
@@ -335,7 +335,7 @@ async fn what_was_not_sent_while_the_connection_was_down_is_not_sent_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_made_while_a_node_was_cut_off_come_to_its_watches_and_copies() {
+async fn watches_and_mirrors_catch_up_after_a_disconnect() {
     let pair = Pair::start(Duration::from_secs(2)).await;
     let near = &pair.near;
     for key in ["k/same", "k/changed", "k/removed", "k/purged", "k/back"] {
@@ -387,7 +387,7 @@ async fn changes_made_while_a_node_was_cut_off_come_to_its_watches_and_copies() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_value_is_never_served_and_what_tools_write_is() {
+async fn corrupt_value_is_refused_and_externally_written_value_is_served() {
     let pair = Pair::start(Duration::from_secs(5)).await;
     pair.near.put("k", value("right"), Expect::Absent).await.unwrap();
     let client = client().await;
@@ -410,7 +410,7 @@ async fn a_damaged_value_is_never_served_and_what_tools_write_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_value_that_does_not_fit_into_a_message_is_refused_and_others_go_on() {
+async fn oversized_value_is_refused_without_affecting_other_writes() {
     let pair = Pair::start(Duration::from_secs(5)).await;
     let big = Bytes::from(vec![0; 8 << 20]);
     let error = pair.far.put("big", big, Expect::Any).await.unwrap_err().to_string();
@@ -421,7 +421,7 @@ async fn a_value_that_does_not_fit_into_a_message_is_refused_and_others_go_on() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn removals_do_not_pile_up() {
+async fn deleted_key_leaves_one_expiring_tombstone() {
     let pair = Pair::start(Duration::from_secs(5)).await;
     for n in 0..20 {
         pair.far.put("same", value(&n.to_string()), Expect::Any).await.unwrap();
@@ -448,7 +448,7 @@ async fn removals_do_not_pile_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_knows_more_than_the_servers_says_so_and_a_new_one_goes_on() {
+async fn node_ahead_of_a_restored_store_asks_for_a_restart() {
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let name = namespace();
     let with_patience = |timeout| {
@@ -481,7 +481,7 @@ async fn a_node_that_knows_more_than_the_servers_says_so_and_a_new_one_goes_on()
 /// NATS detects a duplicate by comparing it with stored messages, and keeps only the last message per key. After a restart, the
 /// duplicate would therefore undo the next write if the guard were unchanged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_a_guarded_write_that_was_sent_twice_it_is_said_that_it_may_come_again() {
+async fn resent_guarded_write_is_reported_as_possibly_repeated() {
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let name = namespace();
     let link = Link::start(nats.port(0), 1).await.unwrap();

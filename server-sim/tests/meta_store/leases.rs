@@ -80,7 +80,7 @@ async fn checkpoint(meta: &Arc<dyn MetaStore>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_owner_that_was_away_stops_by_itself_and_writes_nothing_afterwards() {
+async fn partitioned_owner_loses_its_claim_and_its_writes_are_fenced() {
     let name = namespace();
     let (one, two) = (Node::open(&name, 1).await, Node::open(&name, 2).await);
     let first = one.claim().await;
@@ -107,7 +107,7 @@ async fn an_owner_that_was_away_stops_by_itself_and_writes_nothing_afterwards() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_nodes_that_claim_at_once_one_owns() {
+async fn concurrent_claims_have_one_winner() {
     let name = namespace();
     let (one, two) = (Node::open(&name, 1).await, Node::open(&name, 2).await);
     for round in 0..10 {
@@ -122,7 +122,7 @@ async fn of_two_nodes_that_claim_at_once_one_owns() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_had_no_answer_is_shut_out_by_the_next_write() {
+async fn unanswered_write_is_fenced_by_the_next_write() {
     let name = namespace();
     let (one, two) = (Node::open(&name, 1).await, Node::open(&name, 2).await);
     let claim = one.claim().await;
@@ -141,7 +141,7 @@ async fn what_had_no_answer_is_shut_out_by_the_next_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_is_higher_than_one_whose_clock_was_ahead() {
+async fn session_generation_exceeds_that_of_a_session_with_a_fast_clock() {
     let name = namespace();
     let store = open(nats(), &name).await;
     let ahead = u64::MAX / 4;
@@ -158,7 +158,7 @@ async fn a_session_is_higher_than_one_whose_clock_was_ahead() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_that_another_process_takes_ends_the_first_one() {
+async fn lease_takeover_ends_the_previous_session() {
     let name = namespace();
     let one = Node::open(&name, 1).await;
     let term = one.session.term();

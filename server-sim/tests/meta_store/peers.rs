@@ -75,7 +75,7 @@ impl Tally {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_read_is_old_and_no_write_is_lost_while_leaders_change() {
+async fn leader_changes_cause_no_stale_reads_or_lost_writes() {
     let nats = peers();
     let name = namespace();
     let mut stores = Vec::new();
@@ -125,7 +125,7 @@ async fn no_read_is_old_and_no_write_is_lost_while_leaders_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_goes_on_when_all_peers_were_away_and_nothing_is_lost() {
+async fn store_recovers_without_loss_after_all_peers_restart() {
     let nats = peers();
     let name = namespace();
     let mut slow = options(&nats, &name);
@@ -158,7 +158,7 @@ async fn everything_goes_on_when_all_peers_were_away_and_nothing_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metadata_have_three_copies_in_a_cluster_and_as_many_as_asked_for() {
+async fn metadata_has_three_replicas_unless_configured() {
     let nats = peers();
     // Returns the replica counts of the metadata and of the log's producer state.
     let replicas = async |name: &str| {

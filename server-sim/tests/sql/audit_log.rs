@@ -76,7 +76,7 @@ fn address(server: &Server) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_rpc_leaves_one_line_or_is_known_to_leave_none() {
+async fn every_modifying_rpc_writes_one_audit_line_and_reads_write_no_line() {
     let server = Server::start("");
     let pool = prost_reflect::DescriptorPool::decode(hstreamdb_proto::DESCRIPTORS).unwrap();
     let service = pool.get_service_by_name("hstream.server.HStreamApi").unwrap();
@@ -130,7 +130,7 @@ async fn each_entrance_logs_the_token_the_parameters_and_the_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_configuration_of_a_connector_is_in_no_line() {
+async fn audit_lines_omit_connector_configuration() {
     let server = Server::start("");
     let admin = server.client(ADMIN).await;
     let create = server.create_sink("export", "s");

@@ -47,7 +47,7 @@ async fn console(server: &Server, token: &str, path: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dead_letters_wait_while_the_token_that_configured_them_may_not_write() {
+async fn dead_letters_wait_while_their_token_lacks_the_write_right() {
     let (server, admin) = start(ENTITLED).await;
     let worker = server.client("worker").await.consumer("jobs").start().await.unwrap();
     reject_one(&admin, &worker).await;
@@ -81,7 +81,7 @@ async fn dead_letters_wait_while_the_token_that_configured_them_may_not_write() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changing_when_and_where_records_are_dead_lettered_needs_the_right_to_write_there() {
+async fn dead_letter_policy_changes_need_the_write_right_on_the_target() {
     let (server, _) = start(ENTITLED).await;
     let (app, worker) = (server.client("app").await, server.client("worker").await);
     for (client, command, stream) in [

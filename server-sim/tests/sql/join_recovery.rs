@@ -39,7 +39,7 @@ async fn append_times(client: &Client, stream: &str) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joins_are_exact_although_the_server_is_killed_again_and_again() {
+async fn joins_are_exact_across_repeated_server_kills() {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let mut server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();

@@ -80,7 +80,7 @@ pub async fn through_another_node(cluster: &TestCluster, client: &Client) -> (u3
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_view_streams_and_is_released_when_its_reader_leaves_or_loses_its_right() {
+async fn large_view_result_streams_and_is_released_on_drop_or_revocation() {
     let server = Server::start("board read:s\n");
     let client = server.client(ADMIN).await;
     fill(&client, GROUPS, WIDE).await;
@@ -113,7 +113,7 @@ async fn a_large_view_streams_and_is_released_when_its_reader_leaves_or_loses_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forwarded_result_streams_yields_its_memory_when_it_stalls_and_is_never_cut_silently() {
+async fn forwarded_result_fails_explicitly_on_a_stall_or_owner_loss() {
     let folder = TempDir::new().unwrap();
     let limits = Limits { response_memory: 48 << 20, stall: Duration::from_secs(2), ..Limits::default() };
     let cluster = start_cluster(&folder, limits).await;

@@ -63,7 +63,7 @@ const COUNTS: [&str; 4] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_view_answers_with_its_last_rows_also_after_a_restart_and_without_its_source() {
+async fn stopped_view_serves_its_last_rows_after_restart_and_source_deletion() {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
@@ -142,7 +142,7 @@ async fn a_deleted_source_is_an_error_after_its_last_record() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_terminated_query_releases_its_source_and_a_dropped_stream_releases_the_name_of_its_query() {
+async fn terminate_releases_the_source_and_drop_releases_the_query_name() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     let create = "CREATE STREAM r AS SELECT * FROM s;";
@@ -162,7 +162,7 @@ async fn a_terminated_query_releases_its_source_and_a_dropped_stream_releases_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replacement_rebuilds_a_view_or_says_what_it_discards() {
+async fn replacement_rebuilds_a_view_or_reports_discarded_state() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     run(&client, &COUNTS).await;
@@ -197,7 +197,7 @@ async fn a_replacement_rebuilds_a_view_or_says_what_it_discards() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_batch_with_very_many_results_is_processed_in_steps_and_exactly_once_through_a_kill() {
+async fn batch_with_many_results_is_processed_exactly_once_across_a_kill() {
     const WINDOWS: usize = 24 * 60;
     // The batch needs several journal entries, so the kill finds the query within it.
     let keys = sample::some_or_all(500, 3000);
@@ -244,7 +244,7 @@ async fn one_batch_with_very_many_results_is_processed_in_steps_and_exactly_once
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statistics_and_meta_commands_know_the_queries_that_the_caller_may_see() {
+async fn stats_and_meta_commands_show_only_queries_visible_to_the_caller() {
     let server = Server::start("other read:elsewhere\n");
     let (client, other) = (server.client(ADMIN).await, server.client("other").await);
     run(&client, &COUNTS).await;

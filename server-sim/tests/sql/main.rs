@@ -58,7 +58,7 @@ async fn new_results(client: &Client, stream: &str, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn results_and_views_are_exact_although_the_server_is_killed_again_and_again() {
+async fn results_and_views_are_exact_across_repeated_server_kills() {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let mut server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
@@ -120,7 +120,7 @@ async fn results_and_views_are_exact_although_the_server_is_killed_again_and_aga
 
 /// Sends the statements of the upstream shells and their tests, and checks the response fields that they use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_statements_of_published_tests_give_what_these_expect() {
+async fn upstream_test_statements_give_the_expected_results() {
     let folder = TempDir::new().unwrap();
     let server = start(folder.path(), 0);
     let client = Client::connect(&server.url()).await.unwrap();
@@ -180,7 +180,7 @@ async fn the_statements_of_published_tests_give_what_these_expect() {
 }
 
 #[test]
-fn both_names_of_the_program_have_sql() {
+fn both_server_binaries_include_sql() {
     let [server, alias] = [env!("CARGO_BIN_EXE_hstream-server"), env!("CARGO_BIN_EXE_hstream-server-sql")]
         .map(|program| std::process::Command::new(program).arg("--version").output().unwrap().stdout)
         .map(|version| String::from_utf8(version).unwrap());

@@ -69,7 +69,7 @@ async fn a_reader_runs_a_push_query_that_no_other_token_sees() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_the_client_removes_queries_that_were_dropped_or_cancelled_while_they_started() {
+async fn closing_the_client_removes_dropped_and_cancelled_queries() {
     let server = Server::start("");
     let (admin, client) = (server.client(ADMIN).await, server.client(ADMIN).await);
     admin.execute_query("CREATE STREAM orders;").await.unwrap();
@@ -137,7 +137,7 @@ async fn rows_continue_without_gaps_or_duplicates_when_a_node_over_nats_is_kille
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_continue_and_the_query_is_removed_whichever_node_fails() {
+async fn rows_continue_and_the_query_is_removed_after_any_node_fails() {
     let folder = TempDir::new().unwrap();
     let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(hstream_sql::Sql) as _));
     let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, ..NodeConfig::default() };

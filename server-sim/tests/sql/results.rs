@@ -43,7 +43,7 @@ async fn with_orders(tokens: &str) -> (Server, Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn views_and_constants_give_plain_or_typed_rows_and_the_released_calls_keep_their_shapes() {
+async fn rows_are_plain_or_typed_and_released_calls_keep_their_shapes() {
     let (server, client) = with_orders("").await;
     let sql = "SELECT * FROM totals WHERE city = 'Ulm'";
     let expected = json!({"city": "Ulm", "total": 9_007_199_254_740_993_i64, "amount": 2});

@@ -111,7 +111,7 @@ async fn until_accepted(server: &Server, token: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn work_stops_with_its_reason_when_the_right_goes_and_tasks_continue_when_it_is_back() {
+async fn revoking_a_right_stops_work_and_restoring_it_resumes_tasks() {
     let server = Server::start(&format!("team name=c {GRANTED}\n"));
     let (admin, client) = (server.client(ADMIN).await, server.client("team").await);
     admin.execute_query("CREATE STREAM orders;").await.unwrap();
@@ -152,7 +152,7 @@ async fn work_stops_with_its_reason_when_the_right_goes_and_tasks_continue_when_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replacing_a_token_under_its_name_stops_nothing_and_removing_the_name_stops_everything() {
+async fn work_survives_token_replacement_and_stops_when_its_name_is_removed() {
     let server = Server::start(&format!("first name=c {GRANTED}\n"));
     let (admin, client) = (server.client(ADMIN).await, server.client("first").await);
     admin.execute_query("CREATE STREAM orders;").await.unwrap();
@@ -179,7 +179,7 @@ async fn replacing_a_token_under_its_name_stops_nothing_and_removing_the_name_st
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tasks_of_a_token_with_all_rights_outlive_it_and_a_client_that_rotates_tokens_goes_on() {
+async fn tasks_and_reads_of_an_unrestricted_token_survive_token_rotation() {
     let server = Server::start("first\n");
     let token = Arc::new(Mutex::new("first"));
     let provider = {

@@ -122,7 +122,7 @@ async fn every_call_reads_stored_rows_in_order_of_append_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn query_follows_streams_in_every_form_of_statement_and_never_reads_stored_rows() {
+async fn query_on_streams_is_a_push_query_in_every_statement_form() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     for sql in
@@ -159,7 +159,7 @@ async fn query_follows_streams_in_every_form_of_statement_and_never_reads_stored
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn conditions_on_time_and_key_skip_records_and_miss_none() {
+async fn time_and_key_conditions_prune_the_scan_without_losing_matches() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     run(&client, "CREATE STREAM s WITH (SHARDS = 4)").await;

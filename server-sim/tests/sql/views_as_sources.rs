@@ -83,7 +83,7 @@ async fn a_query_copies_a_paused_view_whose_source_was_trimmed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_a_query_and_its_view_both_read_has_a_start_for_each() {
+async fn query_and_its_view_read_a_shared_stream_from_separate_starts() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     run(&client, &["CREATE STREAM orders;"]).await;

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tonic::Code;
 
 #[tokio::test]
-async fn surprise_03_append_never_looks_at_the_streams_name_and_an_unknown_shard_is_unavailable() {
+async fn surprise_03_append_ignores_stream_name_and_unknown_shard_is_unavailable() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

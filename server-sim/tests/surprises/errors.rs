@@ -14,7 +14,7 @@ fn assert_only_status_and_message(status: &Status) {
 }
 
 #[tokio::test]
-async fn surprise_01_details_are_json_in_the_message_and_plain_text_is_part_of_the_contract() {
+async fn surprise_01_error_messages_are_json_or_plain_text_as_upstream() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let missing = node.client.get_stream(GetStreamRequest { name: "none".into() }).await.unwrap_err();
@@ -30,7 +30,7 @@ async fn surprise_01_details_are_json_in_the_message_and_plain_text_is_part_of_t
 }
 
 #[tokio::test]
-async fn surprise_02_missing_views_have_the_code_of_queries_and_existing_consumers_and_readers_have_none() {
+async fn surprise_02_missing_view_is_code_400_and_duplicate_names_are_code_0() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -156,7 +156,7 @@ fn code(outcome: Result<Vec<String>, Status>) -> Result<Vec<String>, i32> {
 }
 
 #[tokio::test]
-async fn every_start_with_every_end_selects_what_published_servers_select() {
+async fn every_offset_range_selects_the_same_batches_as_upstream() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -196,7 +196,7 @@ async fn every_start_with_every_end_selects_what_published_servers_select() {
 }
 
 #[tokio::test]
-async fn a_whole_stream_takes_conflicts_for_nothing_to_read() {
+async fn stream_read_with_conflicting_bounds_is_empty() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -224,7 +224,7 @@ async fn a_whole_stream_takes_conflicts_for_nothing_to_read() {
 }
 
 #[tokio::test]
-async fn a_polled_reader_starts_where_its_offset_was_when_it_was_created() {
+async fn polled_reader_resolves_its_offset_at_creation() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -112,7 +112,7 @@ async fn readers_are_checked_in_the_published_order_and_echoed() {
 }
 
 #[tokio::test]
-async fn a_reader_whose_shard_is_gone_says_so() {
+async fn reader_of_a_deleted_shard_gets_not_found() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

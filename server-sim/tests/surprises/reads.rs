@@ -135,7 +135,7 @@ async fn surprise_09_record_offsets_select_whole_batches() {
 }
 
 #[tokio::test]
-async fn surprise_11_until_latest_is_a_snapshot_and_no_until_follows_except_by_key() {
+async fn surprise_11_until_latest_is_a_snapshot_and_open_reads_follow_the_tail() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -170,7 +170,7 @@ async fn surprise_11_until_latest_is_a_snapshot_and_no_until_follows_except_by_k
 }
 
 #[tokio::test]
-async fn surprise_12_from_latest_until_latest_is_a_conflict_and_of_a_stream_an_empty_read() {
+async fn surprise_12_latest_to_latest_fails_for_shards_and_is_empty_for_streams() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -209,7 +209,7 @@ async fn surprise_12_from_latest_until_latest_is_a_conflict_and_of_a_stream_an_e
 }
 
 #[tokio::test]
-async fn surprise_13_reads_by_key_end_by_themselves_and_take_a_credit_of_nothing() {
+async fn surprise_13_reads_by_key_accept_zero_credit_and_end_at_the_tail() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -60,7 +60,7 @@ async fn surprise_07_the_epoch_of_a_shard_starts_at_the_number_of_shards() {
 }
 
 #[tokio::test]
-async fn surprise_14_prefix_calls_refuse_prefixes_that_are_no_names() {
+async fn surprise_14_prefix_calls_refuse_prefixes_that_are_invalid_names() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     for prefix in ["", "1", "_", "a.b"] {
@@ -140,7 +140,7 @@ async fn surprise_16_is_fixed_a_subscription_is_bound_to_a_stream_and_not_to_its
 }
 
 #[tokio::test]
-async fn surprise_28_of_operations_at_once_exactly_one_wins() {
+async fn surprise_28_concurrent_creations_and_deletions_have_one_winner() {
     let dir = tempfile::tempdir().unwrap();
     let node = TestNode::start(dir.path()).await;
     let deletion = DeleteStreamRequest { stream_name: "s".into(), ..Default::default() };
@@ -178,7 +178,7 @@ async fn surprise_29_any_replication_factor_is_accepted() {
 }
 
 #[tokio::test]
-async fn surprise_37_nothing_has_a_default_on_the_server() {
+async fn surprise_37_server_applies_no_defaults_to_stream_settings() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -36,7 +36,7 @@ async fn surprise_17_is_fixed_the_first_delivery_does_not_wait_for_a_tick() {
 }
 
 #[tokio::test]
-async fn surprise_17_consumers_beyond_the_shards_idle_and_leaving_is_no_reason_to_redeliver() {
+async fn surprise_17_extra_consumers_idle_and_leaving_causes_no_redelivery() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -99,7 +99,7 @@ async fn surprise_18_is_fixed_the_window_is_never_overshot() {
 }
 
 #[tokio::test]
-async fn surprise_19_redelivery_packs_only_what_is_open_in_the_same_compression() {
+async fn surprise_19_redelivery_repacks_unacked_records_in_the_same_compression() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
@@ -128,7 +128,7 @@ async fn surprise_19_redelivery_packs_only_what_is_open_in_the_same_compression(
 }
 
 #[tokio::test]
-async fn surprise_20_offsets_are_empty_until_a_consumer_came_in_this_life_of_the_node() {
+async fn surprise_20_offsets_are_empty_after_startup_until_a_consumer_attaches() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
@@ -158,7 +158,7 @@ async fn surprise_20_offsets_are_empty_until_a_consumer_came_in_this_life_of_the
 }
 
 #[tokio::test]
-async fn surprise_21_the_first_message_is_not_answered_half_close_is_ok_and_force_is_aborted() {
+async fn surprise_21_attach_is_silent_half_close_is_ok_and_force_delete_aborts() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

@@ -14,7 +14,7 @@ async fn filled(client: &mut Client, name: &str) -> (u64, Vec<RecordId>) {
 }
 
 #[tokio::test]
-async fn surprise_10_trims_by_offset_take_their_point_and_trims_by_ids_leave_it() {
+async fn surprise_10_trim_by_offset_is_inclusive_and_trim_by_ids_is_exclusive() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;

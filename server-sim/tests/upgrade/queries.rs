@@ -15,7 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Nodes of a release without queries would let clients trim a query's persisted state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queries_are_created_once_all_nodes_have_them() {
+async fn query_creation_is_refused_until_all_nodes_support_sql() {
     let Some(old) = old_server_that(&[], &[Feature::Sql]).await else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
@@ -335,7 +335,7 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
 
 /// The earlier release knows only positions at the start of a batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_earlier_release_aborts_a_query_in_the_middle_of_a_batch_instead_of_counting_twice() {
+async fn earlier_release_aborts_a_mid_batch_query_instead_of_counting_twice() {
     // The first results are written together with the second journal entry, so the batch must need several entries.
     const KEYS: usize = 600;
     let Some(old) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };

@@ -35,7 +35,7 @@ async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_the_earlier_release_serves_a_changed_stream_and_prevents_a_longer_retention_if_it_must() {
+async fn older_node_serves_an_altered_stream_and_blocks_unsupported_retention() {
     let Some(old) = old_server() else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());

@@ -200,7 +200,7 @@ fn start(binary: &Path, data_dir: &Path, store: Store) -> ServerProcess {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joins_named_producers_and_delayed_records_continue_from_an_old_data_directory_and_back() {
+async fn stored_state_survives_upgrade_and_rollback_of_a_data_directory() {
     let Some(old) = old_server_with(&FEATURES).await else { return };
     let (new, folder) = (server_binary(), tempfile::tempdir().unwrap());
     let mut server = start(&old, folder.path(), Store::Embedded);
@@ -214,7 +214,7 @@ async fn joins_named_producers_and_delayed_records_continue_from_an_old_data_dir
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joins_named_producers_and_delayed_records_continue_from_an_import_of_the_earlier_release() {
+async fn stored_state_survives_an_import_by_the_earlier_release() {
     let Some(old) = old_server_with(&[&FEATURES[..], &[Feature::Imports]].concat()).await else { return };
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (data, backup, url) =
@@ -234,7 +234,7 @@ async fn joins_named_producers_and_delayed_records_continue_from_an_import_of_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joins_named_producers_and_delayed_records_continue_while_nodes_are_replaced_one_by_one() {
+async fn stored_state_survives_a_rolling_upgrade_and_rollback() {
     let Some(old) = old_server_with(&FEATURES).await else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());

@@ -10,7 +10,7 @@ use serde_json::json;
 const WITH_PARAMETER: &str = "SELECT * FROM v0 WHERE k = $1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn query_reads_a_view_through_either_release_whichever_owns_it() {
+async fn query_reads_a_view_across_releases_with_either_as_owner() {
     let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_folders_of_tasks_are_swept() {
+    fn only_uuid_named_folders_count_as_task_folders() {
         assert!(is_task("9f3c1c1e-0d6c-4f5e-8a3b-2f0c7f1f9a10"));
         for other in
             ["", "data", "9f3c1c1e-0d6c-4f5e-8a3b-2f0c7f1f9a1", "9f3c1c1e00d6c04f5e08a3b02f0c7f1f9a10"]

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_do_not_show() {
+    fn secrets_are_hidden_in_shown_config_debug_output_and_errors() {
         let mut stored = definition();
         let shown = json!({"config": {"count": 5, "password": "**********"}, "streams": ["users"]});
         assert_eq!(stored.shown(), shown);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_begin_with_the_name_of_their_connector_unless_told_otherwise() {
+    fn stream_prefix_defaults_to_the_connector_name() {
         let mut stored = definition();
         let mut prefix = |prefix: Value| {
             stored.config.ours.insert("prefix".into(), prefix);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn every_connector_has_a_task_of_its_own() {
+    fn each_connector_gets_a_unique_task_id() {
         let (one, other) = (definition(), definition());
         assert_ne!(one.task, other.task);
         assert_ne!(one.producer(), other.producer());

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_run_shuts_earlier_ones_out_wherever_they_could_write() {
+    async fn new_run_fences_earlier_runs_on_all_their_shards() {
         let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;
         let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
         let store = EmbeddedStore::open(disk, options).await.unwrap();

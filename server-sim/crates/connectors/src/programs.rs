@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_says_what_it_can_run_and_not_what_it_was_told_to() {
+    fn node_advertises_only_programs_that_exist() {
         let registry = Registry::default()
             .with(Program::new(ConnectorKind::Source, "faker", "/bin/sh"))
             .with(Program::new(ConnectorKind::Sink, "lake", "/bin/sh"))
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_goes_to_nodes_with_its_program_and_a_new_one_to_nodes_with_any() {
+    fn node_fitness_depends_on_its_advertised_programs() {
         let node_programs = node_programs(&[
             ("1", r#"{"session": 5, "sources": ["faker"]}"#),
             ("2", r#"{"session": 5, "sinks": ["faker"], "views": ["of a later release"]}"#),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_session_had_does_not_count() {
+    fn programs_advertised_by_an_earlier_session_are_ignored() {
         let mut node_programs = node_programs(&[("1", r#"{"session": 5, "sources": ["faker"]}"#)]);
         let fitness = |node_programs: &NodePrograms, session| {
             node_programs.fitness(Some(FAKER), Candidate { node: NodeId(1), session })

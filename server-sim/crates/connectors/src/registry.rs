@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_without_a_program_says_what_there_is_and_what_to_do() {
+    fn unknown_target_error_lists_the_programs_and_the_setting() {
         let mut registry = Registry::default().with(Program::new(ConnectorKind::Source, "sh", "/bin/sh"));
         registry.add_image(ConnectorKind::Sink, "mysql", "hstreamdb/sink-mysql:v0.3.1");
         registry.add(Program::new(ConnectorKind::Source, "gone", "/nowhere/source"));
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_without_a_slash_are_looked_for_and_others_are_not() {
+    fn only_commands_without_a_slash_are_searched_for() {
         assert!(find(Path::new("sh")).is_some_and(|path| path.is_absolute() && path.ends_with("sh")));
         assert_eq!(find(Path::new("no-such-command-here")), None);
         assert_eq!(find(Path::new("/bin/sh")).as_deref(), Some(Path::new("/bin/sh")));
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_do_not_show() {
+    fn debug_output_hides_environment_values() {
         let mut program = Program::new(ConnectorKind::Source, "a", "/a");
         program.environment.insert("TOKEN".into(), "hunter2".into());
         let shown = format!("{program:?} {:?}", Registry::default().with(program.clone()));

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_takes_the_rights_to_what_it_reads_and_writes() {
+    fn connector_requires_rights_to_the_streams_it_reads_and_writes() {
         let sink =
             connector(ConnectorKind::Sink, r#"{"stream": "orders", "error_stream": "failed", "config": {}}"#);
         let source = connector(ConnectorKind::Source, r#"{"prefix": "crm_", "config": {}}"#);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_without_a_name_needs_a_prefix_or_rights_to_all_streams() {
+    fn unnamed_source_needs_a_prefix_or_rights_to_all_streams() {
         let check = |config, rights| {
             let caller = tokens(rights).accept(Some("secret")).unwrap();
             connector(ConnectorKind::Source, config)
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_runs_as_long_as_its_maker_may_do_what_it_does() {
+    fn connector_runs_only_while_its_creator_has_the_rights() {
         let mut sink = connector(ConnectorKind::Sink, r#"{"stream": "orders"}"#);
         assert_eq!(sink.check_maker(&Tokens::default()), Ok(()), "earlier releases noted no maker");
         sink.belongs_to(&tokens("read manage").accept(Some("secret")).unwrap());

@@ -42,7 +42,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn failures_are_tried_again_after_longer_and_longer_pauses() {
+    fn failures_are_retried_with_exponential_backoff() {
         let failed = Err(Failure::passing("it died"));
         let mut failures = 0;
         let mut after = |advanced, chance| delay_after(&failed, advanced, None, &mut failures, chance);
@@ -57,14 +57,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_get_better_by_itself_is_not_tried_again() {
+    fn permanent_failures_are_not_retried() {
         let (failed, mut failures) = (Err(Failure::lasting("no such user")), 0);
         assert_eq!(delay_after(&failed, true, Some(SECOND), &mut failures, 0.5), None);
         assert_eq!(failures, 1);
     }
 
     #[test]
-    fn one_run_is_enough_unless_an_interval_is_asked_for() {
+    fn completed_run_repeats_only_with_an_interval() {
         let mut failures = 3;
         for (end, interval, pause) in [
             (End::Completed, None, None),

@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn ours_stand_around_the_connectors_own_configuration() {
+    fn server_settings_are_separated_from_the_connector_config() {
         let config = json!({
             "config": {"count": 5, "streams": "its own"}, "streams": ["users", "purchases"], "prefix": "shop_",
             "interval": "5m", "shards": 3, "replication": 2, "backlog": "7d", "primary_key": "id", "cursor": "changed",
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_without_config_is_the_connectors_own() {
+    fn object_without_a_config_member_is_the_connector_config() {
         let config = json!({"count": 5, "interval": "its own", "stream": "its own"});
         let (own, settings) = settle(ConnectorKind::Source, config.clone()).unwrap();
         assert_eq!((own, settings), (config, Settings::default()));
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sink_says_what_it_reads_and_how() {
+    fn sink_settings_are_parsed() {
         let schema = json!({"properties": {"id": {"type": "integer"}}});
         let config = json!({
             "config": {}, "stream": "users", "from": "latest", "schema": schema, "primary_key": ["a", "b"],
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_with_what_to_write() {
+    fn invalid_settings_are_refused_with_the_key_and_expected_form() {
         use ConnectorKind::{Sink, Source};
         for (kind, config, says) in [
             (Source, json!([1]), "not a JSON object"),
@@ -557,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_replaces_members_of_the_same_name_and_null_takes_them_away() {
+    fn merge_replaces_members_by_name_and_null_removes_members() {
         let read = |text: Value| Config::read(ConnectorKind::Source, &text.to_string()).unwrap();
         let mut config = read(json!({"config": {"a": 1, "b": {"c": 1, "d": 2}, "e": 3}, "interval": "5m"}));
         config.merge(read(json!({"b": {"c": 9}, "e": null, "f": 4})));
@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_a_later_release_do_not_stop_this_one() {
+    fn unknown_stored_settings_are_ignored() {
         let ours = json!({"prefix": "a", "colour": "blue"});
         let settings = Settings::stored(ConnectorKind::Source, ours.as_object().unwrap()).unwrap();
         assert_eq!(settings.prefix, "a");

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_what_a_person_wants_to_know() {
+    fn status_line_describes_progress_failures_and_the_next_run() {
         let running = Status { last_message_ms: Some(NOON - 2_000), ..delivered(1_200, true) };
         let failed = Status {
             activity: Activity::Failed,

@@ -124,7 +124,7 @@ fn is(activity: Activity) -> impl Fn(&ConnectorInfo) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_more_run_at_a_time_than_the_operator_allows_and_those_in_line_say_so() {
+async fn connectors_beyond_max_running_are_queued() {
     let harness = Harness::new().await;
     let mut registry = Registry::default().with(harness.program("endless", ACCEPT, "exec sleep 1000"));
     registry.max_running = 1;
@@ -149,7 +149,7 @@ async fn no_more_run_at_a_time_than_the_operator_allows_and_those_in_line_say_so
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_run_of_an_interval_is_kept_over_a_restart() {
+async fn next_scheduled_run_survives_a_restart() {
     let harness = Harness::new().await;
     let registry = Registry::default().with(harness.program("some", ACCEPT, ONE_RECORD));
     let connectors = harness.start(registry.clone()).await;
@@ -200,7 +200,7 @@ async fn a_warning_stays_until_a_run_has_completed_without_it() {
 
 /// This happens after a power failure between two syncs, or with an older backup of the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_lost_its_end_goes_on_behind_what_sinks_have_delivered() {
+async fn log_that_lost_its_tail_issues_lsns_beyond_sink_offsets() {
     let harness = Harness::with(EmbeddedOptions { serve_damaged: true, ..EmbeddedOptions::default() }).await;
     let log = harness.store.log();
     log.create_shards(&[ShardSpec { shard: 7, retention_secs: 0, replicas: 1 }]).await.unwrap();
@@ -222,7 +222,7 @@ async fn a_log_that_lost_its_end_goes_on_behind_what_sinks_have_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deletion_that_a_stop_cut_short_is_finished_by_the_next_owner() {
+async fn interrupted_deletion_is_finished_by_the_next_owner() {
     let harness = Harness::new().await;
     let registry = Registry::default().with(harness.program("some", ACCEPT, ONE_RECORD));
     let connectors = harness.start(registry.clone()).await;
@@ -257,7 +257,7 @@ async fn a_deletion_that_a_stop_cut_short_is_finished_by_the_next_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_that_a_check_has_used_up_is_replaced_even_if_the_check_fails() {
+async fn token_refreshed_by_a_check_is_saved_even_if_the_check_fails() {
     let harness = Harness::new().await;
     // Each check issues a new token. The check with n = 2 fails.
     let check = r#"n=$(sed 's/.*"n":\([0-9]*\).*/\1/' "$config")
@@ -289,7 +289,7 @@ else say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_keeps_secrets_back_never_reaches_the_program() {
+async fn config_change_without_its_secrets_never_reaches_the_program() {
     let harness = Harness::new().await;
     let checked = harness.folder.path().join("checked");
     let check = format!("cat \"$config\" >> {}; echo >> {0}; {ACCEPT}", checked.display());
@@ -328,7 +328,7 @@ async fn a_change_that_keeps_secrets_back_never_reaches_the_program() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refused_connector_leaves_nothing() {
+async fn refused_connector_leaves_no_keys_or_folders() {
     let harness = Harness::new().await;
     let no = r#"say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"FAILED","message":"no"}}'"#;
     let mut registry = Registry::default().with(harness.program("no", no, "exit 1"));
@@ -351,7 +351,7 @@ async fn a_refused_connector_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_program_of_a_connector_that_is_lost_ends_before_another_one_begins() {
+async fn program_exits_after_ownership_loss_before_the_next_one_starts() {
     let harness = Harness::new().await;
     let pids = harness.folder.path().join("pids");
     let read = format!("echo $$ >> {}; exec sleep 1000", pids.display());
@@ -386,7 +386,7 @@ async fn the_program_of_a_connector_that_is_lost_ends_before_another_one_begins(
 }
 
 #[test]
-fn a_node_finds_its_connectors_while_others_are_changed() {
+fn listing_connectors_during_status_writes_does_not_deadlock() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
     let (done, finished) = std::sync::mpsc::channel();
     runtime.spawn(async move {
@@ -457,7 +457,7 @@ impl Harness {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_destination_may_write_what_it_has_while_its_connector_is_paused_and_resumed() {
+async fn destination_finishes_flushing_across_pause_and_resume() {
     let harness = Harness::new().await;
     let registry = Registry::default().with(harness.slow_sink().await);
     let connectors = harness.start(registry).await;
@@ -480,7 +480,7 @@ async fn a_destination_may_write_what_it_has_while_its_connector_is_paused_and_r
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_destination_that_does_not_end_is_ended_when_its_time_is_over() {
+async fn destination_that_does_not_exit_is_killed_after_the_grace_period() {
     let harness = Harness::new().await;
     let program = Program { end_within: Duration::from_millis(200), ..harness.slow_sink().await };
     let connectors = harness.start(Registry::default().with(program)).await;

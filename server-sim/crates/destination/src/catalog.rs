@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_as_hstream_sends_it() {
+    fn catalog_sent_by_hstream_is_parsed() {
         let text = r#"{"streams":[{"stream":{"name":"users","namespace":null,"supported_sync_modes":["incremental"],
             "json_schema":{"type":"object","properties":{"z":{"type":"integer"},"_hstream_record_id":{"type":"string"},"a":{}}}},
             "sync_mode":"incremental","destination_sync_mode":"append","generation_id":1,"minimum_generation_id":0,"sync_id":4}]}"#;
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_of_each_key() {
+    fn append_dedup_requires_a_top_level_primary_key() {
         let stream = json!({"stream": {"name": "a", "default_cursor_field": ["at"]}, "cursor_field": [],
             "destination_sync_mode": "append_dedup", "primary_key": [["id"], ["region"]]});
         let mode =
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn generations() {
+    fn generation_ids_decide_whether_earlier_records_are_kept() {
         let older = |mode: &str, generation: Option<u64>, minimum: Option<u64>| {
             one(json!({"stream": {"name": "a"}, "destination_sync_mode": mode, "generation_id": generation,
                 "minimum_generation_id": minimum}))
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn catalogs_that_cannot_be_written() {
+    fn invalid_catalogs_are_refused() {
         assert!(Catalog::parse("{}").is_err());
         assert!(Catalog::parse(r#"{"streams":[]}"#).unwrap_err().message.contains("no streams"));
         let twice =

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_spread_over_its_columns() {
+    fn record_fields_are_mapped_to_columns() {
         let mut columns = Columns::default();
         columns.add("a", "a".to_owned());
         columns.add("b", "B_1".to_owned());
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_inside_its_record_is_spread_in_its_place() {
+    fn key_value_record_is_unwrapped_into_columns() {
         let mut columns = Columns { unwraps: true, ..Columns::default() };
         let record = r#"{"_hstream_record_id":"1-1-0","key":{"a":{"$numberLong":"7"}},"value":{"a":{"$numberLong":"7"},"b":null}}"#;
         let unknown: Vec<String> =

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_the_published_sink() {
+    fn upstream_sink_config_is_accepted() {
         let config = json!({"host": "db", "port": "5433", "user": "u", "password": "hidden", "database": "d", "table": "t",
             "stream": "s", "task.reader.fromOffset": "EARLIEST"});
         let config = parse(config).unwrap();

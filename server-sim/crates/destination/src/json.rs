@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_are_decoded_and_only_what_no_database_holds_is_replaced() {
+    fn string_decoding_replaces_only_nul_and_lone_surrogates() {
         let mut replaced = 0;
         for (json, value) in [
             (r#""plain ü""#, "plain ü"),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_extended_json_are_numbers() {
+    fn extended_json_numbers_are_unwrapped() {
         for (value, meant) in [
             (r#"{"$numberLong":"9007199254740993"}"#, "9007199254740993"),
             (r#"{ "$numberDecimal" : "-1.2500" }"#, "-1.2500"),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_are_written_out() {
+    fn integers_are_expanded_to_plain_digits() {
         for (number, written) in [
             ("42", Some("42")),
             ("-9223372036854775809", Some("-9223372036854775809")),
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_double_is_exact_or_is_none() {
+    fn exact_double_rejects_numbers_that_lose_precision() {
         for (number, double) in [
             ("1.2500", Some(1.25)),
             ("0.1", Some(0.1)),
@@ -322,7 +322,7 @@ mod tests {
         })]
 
         #[test]
-        fn strings_come_out_however_they_are_written(units in units(), ways in vec(any::<u8>(), 1..12)) {
+        fn strings_are_decoded_in_every_escape_form(units in units(), ways in vec(any::<u8>(), 1..12)) {
             let json = written(&units, &ways);
             let decoded = || char::decode_utf16(units.iter().copied());
             let expected: String = decoded().map(|found| found.ok().filter(|found| *found != '\0').unwrap_or('\u{fffd}')).collect();
@@ -334,7 +334,7 @@ mod tests {
         }
 
         #[test]
-        fn integers_are_known_however_they_are_written(digits in any::<i64>(), power in -4..30_i32, point in 0..25_usize) {
+        fn integers_are_recognized_in_every_notation(digits in any::<i64>(), power in -4..30_i32, point in 0..25_usize) {
             let number = number(digits, power, point);
             let expected = if digits == 0 {
                 Some("0".to_owned())
@@ -348,7 +348,7 @@ mod tests {
         }
 
         #[test]
-        fn every_double_is_exact_and_short_numbers_are_no_exception(
+        fn exact_double_accepts_exactly_the_numbers_that_round_trip(
             double in any::<f64>().prop_filter("JSON has no others", |double| double.is_finite()),
             digits in any::<i64>(),
             kept in 0..19_u32,

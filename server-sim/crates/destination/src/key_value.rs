@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_inside_if_its_key_is_repeated() {
+    fn value_is_unwrapped_only_if_it_repeats_the_key() {
         let row = |record: &'static str| {
             let mut seen = KeyValueDetector::default();
             json::members(record, |name, text| seen.member(&name, text)).unwrap();

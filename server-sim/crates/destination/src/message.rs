@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_of_a_runtime() {
+    fn protocol_messages_are_parsed() {
         let line = r#"{"record":{"data":{"a":1.2500},"emitted_at":1,"stream":"users","namespace":null,"x":[]},"type":"RECORD"}"#;
         let Message::Record(record) = Message::parse(line).unwrap() else { panic!("a record") };
         assert_eq!(
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_a_record_is_an_error() {
+    fn malformed_lines_are_errors() {
         for line in [
             "",
             "hello",

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_stay_unless_they_cannot() {
+    fn names_are_changed_only_if_too_long_or_invalid() {
         assert_eq!(fit_to_limit("Order \"id\"; DROP", 63), "Order \"id\"; DROP");
         assert_eq!(quoted("Order \"id\"; DROP"), "\"Order \"\"id\"\"; DROP\"");
         let long = "ä".repeat(40);

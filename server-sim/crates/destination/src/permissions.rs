@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn only_servers_that_the_operator_names_are_used() {
+    fn only_allowed_hosts_are_accepted() {
         let named = allowing("db.example.com,10.0.0.5:5433,[::1]:5432,fe80::1,/run/postgresql");
         for (host, port, allowed) in [
             ("db.example.com", 5432, true),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn sockets_are_used_with_a_permission_only() {
+    fn unix_sockets_need_explicit_permission() {
         for (permissions, any_host, socket) in [
             (Permissions::default(), true, false),
             (allowing("*"), true, false),
@@ -204,14 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_is_told_of_mistakes() {
+    fn malformed_allowed_hosts_are_refused() {
         for text in ["", "db:", "db:0", "db:70000", "db:x", "*.example.com", ":5432", "[]", "a b"] {
             assert!(text.parse::<AllowedHost>().is_err(), "{text:?}");
         }
     }
 
     #[test]
-    fn files_lie_below_the_folder_of_the_operator() {
+    fn file_paths_are_confined_to_the_allowed_folder() {
         let permissions = Permissions { files: Some("/exports".into()), ..Permissions::default() };
         let file = |path: &str| permissions.file(path, false).ok();
         assert_eq!(file("a/b.db"), Some("/exports/a/b.db".into()));

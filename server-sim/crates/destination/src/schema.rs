@@ -101,7 +101,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn kinds_of_columns() {
+    fn json_schema_types_map_to_column_kinds() {
         for (schema, kind) in [
             (json!({"type": "string"}), ColumnKind::Text),
             (json!({"type": ["null", "integer"]}), ColumnKind::Integer),

@@ -13,7 +13,7 @@ fn with(config: &Value, key: &str, value: Value) -> Setup {
 }
 
 #[test]
-fn errors_of_postgres_tell_what_to_do() {
+fn postgres_errors_name_the_cause_and_the_remedy() {
     let postgres = Postgres::start().unwrap();
     let config = postgres.config();
     let port = postgres.port();
@@ -143,7 +143,7 @@ fn errors_of_postgres_tell_what_to_do() {
 }
 
 #[test]
-fn the_operator_says_which_servers_are_used() {
+fn hosts_flag_restricts_the_servers() {
     let postgres = Postgres::start().unwrap();
     let socket = postgres.query("SHOW unix_socket_directories").remove(0).remove(0);
     let check = |host: &str, hosts: Option<&str>| {
@@ -232,7 +232,7 @@ fn connections_to_postgres_are_encrypted() {
 }
 
 #[test]
-fn errors_of_files_tell_what_to_do() {
+fn file_errors_name_the_cause_and_the_remedy() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "notes.txt"}));
     std::fs::create_dir(setup.file("")).unwrap();
     std::fs::write(setup.file("notes.txt"), "These are notes and no database. ".repeat(40)).unwrap();

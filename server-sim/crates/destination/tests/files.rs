@@ -9,7 +9,7 @@ fn files() -> (Setup, Value) {
 }
 
 #[test]
-fn records_stay_as_they_were_written() {
+fn records_are_written_verbatim() {
     let (setup, catalog) = files();
     let lines = [
         r#"{"type":"LOG","log":{"level":"INFO","message":"m"}}"#.to_owned(),
@@ -31,7 +31,7 @@ fn records_stay_as_they_were_written() {
 }
 
 #[test]
-fn what_an_interrupted_stream_sent_last_comes_again() {
+fn resent_records_of_an_interrupted_stream_are_not_duplicated() {
     let (setup, catalog) = files();
     setup.write_all(&catalog, &[record(r#"{"n":1}"#), state(1), record(r#"{"n":2}"#), ended("INCOMPLETE")]);
     setup.write_all(&catalog, &[record(r#"{"n":2}"#), state(2), ended("COMPLETE")]);
@@ -39,7 +39,7 @@ fn what_an_interrupted_stream_sent_last_comes_again() {
 }
 
 #[test]
-fn records_with_ids_are_there_once() {
+fn records_are_deduplicated_by_id() {
     let (setup, catalog) = files();
     let data = |id: &str| format!(r#"{{"_hstream_record_id":"{id}"}}"#);
     let lines = |ids: &[&str]| ids.iter().map(|id| record(&data(id))).chain([state(1)]).collect::<Vec<_>>();
@@ -51,7 +51,7 @@ fn records_with_ids_are_there_once() {
 }
 
 #[test]
-fn only_what_was_never_committed_is_cut_off() {
+fn recovery_truncates_only_uncommitted_lines() {
     let (setup, catalog) = files();
     let path = setup.file("users.jsonl");
     // A file from another program, with an unterminated last line.
@@ -90,7 +90,7 @@ fn a_generation_replaces_a_file_as_a_whole() {
 }
 
 #[test]
-fn streams_lead_to_no_other_folder() {
+fn stream_names_cannot_escape_the_folder() {
     let (setup, _) = files();
     let name = "../../etc/users";
     let catalog =
@@ -111,7 +111,7 @@ fn streams_lead_to_no_other_folder() {
 
 /// A runtime deletes the program's working directory after the run.
 #[test]
-fn a_relative_folder_is_refused_where_it_would_go_with_the_run() {
+fn relative_folder_is_refused_under_a_runtime() {
     let (mut setup, catalog) = files();
     setup.arguments = vec!["--files".to_owned(), "files".to_owned()];
     let refused = setup.write(&catalog, &[record("{}")]);
@@ -124,7 +124,7 @@ fn a_relative_folder_is_refused_where_it_would_go_with_the_run() {
 }
 
 #[test]
-fn input_that_is_no_message_loses_nothing_silently() {
+fn invalid_input_fails_the_run_with_the_reason() {
     let (setup, catalog) = files();
     for (line, message) in [
         (
@@ -150,7 +150,7 @@ fn input_that_is_no_message_loses_nothing_silently() {
 
 /// Simulates a full disk, where a write succeeds only in part.
 #[test]
-fn a_disk_without_room_loses_and_doubles_nothing() {
+fn full_disk_neither_loses_nor_duplicates_records() {
     // Emit a state after every tenth record.
     let lines = |states: usize| {
         let pad = "x".repeat(1000);

@@ -9,23 +9,23 @@ use std::io::{BufRead as _, Write as _};
 type Query<'a> = &'a dyn Fn(&str) -> Vec<Vec<String>>;
 
 #[test]
-fn modes_of_postgres() {
+fn postgres_applies_deletions_upserts_and_generations() {
     let postgres = Postgres::start().unwrap();
     let setup = Setup::new(postgres.config());
     let query = |sql: &str| postgres.query(sql);
     a_deletion_removes_its_row(&setup, &query);
-    the_latest_stays(&setup, &query);
-    older_records_go_when_the_new_ones_are_there(&setup, &query);
+    upsert_keeps_the_latest_row_of_each_key(&setup, &query);
+    complete_generation_replaces_older_records(&setup, &query);
 }
 
 #[test]
-fn modes_of_sqlite() {
+fn sqlite_applies_deletions_upserts_and_generations() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "x.db"}));
     let path = setup.file("x.db");
     let query = |sql: &str| sqlite(&path, sql);
     a_deletion_removes_its_row(&setup, &query);
-    the_latest_stays(&setup, &query);
-    older_records_go_when_the_new_ones_are_there(&setup, &query);
+    upsert_keeps_the_latest_row_of_each_key(&setup, &query);
+    complete_generation_replaces_older_records(&setup, &query);
 }
 
 fn a_deletion_removes_its_row(setup: &Setup, query: Query<'_>) {
@@ -53,7 +53,7 @@ fn a_deletion_removes_its_row(setup: &Setup, query: Query<'_>) {
     query("DROP TABLE users");
 }
 
-fn the_latest_stays(setup: &Setup, query: Query<'_>) {
+fn upsert_keeps_the_latest_row_of_each_key(setup: &Setup, query: Query<'_>) {
     let fields = json!({"id": {"type": "integer"}, "at": {"type": "string"}, "name": {"type": "string"}});
     let catalog = catalog(
         fields,
@@ -80,7 +80,7 @@ fn the_latest_stays(setup: &Setup, query: Query<'_>) {
     );
 }
 
-fn older_records_go_when_the_new_ones_are_there(setup: &Setup, query: Query<'_>) {
+fn complete_generation_replaces_older_records(setup: &Setup, query: Query<'_>) {
     let stream = |generation: u32| {
         let mut catalog = catalog(
             json!({"n": {"type": "integer"}}),

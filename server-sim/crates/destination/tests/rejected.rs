@@ -10,11 +10,11 @@ fn numbered(index: usize, data: &str) -> String {
 
 /// The cases share one server, because starting it takes longer than they do.
 #[test]
-fn postgres_takes_what_fits() {
+fn postgres_rejects_only_records_that_do_not_fit() {
     let postgres = Postgres::start().unwrap();
     records_that_do_not_fit_are_left_out(&postgres);
-    an_error_that_is_of_no_record_ends_the_run(&postgres);
-    rows_inside_their_records_are_taken_out(&postgres);
+    error_without_a_record_id_fails_the_run(&postgres);
+    key_value_records_are_unwrapped(&postgres);
 }
 
 fn records_that_do_not_fit_are_left_out(postgres: &Postgres) {
@@ -51,7 +51,7 @@ fn records_that_do_not_fit_are_left_out(postgres: &Postgres) {
     assert_eq!(postgres.query("SELECT count(*) FROM people"), [["996"]]);
 }
 
-fn an_error_that_is_of_no_record_ends_the_run(postgres: &Postgres) {
+fn error_without_a_record_id_fails_the_run(postgres: &Postgres) {
     postgres.query(
         "CREATE TABLE users (age bigint);
          CREATE FUNCTION no_right() RETURNS trigger LANGUAGE plpgsql AS
@@ -72,7 +72,7 @@ fn an_error_that_is_of_no_record_ends_the_run(postgres: &Postgres) {
 }
 
 /// Uses the table and record forms of the upstream sink tests.
-fn rows_inside_their_records_are_taken_out(postgres: &Postgres) {
+fn key_value_records_are_unwrapped(postgres: &Postgres) {
     postgres.query("CREATE TABLE t1 (k1 int PRIMARY KEY, v1 int, v2 varchar(255))");
     let mut config = postgres.config();
     config["table"] = json!("t1");
@@ -96,7 +96,7 @@ fn rows_inside_their_records_are_taken_out(postgres: &Postgres) {
 }
 
 #[test]
-fn sqlite_takes_what_fits() {
+fn sqlite_rejects_only_records_that_do_not_fit() {
     let mut setup = Setup::new(json!({"type": "sqlite", "path": "a.db"}));
     std::fs::create_dir(setup.file("")).unwrap();
     let connection = rusqlite::Connection::open(setup.file("a.db")).unwrap();

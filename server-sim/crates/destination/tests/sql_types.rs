@@ -41,7 +41,7 @@ fn write_labels_then_plain_values(setup: &Setup, kind: &str) {
 }
 
 #[test]
-fn sql_types_in_postgres() {
+fn sql_types_map_to_postgres_column_types() {
     let postgres = Postgres::start().unwrap();
     let setup = |table: &str| {
         let mut config = postgres.config();
@@ -76,7 +76,7 @@ fn sql_types_in_postgres() {
 }
 
 #[test]
-fn sql_types_in_sqlite() {
+fn sql_types_map_to_sqlite_values() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "a.db"}));
     write_every_type(&setup);
     let rows = sqlite(&setup.file("a.db"), "SELECT at, n, typeof(n), mean, span, raw FROM users ORDER BY at");

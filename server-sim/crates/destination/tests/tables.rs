@@ -17,13 +17,13 @@ pub fn types(postgres: &Postgres, table: &str) -> Vec<String> {
 
 /// The cases share one server, because starting it takes longer than they do.
 #[test]
-fn columns_of_postgres() {
+fn postgres_tables_are_created_and_extended_with_exact_values() {
     let postgres = Postgres::start().unwrap();
     every_type_is_exact(&postgres);
     tables_grow(&postgres);
     names_are_data(&postgres);
-    a_table_that_is_there_is_used(&postgres);
-    names_end_with_a_backslash(&postgres);
+    existing_table_is_used(&postgres);
+    table_name_may_end_with_a_backslash(&postgres);
     a_transaction_may_be_large(&postgres);
 }
 
@@ -169,7 +169,7 @@ fn names_are_data(postgres: &Postgres) {
     assert_eq!(postgres.query("SELECT count(*) FROM users"), [["3"]]);
 }
 
-fn a_table_that_is_there_is_used(postgres: &Postgres) {
+fn existing_table_is_used(postgres: &Postgres) {
     postgres.query(
         "CREATE TYPE mood AS ENUM ('good', 'bad');
          CREATE TABLE theirs (id serial PRIMARY KEY, name varchar(5), mood mood, small smallint, seen boolean DEFAULT false);
@@ -208,7 +208,7 @@ fn a_table_that_is_there_is_used(postgres: &Postgres) {
 }
 
 /// Uses a server that treats a backslash in a string literal as an escape.
-fn names_end_with_a_backslash(postgres: &Postgres) {
+fn table_name_may_end_with_a_backslash(postgres: &Postgres) {
     postgres.query("ALTER ROLE tester SET standard_conforming_strings = off");
     let mut config = postgres.config();
     config["table"] = json!("C:\\");
@@ -240,7 +240,7 @@ fn a_transaction_may_be_large(postgres: &Postgres) {
 }
 
 #[test]
-fn columns_of_sqlite() {
+fn sqlite_tables_are_created_and_extended_with_exact_values() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "a/people.db"}));
     let fields = json!({"_hstream_record_id": {}, "n": {"type": "integer"}, "price": {"type": "number"}, "ok": {"type": "boolean"},
         "N": {"type": "string"}, "tags": {"type": "array"}, "say \"hi\"": {}});
@@ -273,7 +273,7 @@ fn columns_of_sqlite() {
 
 /// In SQLite, `rowid`, `oid` and `_rowid_` are aliases of the row id.
 #[test]
-fn fields_that_are_called_like_row_numbers_of_sqlite() {
+fn fields_named_like_sqlite_rowid_aliases_get_their_own_columns() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "ord.db"}));
     let path = setup.file("ord.db");
     let fields = json!({"oid": {"type": "integer"}, "item": {"type": "string"}});
@@ -290,7 +290,7 @@ fn fields_that_are_called_like_row_numbers_of_sqlite() {
 }
 
 #[test]
-fn a_sqlite_table_that_has_a_column_called_like_a_row_number_is_used() {
+fn existing_sqlite_table_with_a_rowid_alias_column_is_used() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "ord.db"}));
     let path = setup.file("ord.db");
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -314,7 +314,7 @@ fn a_sqlite_table_that_has_a_column_called_like_a_row_number_is_used() {
 }
 
 #[test]
-fn a_key_in_sqlite_may_grow_beyond_its_type() {
+fn sqlite_key_column_widens_for_large_values() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "keys.db"}));
     let more =
         json!({"destination_sync_mode": "append_dedup", "primary_key": [["id"]], "cursor_field": ["n"]});

@@ -38,7 +38,7 @@ const TEN: &str = "2026-01-05T10:00:00+00:00";
 
 /// The cases share one server, because starting it takes longer than they do.
 #[test]
-fn widening_in_postgres() {
+fn postgres_columns_widen_only_when_needed_and_safe() {
     let postgres = Postgres::start().unwrap();
     postgres.query("ALTER ROLE tester SET TimeZone = 'UTC'");
     a_later_value_makes_an_added_column_text(&postgres);

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn intervals_are_written_as_they_were_read() {
+    fn intervals_round_trip_through_text() {
         for (text, ms) in
             [("500ms", 500), ("10s", 10_000), ("1min", 60_000), ("90s", 90_000), ("1h", 3_600_000)]
         {
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_intervals() {
+    fn malformed_intervals_are_refused() {
         for text in ["", "10", "s", "-1s", "1é", "99999999999999999999s", "9999999999999999999h"] {
             assert!(text.parse::<Interval>().is_err(), "{text:?}");
         }

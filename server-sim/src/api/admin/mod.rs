@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_described_with_its_arguments_and_a_read_is_not() {
+    fn only_modifying_commands_produce_an_audit_entry() {
         let change = |line: &str| parse(line).unwrap().unwrap().1;
         let seek = Change::new("seek_subscription", "s").with("to", "-2h").with("force", true);
         assert_eq!(change("server subscription seek s --to -2h -f"), Some(seek));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_command_is_refused_with_the_usage() {
+    fn invalid_commands_are_refused_with_the_usage() {
         for (line, says) in [
             ("", "begins with the word server"),
             ("stream list", "begins with the word server"),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_taken_in_every_gnu_form() {
+    fn options_are_accepted_in_every_gnu_form() {
         for line in [
             "server stream create s -s 3 -b 60",
             "server stream create -s3 -b60 s",
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn help_is_an_answer_and_no_error() {
+    fn help_flag_returns_the_help_text() {
         let help = parse("server sub --help").unwrap().unwrap_err();
         assert!(help.contains("deleteall"), "{help}");
     }

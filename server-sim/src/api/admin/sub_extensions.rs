@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_is_written_as_elsewhere() {
+    fn positions_are_parsed_in_every_supported_form() {
         for (text, expected) in [
             ("earliest", Position::Earliest),
             ("LATEST", Position::Latest),

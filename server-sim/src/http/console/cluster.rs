@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_several_nodes_take_of_one_stream_is_one_sum() {
+    fn stream_traffic_is_summed_over_nodes() {
         let mut seen = ClusterStats::default();
         let report =
             |streams| Ok((Figures { streams, ..Figures::default() }, None, EstimatedLags::default()));

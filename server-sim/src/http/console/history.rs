@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_remembered_and_what_was_there_before_has_no_time() {
+    fn state_changes_are_timestamped_and_the_initial_state_is_not() {
         let mut seen = Conditions::default();
         let address = "127.0.0.1:1".parse().unwrap();
         let mut member = Member::alive(NodeId(1), address, Phase::Running);

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_begin_with_1_and_end_with_the_last_one() {
+    fn page_numbers_are_clamped_to_the_valid_range() {
         let rows: Vec<usize> = (0..120).collect();
         for (asked, page, first, count) in [(0, 1, 0, 50), (1, 1, 0, 50), (3, 3, 100, 20), (9, 3, 100, 20)] {
             let cut = listing(asked, false).cut(rows.clone(), |rows| rows.sort_unstable());
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_rows_keep_their_order_whichever_way_the_list_goes() {
+    fn sorting_is_stable_in_both_directions() {
         let rows = vec![("a", 1), ("b", 2), ("c", 1), ("d", 2)];
         let order = |descending| {
             let cut = listing(1, descending).cut(rows.clone(), |rows| rows.sort_by_key(|row| row.1));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_is_a_part_of_a_name_in_any_letter_case() {
+    fn filter_matches_substrings_case_insensitively() {
         let matches = Listing::<()> { filter: " ÜBER ".into(), ..Listing::default() }.matcher();
         assert!(matches("die-Über-sicht") && matches("über") && !matches("uber"));
         assert!(listing(1, false).matcher()("anything"));

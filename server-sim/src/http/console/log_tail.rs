@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_line_is_found_with_few_questions() {
+    fn last_line_is_found_with_few_probes() {
         for lines in [0, 1, 2, 3, 4, 7, 8, 1000, 123_456, i32::MAX - 1, i32::MAX] {
             for known in [0, 1.min(lines), lines / 2, lines] {
                 let (mut search, mut asked) = (Search::behind(known), 0);

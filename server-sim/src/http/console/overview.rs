@@ -273,7 +273,7 @@ mod tests {
     use hstreamdb_proto::internal::SubscriptionFigures;
 
     #[test]
-    fn subscriptions_that_wait_without_a_consumer_are_named_oldest_first() {
+    fn backlogged_subscriptions_without_consumers_are_listed_oldest_first() {
         let mut seen = ClusterStats::default();
         for (id, oldest_ms, consumer_count) in
             [("new", 950_000, 0), ("old", 10, 0), ("older", 5, 0), ("read", 1, 2), ("done", 0, 0)]

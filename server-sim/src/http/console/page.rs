@@ -82,7 +82,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn every_file_of_the_page_is_served_and_names_only_served_ones() {
+    fn every_page_file_and_its_imports_are_served() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/console/page");
         let names = |below: &'static str| {
             let entries = std::fs::read_dir(folder.join(below)).unwrap().map(Result::unwrap);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_that_has_a_file_does_not_get_it_again() {
+    fn matching_etag_returns_not_modified() {
         let first = answer(&FILES[0], &HeaderMap::new());
         assert_eq!(first.status(), StatusCode::OK);
         let tag = first.headers().get(header::ETAG).unwrap().clone();

@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_records_of_a_batch_come_first_as_what_they_are() {
+    fn newest_records_of_a_batch_come_first_with_their_payload_kind() {
         let batch = stored(&[b"a", b"{\"b\": 12345678901234567890}", b"<b>", &[0xff, 0]], 4);
         let expected = [
             ("7-5-3", Kind::Binary, "ff 00"),
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn long_payloads_are_cut_between_characters() {
+    fn long_payloads_are_truncated_at_character_boundaries() {
         let payload = "é".repeat(MAX_PREVIEW_BYTES);
         let mut records = Vec::new();
         take_newest(7, &stored(&[payload.as_bytes()], 1), 1, &mut records);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_batch_is_shown_as_one() {
+    fn damaged_batch_is_shown_as_one_damaged_entry() {
         let found = texts(&stored(&[b"a"], 2), 9);
         assert_eq!((found.len(), found[0].1), (1, Kind::Damaged));
         assert!(found[0].2.contains("cannot be read"), "{}", found[0].2);

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_is_kept_and_times_ascend() {
+    fn samples_cover_one_hour_in_ascending_order() {
         let mut samples = Samples::default();
         (1..=400).for_each(|number| samples.push(at(number * 10_000)));
         let times =

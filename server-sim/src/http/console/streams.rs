@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_of_the_same_traffic_stay_in_the_order_of_their_names() {
+    fn streams_with_equal_traffic_stay_sorted_by_name() {
         let stream = |(id, name): (usize, &str)| {
             Arc::new(Stream {
                 id: StreamId(id as u64),

@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_subscription_that_waits_longest_is_the_largest() {
+    fn subscriptions_sort_by_backlog_age_or_size() {
         let row = |(id, oldest_ms, records_behind): (&str, u64, u64)| {
             let statistics = SubscriptionFigures { oldest_ms, records_behind, ..Default::default() };
             Row::new(id.into(), None, Some(&(NodeId(1), statistics)))

@@ -56,7 +56,7 @@ mod tests {
     use axum::http::HeaderValue;
 
     #[test]
-    fn the_format_is_what_the_client_likes_best() {
+    fn format_follows_the_accept_header() {
         let prometheus = "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.5,\
                           application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=0.0.4;q=0.2,*/*;q=0.1";
         for (accept, format) in [

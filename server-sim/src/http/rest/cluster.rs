@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_becomes_one_command_whatever_it_holds() {
+    fn query_parameters_are_quoted_into_a_single_command() {
         let asked = |pairs: &[(&str, &str)]| {
             let pairs: Vec<_> =
                 pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

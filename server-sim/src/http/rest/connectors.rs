@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_type_in_an_answer_can_be_sent_again() {
+    fn connector_type_is_accepted_in_any_letter_case() {
         for (given, name) in [("SOURCE", "SOURCE"), ("source", "SOURCE"), ("Sink", "SINK")] {
             let body = format!(r#"{{"name":"c","type":"{given}","target":"t","config":{{}}}}"#);
             assert_eq!(serde_json::from_str::<NewConnector>(&body).unwrap().r#type.name(), name);

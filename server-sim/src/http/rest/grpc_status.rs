@@ -55,7 +55,7 @@ mod tests {
     use hstream_streams::status::status;
 
     #[test]
-    fn refusals_keep_their_class_and_say_what_is_wrong() {
+    fn grpc_errors_map_to_http_status_code_and_message() {
         for (error, http, code, message) in [
             (ServerError::new(Class::StreamNotFound, "s1"), 404, 200, "StreamNotFound: s1"),
             (ServerError::new(Class::StreamExists, "s1"), 409, 201, "StreamExists: s1"),

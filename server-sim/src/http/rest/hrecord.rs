@@ -34,14 +34,14 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_what_our_clients_make_of_them() {
+    fn objects_are_encoded_as_the_client_encodes_hrecords() {
         let text = r#"{"a":null,"b":[true,{"c":"ü\"1234567890123456789\\"},-2.5e3],"d":1152921504606846976}"#;
         let expected = hstreamdb::Record::hrecord(&HRecord::from_json(text).unwrap()).payload;
         assert_eq!(of(text).unwrap(), Struct::decode(expected).unwrap());
     }
 
     #[test]
-    fn numbers_that_would_change_are_refused_whatever_their_size() {
+    fn numbers_that_would_lose_precision_are_refused() {
         for number in ["9007199254740993", "-9007199254740993", "123456789012345678901234567890"] {
             let refused = of(&format!(r#"{{"a":[1,{{"id":{number}}}]}}"#)).unwrap_err();
             assert!(refused.contains(number), "{refused}");
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_struct_does_not_hold_is_refused() {
+    fn non_objects_and_deeply_nested_objects_are_refused() {
         let nested = |levels: usize| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
         assert!(of(&nested(MAX_DEPTH)).is_ok());
         for (text, expected_text) in

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_wrong_with_a_query_is_told_with_its_parameter() {
+    async fn invalid_query_error_names_the_parameter() {
         let request = axum::http::Request::builder().uri("/?name=a&most=x").body(()).unwrap();
         let asked =
             QueryParams::<BTreeMap<String, u32>>::from_request_parts(&mut request.into_parts().0, &()).await;
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_that_does_not_go_on_is_refused_after_a_while_and_a_slow_one_is_read() {
+    async fn stalled_body_times_out_and_slow_body_is_read() {
         let body = |pauses: Vec<Duration>| {
             let parts = futures::stream::iter(pauses).then(|pause| async move {
                 tokio::time::sleep(pause).await;
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_body_is_told_with_its_field() {
+    fn invalid_body_error_names_the_field() {
         let read: Wanted = parse(br#"{"name":"a"}"#).unwrap();
         assert_eq!((read.name.as_str(), read.counts.len(), read.most), ("a", 0, 0));
         assert_eq!(parse::<Wanted>(br#"{"name":"a","most":5.0}"#).unwrap().most, 5);

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slash_at_the_end_of_a_path_means_nothing() {
+    fn trailing_slash_in_a_path_is_ignored() {
         for (asked, meant) in [
             ("/v1/streams/", Some("/v1/streams")),
             ("/v1/streams/?a=b/", Some("/v1/streams?a=b/")),

@@ -86,7 +86,7 @@ mod tests {
     const NOON: i64 = 1_769_860_800_000;
 
     #[test]
-    fn places_are_read_as_people_write_them() {
+    fn positions_are_parsed_in_every_supported_form() {
         let id = RecordId { shard_id: 7, batch_id: 1_000_000_000_000_000_001, batch_index: 3 };
         for (text, at) in [
             ("earliest", Position::Earliest),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_place_is_told_with_its_field() {
+    fn invalid_position_error_names_the_field() {
         for (text, reason) in [
             ("soon", "from: \"soon\" is not an offset; use earliest"),
             ("", "from: \"\" is not an offset"),
@@ -126,7 +126,7 @@ mod tests {
         #![proptest_config(crate::sample::seeded())]
 
         #[test]
-        fn the_id_of_a_record_and_its_time_are_read_as_they_are_written(
+        fn record_ids_and_timestamps_round_trip_as_positions(
             shard_id: u64,
             batch_id in FIRST_BATCH..=u64::MAX,
             batch_index: u32,
@@ -143,7 +143,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_a_place_or_refused_with_its_field_in_few_words(
+        fn arbitrary_position_is_parsed_or_refused_with_a_short_error(
             text in prop_oneof!["[-+0-9TZ:. eE]{0,40}", "-?[0-9]{1,3}[a-zµ ]{0,4}", ".{0,200}", "[0-9]{300,600}", "2026-01-31T.{0,300}"],
         ) {
             if let Err(problem) = Position::parse("from", &text) {

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_are_shown_as_what_they_are_and_keep_their_digits() {
+    fn raw_payloads_are_shown_as_json_text_or_base64_with_exact_numbers() {
         for (payload, expected) in [
             (
                 &b"{\"id\":123456789012345678901234567890.10}"[..],
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_can_be_appended_again() {
+    fn read_output_round_trips_through_append() {
         for json in [
             r#"{"key":"k","attributes":{"a":"b"},"data":{"n":1,"t":"x"}}"#,
             r#"{"data":"text"}"#,
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn data_that_does_not_fit_is_refused_with_what_is_wrong() {
+    fn invalid_record_is_refused_with_the_reason() {
         for (json, expected_text) in [
             (r#"{"key":"k"}"#, "missing field `data`"),
             (r#"{"keys":"k","data":1}"#, "unknown field `keys`"),

@@ -130,7 +130,7 @@ mod tests {
     use futures::StreamExt as _;
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_that_is_not_read_ends_after_a_while_and_its_memory_is_free() {
+    async fn unread_response_times_out_and_releases_its_memory() {
         let budget = Budget::new(10 << 20, Duration::from_secs(600));
         let large = || {
             let mut text = Text::default();

@@ -372,7 +372,7 @@ mod tests {
     use hstreamdb_proto::partition::even_range;
 
     #[test]
-    fn keys_go_to_the_shards_that_clients_send_them_to() {
+    fn key_routing_matches_the_upstream_clients() {
         // The test vectors of the upstream clients.
         for (count, key, expected) in
             [(1, "", 0), (2, "", 1), (3, "key1", 2), (16, "hello", 5), (16, "中文", 10)]

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_of_nodes_are_added_up_and_histograms_stand_under_each_other() {
+    fn node_counters_are_summed_and_histograms_are_concatenated() {
         let one = rows(&["stream_name", "appends_1min"], &[&["a", "1.5"], &["b", "9007199254740993"]]);
         let other = rows(&["stream_name", "appends_1min"], &[&["a", "2.5"], &["c", "0"]]);
         let expected = json!({

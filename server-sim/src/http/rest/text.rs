@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_string_keeps_its_size_in_memory_and_is_six_times_as_long_when_it_is_sent() {
+    fn large_string_is_escaped_only_while_it_is_sent() {
         let zeros = Bytes::from(vec![0; MAX_INLINE_BYTES + 1]);
         let mut text = Text::default();
         text.push_string(zeros.clone());
@@ -259,7 +259,7 @@ mod tests {
         #![proptest_config(crate::sample::seeded())]
 
         #[test]
-        fn strings_are_written_as_serde_does_however_they_are_cut(
+        fn chunked_string_output_matches_serde(
             pieces in proptest::collection::vec(prop_oneof![Just("\u{0}".to_owned()), "\\PC{0,5}", "[\\x00-\\x7f]{0,5}"], 0..20),
             times in prop_oneof![Just(1), Just(20_000)],
             max_bytes in 1_usize..5000,

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn large_content_is_charged_before_it_is_unpacked_and_until_its_records_are_gone() {
+    async fn large_batch_is_charged_to_the_budget_before_decompression() {
         let memory = ResponseMemory::new(&Limits { response_memory: 10 << 20, ..Limits::default() });
         for kind in [CompressionType::Gzip, CompressionType::Zstd] {
             assert!(

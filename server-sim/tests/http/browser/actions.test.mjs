@@ -166,7 +166,7 @@ test('records are found by key, time, condition and id', async () => {
   await page.locator('pre').getByText(MARKUP).waitFor()
 })
 
-test('a seek says how many records return', async () => {
+test('the seek dialog shows how many records are redelivered or skipped', async () => {
   await page.goto(url('#/subscriptions/billing'))
   await click('Seek')
   await page.getByLabel('Continue at').selectOption('The oldest record')
@@ -194,7 +194,7 @@ test('an action whose preview fails cannot be confirmed', async () => {
   await confirm('Cancel')
 })
 
-test('a stream names some of its subscriptions and leads to all of them', async () => {
+test('a stream lists its first subscriptions and links to the full list', async () => {
   for (const name of ['many', 'many-more']) await call('POST', 'streams', { stream_name: name })
   for (let number = 0; number <= 32; number += 1) {
     await call('POST', 'subscriptions', { subscription_id: `s${number}`, stream_name: number ? 'many' : 'many-more' })
@@ -211,7 +211,7 @@ test('a stream names some of its subscriptions and leads to all of them', async 
   assert.equal(await call('GET', 'subscriptions/s9'), 404)
 })
 
-test('a dead-letter stream is deleted with consent, and its subscription then says why dead letters wait', async () => {
+test('deleting a dead-letter stream needs confirmation, and its subscription shows the problem', async () => {
   for (const name of ['jobs', 'failed']) await call('POST', 'streams', { stream_name: name })
   const policy = { max_deliveries: 3, dead_letter_stream: 'failed' }
   await call('POST', 'subscriptions', { subscription_id: 'workers', stream_name: 'jobs', ...policy })
@@ -297,7 +297,7 @@ test('the SQL editor shows exact values and live rows, and asks before it drops'
   await until('the stream is dropped', async () => (await call('GET', 'streams/doomed')) === 404)
 })
 
-test('the page offers only what the token allows', async () => {
+test('the page offers only the actions that the token allows', async () => {
   for (const [token, offered] of [
     ['reader', [[], ['Find records', 'Query'], ['Seek', 'Delete'], ['Query']]],
     ['viewer', [[], [], [], []]],

@@ -35,7 +35,7 @@ const append = (stream, ...data) =>
     data.map((text) => ({ data: text, encoding: 'text' })),
   )
 
-test('an empty server says what to do first', async () => {
+test('an empty server shows the command to create a stream', async () => {
   await page.goto(cluster.url(1))
   await page.getByText(/^hstream .*stream create hello$/).waitFor()
   await page.getByText('All 3 nodes are healthy').waitFor()
@@ -58,7 +58,7 @@ test('statistics and records update automatically, and stored markup stays text'
   assert.ok(wider <= 0, `a long line makes the page ${wider} pixels wider`)
 })
 
-test('the keyboard leads from the list to a record and keeps the focus while the list changes', async () => {
+test('keyboard navigation reaches a record and keeps the focus while the list changes', async () => {
   await page.goto(cluster.url(1) + '#/streams')
   await page.getByRole('link', { name: 'orders' }).waitFor()
   await page.keyboard.press('/')
@@ -84,7 +84,7 @@ test('the keyboard leads from the list to a record and keeps the focus while the
   await page.locator('pre').getByText('a new one').waitFor()
 })
 
-test('a query leads to its streams and to the last record that it dropped', async () => {
+test('a query links to its streams and to its last dropped record', async () => {
   const sql = `CREATE STREAM late AS SELECT "${MARKUP.replaceAll('"', "'")}" AS line FROM orders;`
   await cluster.call(2, 'POST', 'v1/queries', { sql })
   await append('orders', 'no object')
@@ -106,7 +106,7 @@ test('the overview has the NATS peer, and the memory and CPU of every node', asy
   await page.getByRole('figure', { name: 'Memory' }).getByText('Node 3').waitFor()
 })
 
-test('a hidden page asks for nothing', async () => {
+test('a hidden page sends no requests', async () => {
   await page.goto(cluster.url(1) + '#/streams')
   await page.getByRole('link', { name: 'a-ord' }).waitFor()
   await page.evaluate(() => {
@@ -128,7 +128,7 @@ test('a hidden page asks for nothing', async () => {
   await page.clock.resume()
 })
 
-test('a lost node shows with its time, and the page recovers after its own node restarts', async () => {
+test('a lost node is shown with its down time, and the page recovers after its own node restarts', async () => {
   await page.goto(cluster.url(1) + '#/streams')
   await cluster.kill(3)
   const alert = page.getByRole('alert')

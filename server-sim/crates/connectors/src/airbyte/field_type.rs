@@ -89,7 +89,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_schema_has_a_type_if_its_alternatives_agree() {
+    fn field_type_is_known_only_if_schema_alternatives_agree() {
         let at = json!({"type": "string", "format": "date-time"});
         for (schema, name) in [
             (json!({"type": ["null", "integer"]}), Some("integer")),

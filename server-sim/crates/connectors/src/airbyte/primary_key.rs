@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn several_columns_are_a_list_that_means_one_row_only() {
+    fn composite_key_is_an_unambiguous_json_array() {
         let data = r#"{"b":"2","a":"x,\u0022","c":{"d":7},"e":null}"#;
         assert_eq!(key(&[&["a"], &["b"], &["c", "d"], &["e"], &["f"]], data), r#"["x,\"","2",7,null,null]"#);
         assert_eq!(key(&[&["c"], &["c", "d"]], data), r#"[{"d":7},7]"#);
     }
 
     #[test]
-    fn data_without_members_have_a_key_too() {
+    fn non_object_data_has_a_null_key() {
         for data in ["", "7", "null", r#"[{"id":1}]"#, r#"{"id"#, r#"{"id":"#] {
             assert_eq!(key(&[&["id"]], data), "null", "{data:?}");
             assert_eq!(key(&[&["id"], &["at"]], data), "[null,null]", "{data:?}");
@@ -153,13 +153,13 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_surrogate_pair_hides_no_key() {
+    fn key_is_found_despite_lone_surrogates() {
         assert_eq!(key(&[&["id"]], r#"{"\ud800":1,"id":"\ud800"}"#), r#""\ud800""#);
         assert_eq!(key(&[&["id"], &["n"]], r#"{"\ud800":1,"id":"\ud800","n":1}"#), r#"["\ud800",1]"#);
     }
 
     #[test]
-    fn deep_data_need_no_stack() {
+    fn deeply_nested_data_does_not_overflow_the_stack() {
         let depth = 100_000;
         let data = r#"{"a":"#.repeat(depth) + "7" + &"}".repeat(depth);
         let path = vec!["a"; 3];

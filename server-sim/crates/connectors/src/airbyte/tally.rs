@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn records_may_be_counted_later_or_never() {
+    fn state_may_count_records_late_or_not_at_all() {
         let mut tally = Tally::default();
         (0..10).for_each(|_| tally.record());
         assert_eq!(tally.state(Some(5.0)), Ok(()));

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_comes_last_or_where_its_place_is() {
+    fn command_is_appended_or_replaces_the_placeholder() {
         for (fixed, joined) in [
             (vec![], "read --config c"),
             (vec!["-m", "x"], "-m x read --config c"),

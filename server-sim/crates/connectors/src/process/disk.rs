@@ -106,7 +106,7 @@ mod tests {
     use std::fs::File;
 
     #[test]
-    fn files_count_once_and_with_what_they_take() {
+    fn disk_usage_counts_allocated_space_and_hard_links_once() {
         let dir = tempfile::tempdir().unwrap();
         let size = || used(dir.path(), 0, u64::MAX);
         let deep = dir.path().join("a/b");

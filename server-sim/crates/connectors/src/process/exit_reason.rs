@@ -41,7 +41,7 @@ mod tests {
     use tokio::time::advance;
 
     #[tokio::test(start_paused = true)]
-    async fn the_last_words_are_an_error_of_the_last_seconds() {
+    async fn exit_reason_is_a_recent_error_line_of_stderr() {
         let reason_of = async |lines: &[(u64, &'static str)]| {
             let mut words = ExitReason::default();
             for (pause, line) in lines {

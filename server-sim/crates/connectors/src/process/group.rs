@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_exit_is_a_phrase() {
+    fn exit_display_names_the_code_signal_or_limit() {
         let code = |code| Exit { code: Some(code), ..Exit::default() };
         let signal = |signal| Exit { signal: Some(signal), ..Exit::default() };
         assert_eq!(code(120).to_string(), "exit code 120");

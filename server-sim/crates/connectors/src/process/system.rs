@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_seen_with_its_environment() {
+    fn current_process_is_found_by_pid_start_time_and_home() {
         let me = ProcessInfo::of(rustix::process::getpid()).unwrap();
         assert!(me.is_alive() && ProcessInfo::all().unwrap().contains(&me));
         assert!(

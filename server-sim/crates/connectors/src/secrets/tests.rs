@@ -35,7 +35,7 @@ fn secret_paths() -> SecretPaths {
 }
 
 #[test]
-fn what_the_specification_marks_is_masked_wherever_it_is() {
+fn fields_marked_secret_in_the_spec_are_masked_at_any_depth() {
     let config = members(json!({
         "host": "h", "password": "hunter2", "token_url": "http://a",
         "credentials": {"title": "login", "login": {"code": 12345}, "token": "t0ken"},
@@ -63,7 +63,7 @@ fn what_the_specification_marks_is_masked_wherever_it_is() {
 }
 
 #[test]
-fn places_outlive_their_specification() {
+fn secret_paths_round_trip_through_json() {
     let stored = serde_json::to_string(&secret_paths()).unwrap();
     assert_eq!(serde_json::from_str::<SecretPaths>(&stored).unwrap(), secret_paths());
 }
@@ -80,7 +80,7 @@ fn change(change: Value) -> Result<Value, String> {
 }
 
 #[test]
-fn masks_that_come_back_as_they_were_shown_are_the_values_that_were_there() {
+fn unchanged_masked_config_keeps_the_stored_secrets() {
     let whole = Value::Object(secret_paths().masked(&old()));
     let dsn = format!("db://me:{MASK}@h/d");
     for same in [
@@ -95,7 +95,7 @@ fn masks_that_come_back_as_they_were_shown_are_the_values_that_were_there() {
 }
 
 #[test]
-fn a_change_does_not_take_secrets_along() {
+fn config_change_is_refused_unless_it_resends_the_secrets() {
     let (a, b) = (json!({"name": "a", "pin": MASK}), json!({"name": "b", "pin": MASK}));
     let dsn = |host: &str| format!("db://me:{MASK}@{host}/d");
     for other in [
@@ -132,7 +132,7 @@ fn a_change_does_not_take_secrets_along() {
 }
 
 #[test]
-fn a_change_that_brings_all_secrets_is_made() {
+fn config_change_that_resends_all_secrets_is_accepted() {
     let mut whole = old();
     whole.insert("host".into(), "new".into());
     assert_eq!(change(Value::Object(whole.clone())), Ok(Value::Object(whole)));
@@ -145,7 +145,7 @@ fn a_change_that_brings_all_secrets_is_made() {
 
 /// After an upgrade, the program's specification may mark different fields.
 #[test]
-fn a_new_specification_neither_frees_secrets_nor_asks_for_them_without_need() {
+fn secrets_of_the_old_spec_stay_protected_after_a_spec_change() {
     let (before, now) =
         (secret_paths(), SecretPaths::of(&json!({"properties": {"password": {}, "host": {}}})));
     let seen = before.masked(&old());
@@ -155,7 +155,7 @@ fn a_new_specification_neither_frees_secrets_nor_asks_for_them_without_need() {
 }
 
 #[test]
-fn a_secret_in_place_of_the_object_that_holds_it_is_masked() {
+fn scalar_in_place_of_an_object_with_secrets_is_masked() {
     let wrong = json!({"host": "h", "credentials": "t0ken", "hosts": ["p1n", 12345], "key": "p3m"});
     let masked = json!({"host": "h", "credentials": MASK, "hosts": [MASK, MASK], "key": MASK});
     assert_eq!(Value::Object(secret_paths().masked(&members(wrong.clone()))), masked);
@@ -172,7 +172,7 @@ fn a_secret_in_place_of_the_object_that_holds_it_is_masked() {
 }
 
 #[test]
-fn a_new_configuration_has_no_masks() {
+fn new_config_containing_masks_is_refused() {
     assert_eq!(check_new(&old()), Ok(()));
     let error = check_new(&secret_paths().masked(&old())).unwrap_err();
     assert!(error.contains("write the secret itself") && error.contains("\"credentials.token\""), "{error}");
@@ -190,7 +190,7 @@ fn mask(secret: &str, text: &str) -> String {
 }
 
 #[test]
-fn secrets_are_masked_in_texts_however_they_are_written() {
+fn secrets_are_masked_in_every_escape_form() {
     let odd = "p\"ä ss/w\\r'd€";
     for text in [
         odd,
@@ -226,7 +226,7 @@ fn secrets_are_masked_in_texts_however_they_are_written() {
 }
 
 #[test]
-fn secrets_are_masked_in_base64_wherever_they_begin() {
+fn secrets_are_masked_in_base64_at_any_alignment() {
     let secret = "hunter2/ä??>";
     for user in ["", "m", "me", "you", "someone"] {
         let plain = format!("{user}:{secret}");
@@ -245,7 +245,7 @@ fn secrets_are_masked_in_base64_wherever_they_begin() {
 }
 
 #[test]
-fn passwords_in_urls_are_masked_although_no_one_knows_them() {
+fn url_passwords_are_masked_even_if_not_registered_as_secrets() {
     let mask = |text: &str| Secrets::default().mask(text).into_owned();
     for text in ["at db://me:@@h/d: refused", r#"{"url":"db:\/\/me:@@h"}"#, "?next=db%3A%2F%2Fme%3A@@h%2f"] {
         let (text, encoded) = (text.replace("@@", "p1@"), text.replace("@@", "p1%40"));
@@ -265,7 +265,7 @@ fn passwords_in_urls_are_masked_although_no_one_knows_them() {
 }
 
 #[test]
-fn ordinary_words_are_left_though_short_secrets_look_like_them() {
+fn words_resembling_encoded_short_secrets_are_not_masked() {
     // In base64 or hex, these secrets are short enough to match ordinary words and numbers.
     for secret in ["abc", "1234", "root"] {
         let text =
@@ -275,7 +275,7 @@ fn ordinary_words_are_left_though_short_secrets_look_like_them() {
 }
 
 #[test]
-fn overlapping_secrets_leave_nothing_of_each_other() {
+fn overlapping_secrets_are_masked_completely() {
     let secret_paths = SecretPaths::of(&json!({"additionalProperties": {"airbyte_secret": true}}));
     let secrets = secret_paths.secrets(&members(json!({"a": "hunter", "b": "hunter2", "c": "er2020"})));
     assert_eq!(secrets.mask("x hunter2020 y"), format!("x {MASK} y"));
@@ -284,7 +284,7 @@ fn overlapping_secrets_leave_nothing_of_each_other() {
 }
 
 #[test]
-fn the_newest_secrets_are_masked_however_many_there_were() {
+fn newest_secret_is_masked_after_many_large_secrets() {
     let token = |number: u32| format!("{number}-{}", "0123456789abcdef".repeat(512));
     let newest = secrets(&token(6));
     let all = Secrets::new((0..6).map(token).collect()).and(&newest);
@@ -294,7 +294,7 @@ fn the_newest_secrets_are_masked_however_many_there_were() {
 
 /// A program may write megabytes of log.
 #[test]
-fn a_log_is_masked_in_time_that_grows_with_its_length_only() {
+fn masking_time_is_linear_in_the_text_length() {
     let key: String = (0..26).map(|line| format!("{line:02}{}\n", "MIIEvQIBADANBgkq".repeat(4))).collect();
     let secrets = secrets(&key);
     for text in ["a\\\\b%41 ", "://a:1", "MIIEvQIBADANBgkq", "/"] {
@@ -358,7 +358,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(200, 5000)))]
 
     #[test]
-    fn a_secret_is_masked_and_what_is_around_it_is_not(
+    fn masking_preserves_the_surrounding_text(
         secret in "[ -)+-~äß€😀]{5,20}",
         way in 0..8_usize,
         before in "[G-Z ]{0,9}",
@@ -373,13 +373,13 @@ proptest! {
     }
 
     #[test]
-    fn any_text_can_be_masked(secret in any::<String>(), text in "([a-f0-9:/@%\\\\ux{} ä€]|://){0,60}") {
+    fn masking_never_panics(secret in any::<String>(), text in "([a-f0-9:/@%\\\\ux{} ä€]|://){0,60}") {
         mask(&secret, &text);
         mask(&text, &format!("{secret}{text}{secret}"));
     }
 
     #[test]
-    fn a_configuration_that_comes_back_as_shown_stays(config in config()) {
+    fn resubmitting_the_masked_config_changes_nothing(config in config()) {
         let shown = secret_paths().masked(&config);
         prop_assert_eq!(secret_paths().masked(&shown), shown.clone());
         prop_assert_eq!(secret_paths().change(&config, &shown, shown.clone()), Ok(config));
@@ -388,7 +388,7 @@ proptest! {
     /// After a change, either the whole configuration is unchanged, or the user has sent or seen
     /// every value.
     #[test]
-    fn no_change_has_a_secret_that_its_user_did_not_know(old in config(), sent in config()) {
+    fn changed_config_contains_no_value_unknown_to_the_user(old in config(), sent in config()) {
         let shown = secret_paths().masked(&old);
         if let Ok(new) = secret_paths().change(&old, &shown, sent.clone())
             && new != old

@@ -57,7 +57,7 @@ mod tests {
     use hstream_store::NewBatch;
 
     #[tokio::test]
-    async fn records_pass_from_the_first_that_was_not_sent_to_the_last() {
+    async fn cursor_yields_records_from_the_first_unsent_to_the_last() {
         let mut batch = Batch::default();
         [b"a", b"b", b"c"].iter().for_each(|record| batch.push(&record.as_slice()));
         let NewBatch { bytes, records, .. } = batch.finish();

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_is_malformed() {
+    fn text_other_than_one_json_object_is_malformed() {
         for text in ["", "1", "[]", "{", "{} {}", r#"{"a":1,}"#, r#"{"a":tru}"#, "{'a':1}", "{\"a\":\"\n\"}"]
         {
             assert_eq!(read(text), Err(Malformed), "{text}");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nested_too_deeply_is_not_portable() {
+    fn deeply_nested_json_is_not_portable() {
         let nested = |levels: usize| format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
         assert!(is_portable(&nested(MAX_DEPTH)) && !is_portable(&nested(MAX_DEPTH + 1)));
         assert!(read(&nested(100_000)).is_ok(), "reading has no limit of its own");

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_string_that_spells_another_type_of_its_column_collides() {
+    fn string_key_collides_only_if_it_spells_another_type_of_its_column() {
         for (keys, kind) in [
             ([r#""7""#, r#"{"$numberLong":"7"}"#], "numbers"),
             (["-2.5", r#""-2.5""#], "numbers"),

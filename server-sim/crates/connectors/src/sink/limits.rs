@@ -126,7 +126,7 @@ mod tests {
 
     /// Many destinations write at the end of their input only.
     #[tokio::test(start_paused = true)]
-    async fn input_ends_soon_if_nothing_comes_and_states_are_unanswered() {
+    async fn input_ends_early_when_idle_with_unconfirmed_states() {
         let now = Instant::now();
         let (minute, few) = (60 * SECOND, amount(3, 3));
         let limits = Limits::new(&WorkLimit::default(), &WorkLimit::default());
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn input_ends_by_time_and_size_or_if_too_much_is_unconfirmed() {
+    async fn input_ends_at_the_time_size_or_unconfirmed_limit() {
         let now = Instant::now();
         let limits = Limits::new(&WorkLimit::default(), &WorkLimit::default());
         let mut pending_states = PendingStates::new(1, Offsets::new());

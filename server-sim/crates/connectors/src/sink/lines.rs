@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_goes_through_as_its_text_with_its_id() {
+    fn payload_is_written_verbatim_with_its_record_id() {
         let id = r#""_hstream_record_id":"7-1000000000000000004-41""#;
         for (payload, expected) in [
             (
@@ -253,13 +253,13 @@ mod tests {
     }
 
     #[test]
-    fn a_record_in_one_column_is_inside_of_it() {
+    fn single_column_schema_nests_the_record_under_data() {
         let line = write(&settings::Schema::SingleColumn, &[], b"{\"a\":\n1.50}");
         assert!(line.contains(r#"-41","data":{"a": 1.50}}}}"#), "{line}");
     }
 
     #[test]
-    fn labels_are_plain_values_unless_the_given_schema_declares_an_object() {
+    fn type_labels_are_removed_unless_the_schema_declares_an_object() {
         let payload = br#"{"a":{"$numberLong":"1"},"_hstream_record_id":5,"b":{"c":{"$date":"2026-01-05"}}}"#;
         let plain = r#"{"a":1,"_hstream_record_id":"7-1000000000000000004-41","b":{"c":"2026-01-05"}}"#;
         assert_eq!(data(payload), plain);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_replace_each_other_have_an_order() {
+    fn records_with_a_primary_key_get_an_order_field() {
         let order = r#""_hstream_order":"1700000000000-1000000000000000004-0000000041""#;
         for payload in [r#"{"a":1}"#, r#"{"a":1,"_hstream_record_id":5 } "#] {
             let line = write(&settings::Schema::Learned, &["a"], payload.as_bytes());

@@ -221,7 +221,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn offsets_are_those_of_the_newest_state_that_came_back(
+        fn offsets_follow_the_newest_echoed_state(
             steps in proptest::collection::vec(step(), 0..200),
         ) {
             let mut pending_states = PendingStates::new(7, Offsets::new());
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn echoes_of_earlier_runs_move_nothing_and_those_of_later_ones_are_refused() {
+    fn echoes_of_earlier_runs_are_ignored_and_of_later_runs_refused() {
         let mut pending_states = PendingStates::new(7, Offsets::new());
         pending_states.send(moved(1, 5, 5));
         assert_eq!(pending_states.echo(StateId { run: 6, state: 900 }), Ok(false));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_goes_on_behind_what_was_reached() {
+    fn next_position_follows_the_reached_offset() {
         let part = ShardOffset { lsn: 5, index: 3, whole: false, latest_ms: 0 };
         let whole = ShardOffset { whole: true, ..part };
         assert_eq!((part.next(), whole.next()), ((5, 4), (6, 0)));

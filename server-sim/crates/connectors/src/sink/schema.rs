@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn records_with_something_undeclared_are_not_written() {
+    fn records_with_undeclared_fields_are_refused_until_learned() {
         let schema = learned(&[Content::Object(r#"{"a":1}"#)]);
         assert_eq!(schema.form(Content::Object(r#"{"a":2}"#)), Ok(Form::Object(r#"{"a":2}"#, None)));
         for content in [
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_some_destinations_cannot_read_as_json_goes_as_text() {
+    fn non_portable_json_is_written_as_text() {
         let schema = learned(&[Content::Object("{}"), Content::Text("")]);
         for text in [r#"{"a":"#, r#"{"a":"\ud800"}"#, "{} {}"] {
             assert_eq!(schema.form(Content::Object(text)), Ok(Form::Text(text)));
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_of_an_earlier_id_is_found_however_it_is_written() {
+    fn existing_record_id_field_is_found_even_if_escaped() {
         let schema = learned(&[Content::Object(r#"{"a":1}"#)]);
         let text = r#"{"a":1,"_hstream\u005frecord_id" : [7] }"#;
         let Ok(Form::Object(_, Some(position))) = schema.form(Content::Object(text)) else {
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_given_schema_stays_as_it_is_and_gets_our_members() {
+    fn given_schema_is_kept_and_extended_with_reserved_fields() {
         let given = json!({"title": "t", "properties": {"a": {"type": "string", "format": "date"}}});
         let mut schema = Schema::new(&settings::Schema::Given(given), &[], Columns::default());
         schema.settle().unwrap();
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_column_takes_objects_of_any_form() {
+    fn single_column_schema_accepts_any_object() {
         let schema = Schema::new(&settings::Schema::SingleColumn, &[], Columns::default());
         let column = json!({"type": ["null", "object"], "additionalProperties": true});
         assert_eq!(schema.json()["properties"][DATA], column);
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_key_is_a_member() {
+    fn primary_key_must_be_a_known_field() {
         let settle = |key: &str| {
             let mut schema = Schema::new(&settings::Schema::Learned, &[key.to_owned()], Columns::default());
             schema.learn(Content::Object(r#"{"id":1,"name":"a"}"#));
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_members_are_an_error_that_names_the_way_out() {
+    fn too_many_columns_error_suggests_single_column() {
         let mut schema = Schema::new(&settings::Schema::Learned, &[], Columns::default());
         for name in 0..=MAX_COLUMNS {
             schema.learn(Content::Object(&format!("{{\"k{name}\":1}}")));

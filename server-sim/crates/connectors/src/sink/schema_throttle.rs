@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_schema_that_grows_all_the_time_is_looked_at_more_and_restarts_less() {
+    async fn repeated_schema_growth_increases_the_pause_and_the_sample() {
         let mut throttle = SchemaThrottle::default();
         let mut now = Instant::now();
         let mut grow = |after: u64| {

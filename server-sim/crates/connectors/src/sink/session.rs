@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn another_process_goes_on_only_if_all_was_confirmed() {
+    fn rotation_succeeds_only_after_a_clean_exit_with_all_records_confirmed() {
         assert_eq!(good().judge(), Ok(FeedEnd::Rotated));
         let failed = Exit { code: Some(1), ..ENDED };
         for (outcome, why, final_) in [

@@ -51,7 +51,7 @@ mod tests {
     use tokio::time::{advance, timeout};
 
     #[tokio::test(start_paused = true)]
-    async fn only_time_counts_in_which_the_destination_is_waited_for() {
+    async fn stall_timer_runs_only_while_waiting_for_the_destination() {
         let stall_timer = StallTimer::default();
         let minute = Duration::from_secs(60);
         let stalls = async |within| timeout(within, stall_timer.stalled(Some(minute))).await.is_ok();

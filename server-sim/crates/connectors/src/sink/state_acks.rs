@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_known_by_its_numbers_however_it_comes_back() {
+    fn state_id_is_read_from_every_echo_format() {
         let ours = r#"{"shards":{"7":"7-5-3"},"state":9,"run":2}"#;
         let expected = Some(StateId { run: 2, state: 9 });
         for line in [

@@ -86,7 +86,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn records_that_were_handed_over_are_told_until_they_are_confirmed() {
+    fn sent_records_are_reported_until_confirmed() {
         let at = |seconds| Some(UNIX_EPOCH + Duration::from_secs(seconds));
         let waits = Waits::default();
         let idle = |until: Option<_>| Some(Wait::NoRecords(until.map(|until| (until, Next::End))));

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_source_has_offered_is_kept_as_it_came() {
+    fn discovered_streams_round_trip() {
         let text = br#"{"streams":[{"name":"a","json_schema":{"x":1.0},"supported_sync_modes":["incremental"]},{"name":"b"}]}"#;
         let catalog = Catalog::parse(text).unwrap();
         let offered = DiscoveredStreams { asked: "0f".to_owned(), at_ms: 1_700_000_000_000, catalog };

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_silence_without_a_reason_counts() {
+    async fn idle_timer_resets_on_output_and_pauses_under_backpressure() {
         let progress = Arc::new(Progress::default());
         let waiting = || progress.status().waits_for;
         let mut idle_timer = IdleTimer::new(Some(MINUTE), progress.clone());
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_a_limit_a_source_may_be_silent_for_good() {
+    async fn idle_timer_without_a_limit_never_fires() {
         let idle_timer = IdleTimer::new(None, Arc::default());
         assert!(!ends(&idle_timer, 10_000 * MINUTE).await);
     }

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_stream_of_the_same_name_gets_a_mark_and_keeps_it() {
+    fn colliding_stream_name_gets_a_stable_suffix() {
         let mut names = Names::default();
         assert_eq!(names.name(&stream(None, "a.b")), "a_b");
         let marked = names.name(&stream(Some("a"), "b"));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn another_prefix_gives_other_names() {
+    fn changing_the_prefix_discards_assigned_names() {
         let mut names = Names::default().under("a_");
         names.name(&stream(None, "users"));
         assert_eq!(names.clone().under("a_"), names);
@@ -154,7 +154,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_stream_has_a_valid_name_of_its_own(
+        fn every_stream_gets_a_valid_unique_name(
             prefix in "([a-zé][a-zé0-9_]{0,3}|[a-z]{250,255})?",
             streams in proptest::collection::vec((proptest::option::of("[a-b._]{0,2}"), "[a-b._]{0,3}|.{250,300}"), 0..20),
         ) {

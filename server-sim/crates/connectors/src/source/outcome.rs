@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_wrong_configuration_is_final() {
+    fn only_config_errors_are_final() {
         let failed = Exit { code: Some(1), ..ENDED };
         // Python sources end with this error, whatever the cause.
         let sum = error("these streams did not sync: users", Cause::Config, None);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_reason_its_last_words_are_shown() {
+    fn failure_without_a_trace_error_shows_the_last_stderr_line() {
         let failed = Exit { code: Some(1), ..ENDED };
         let words = Some("ModuleNotFoundError: No module named 'x'".to_owned());
         let failure = judge(&[], &Errors::default(), Some(failed), words).unwrap_err();

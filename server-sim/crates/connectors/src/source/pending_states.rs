@@ -84,7 +84,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn states_come_out_although_newer_ones_keep_coming() {
+    fn states_are_released_while_newer_states_keep_arriving() {
         let mut waiting = PendingStates::default();
         let mut saved = Vec::new();
         for record in 1..=100 {
@@ -99,7 +99,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn only_what_is_covered_comes_out_and_the_newest_always_does(
+        fn states_are_released_only_when_durable_and_the_newest_is_never_lost(
             steps in proptest::collection::vec((0..3u8, 0..4u64, 0..4u64, 1..9usize), 0..200),
         ) {
             let mut waiting = PendingStates::default();

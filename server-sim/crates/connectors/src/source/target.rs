@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_finds_its_stream_although_the_namespace_is_missing() {
+    fn record_is_matched_to_its_stream_without_a_namespace() {
         let names = [(Some("a"), "users"), (Some("b"), "users"), (Some("a"), "orders"), (None, "plain")];
         let all = names.map(|(namespace, name)| target(namespace, name));
         let mut targets = Targets::new(all.into());

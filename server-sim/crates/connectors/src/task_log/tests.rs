@@ -20,7 +20,7 @@ fn texts(page: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn lines_after_a_deleted_file_go_to_a_new_one() {
+async fn deleted_log_file_is_recreated() {
     let dir = tempfile::tempdir().unwrap();
     let log = TaskLog::open(dir.path()).await.unwrap();
     log.line(Level::INFO, "before");
@@ -55,7 +55,7 @@ async fn lines_have_time_and_level_and_no_secrets() {
 }
 
 #[tokio::test]
-async fn a_log_goes_on_after_a_restart() {
+async fn log_continues_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for text in ["one", "two"] {
         let log = TaskLog::open(dir.path()).await.unwrap();
@@ -91,7 +91,7 @@ fn said(text: String) -> Text {
 }
 
 #[test]
-fn only_the_newest_lines_are_kept_and_pages_follow_each_other() {
+fn log_keeps_only_the_newest_lines_and_pages_are_contiguous() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("log");
     let mut log = Files::open(folder.clone()).unwrap();
@@ -124,7 +124,7 @@ fn only_the_newest_lines_are_kept_and_pages_follow_each_other() {
 }
 
 #[tokio::test]
-async fn a_disk_that_stalls_holds_nothing_up_and_what_is_lost_is_told() {
+async fn stalled_disk_does_not_block_logging_and_dropped_lines_are_counted() {
     const LINES: usize = 50_000;
     let dir = tempfile::tempdir().unwrap();
     let log = TaskLog::open(dir.path()).await.unwrap();
@@ -153,7 +153,7 @@ async fn a_disk_that_stalls_holds_nothing_up_and_what_is_lost_is_told() {
 }
 
 #[tokio::test]
-async fn a_long_text_is_cut_and_shows_no_half_of_a_secret() {
+async fn long_text_is_truncated_without_exposing_part_of_a_secret() {
     let dir = tempfile::tempdir().unwrap();
     let log = TaskLog::open(dir.path()).await.unwrap();
     let secret = "0123456789".repeat(300);

@@ -124,7 +124,7 @@ mod tests {
     use serde_json::Value;
 
     #[test]
-    fn values_by_the_type_of_their_column() {
+    fn values_are_converted_to_their_column_type() {
         let push = |sql: &str, value: &str| {
             let mut row = Vec::new();
             ColumnType::of(sql, ColumnKind::Text)
@@ -215,7 +215,7 @@ mod tests {
         })]
 
         #[test]
-        fn the_server_reads_what_was_in_the_record(value in json()) {
+        fn copy_encoding_preserves_values(value in json()) {
             let json = value.to_string();
             let push = |to: ColumnType| {
                 let mut row = Vec::new();

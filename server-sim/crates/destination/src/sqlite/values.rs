@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_column_takes_what_it_gives_back() {
+    fn column_affinity_accepts_only_values_that_round_trip() {
         let text = |text: &str| Some(Value::Text(text.to_owned()));
         let value =
             |declared: &str, json: &str| Affinity::of(declared, ColumnKind::Text).value(Some(json), &mut 0);

@@ -129,7 +129,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_line_is_a_record_or_nothing_or_told_with_its_number() {
+    fn blank_lines_are_skipped_and_invalid_lines_are_reported_by_number() {
         let wide: Vec<u8> = "{\"data\":1}\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(record(1, &wide, "").unwrap_err(), "the body is in UTF-16LE; send it in UTF-8");
         assert!(record(1, b"\r\n", "").unwrap().is_none());
@@ -176,7 +176,7 @@ mod tests {
         #![proptest_config(crate::sample::seeded())]
 
         #[test]
-        fn lines_are_the_same_however_the_body_is_cut(text in texts(), cuts in proptest::collection::vec(1_usize..9, 1..8)) {
+        fn line_splitting_is_independent_of_body_chunking(text in texts(), cuts in proptest::collection::vec(1_usize..9, 1..8)) {
             let (mut lines, mut found, mut rest) = (Lines::default(), Vec::new(), &text[..]);
             for size in cuts.iter().cycle() {
                 let (piece, behind) = rest.split_at((*size).min(rest.len()));
@@ -200,7 +200,7 @@ mod tests {
         }
 
         #[test]
-        fn every_line_is_a_record_or_nothing_or_refused_with_its_number(text in texts(), line in 1_u64..9) {
+        fn arbitrary_line_is_parsed_skipped_or_refused_with_its_number(text in texts(), line in 1_u64..9) {
             let text = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
             match record(line, text, "k") {
                 Ok(Some(record)) => prop_assert!(record.header.is_some()),

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_no_token_are_refused() {
+    fn malformed_tokens_are_refused() {
         let many = Lease {
             incarnation: None,
             shards: [(1, vec![IdRange { batches: 1, first: 0, count: u32::MAX }])].into(),
@@ -117,7 +117,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_token_names_what_it_was_made_of(ids in proptest::collection::vec((0u64..3, 0u64..5, 0u32..5), 0..60)) {
+        fn lease_round_trips_through_its_token(ids in proptest::collection::vec((0u64..3, 0u64..5, 0u32..5), 0..60)) {
             let mut ids: Vec<RecordId> = ids.into_iter().map(|(shard, batch, index)| id(shard, batch, index)).collect();
             let lease = Lease::new(Some(7), ids.clone());
             ids.sort_unstable();

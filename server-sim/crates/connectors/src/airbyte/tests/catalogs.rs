@@ -27,7 +27,7 @@ fn select(catalog: &Catalog, names: &[&str]) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn a_source_gets_its_streams_back_as_it_offered_them() {
+fn configured_catalog_repeats_each_offered_stream_verbatim() {
     let stream = r#"{"name":"users","namespace":"s","json_schema":{"z":1.0, "a":{}},"supported_sync_modes":["full_refresh","incremental"],"source_defined_cursor":true,"default_cursor_field":["updated_at"],"source_defined_primary_key":[["id"],["at","site"]],"is_resumable":true,"is_file_based":false}"#;
     let line = format!(
         r#"{{"type":"CATALOG","catalog":{{"streams":[{stream},{{"name":"users","namespace":"s"}}]}}}}"#
@@ -68,7 +68,7 @@ fn a_stream_is_read_from_its_cursor_if_it_has_one() {
 }
 
 #[test]
-fn streams_are_chosen_by_name_and_by_namespace_where_that_is_not_enough() {
+fn streams_are_selected_by_name_or_qualified_name() {
     let catalog = named(&[
         (Some("a"), "users"),
         (Some("b"), "users"),
@@ -91,7 +91,7 @@ fn streams_are_chosen_by_name_and_by_namespace_where_that_is_not_enough() {
 }
 
 #[test]
-fn a_name_that_is_not_there_is_answered_with_near_ones() {
+fn unknown_stream_error_suggests_similar_names() {
     let catalog =
         named(&[(None, "users"), (None, "user_roles"), (None, "purchases"), (Some("public"), "Products")]);
     for (asked, expected) in [
@@ -109,7 +109,7 @@ fn a_name_that_is_not_there_is_answered_with_near_ones() {
 }
 
 #[test]
-fn thousands_of_streams_are_no_trouble() {
+fn selection_handles_thousands_of_streams() {
     let names: Vec<String> = (0..5000).map(|number| format!("table_{number}")).collect();
     let catalog = named(&names.iter().map(|name| (Some("dbo"), name.as_str())).collect::<Vec<_>>());
     let asked: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -119,7 +119,7 @@ fn thousands_of_streams_are_no_trouble() {
 }
 
 #[test]
-fn a_destination_gets_a_stream_with_everything_it_insists_on() {
+fn destination_catalog_has_all_required_fields() {
     let schema = serde_json::value::to_raw_value(&json!({"properties": {"id": {}}})).unwrap();
     let of = |key: &[&str]| {
         let key = key.iter().map(|&name| vec![name.to_owned()]).collect();

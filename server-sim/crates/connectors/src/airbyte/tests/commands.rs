@@ -75,7 +75,7 @@ async fn the_configuration_is_a_file_that_only_this_user_can_read() {
 }
 
 #[tokio::test]
-async fn a_new_configuration_is_handed_on_whatever_becomes_of_the_command() {
+async fn updated_config_is_returned_even_if_the_command_fails() {
     let new = Some(Bytes::from_static(br#"{"token":"NEW"}"#));
     let older = NEW.replace("NEW", "older");
     let (found, config) = Connector::new(&say(&[&older, CATALOG, NEW])).await.discover().await;
@@ -88,7 +88,7 @@ async fn a_new_configuration_is_handed_on_whatever_becomes_of_the_command() {
 }
 
 #[tokio::test]
-async fn a_failure_says_who_has_to_do_what() {
+async fn command_failures_name_the_cause_and_only_config_errors_are_final() {
     let trace = |cause: &str| {
         say(&[&format!(
             r#"{{"type":"TRACE","trace":{{"type":"ERROR","error":{{"message":"the server\n says 401","failure_type":"{cause}"}}}}}}"#
@@ -127,7 +127,7 @@ async fn a_failure_says_who_has_to_do_what() {
 }
 
 #[tokio::test]
-async fn a_program_that_is_not_there_is_named() {
+async fn missing_program_error_names_its_path() {
     let mut connector = Connector::new("").await;
     connector.program.path = "/nowhere/source-test".into();
     let error = connector.spec().await.0.unwrap_err();
@@ -136,7 +136,7 @@ async fn a_program_that_is_not_there_is_named() {
 }
 
 #[tokio::test]
-async fn a_program_without_an_answer_is_ended_in_time() {
+async fn unresponsive_program_is_terminated_at_the_timeout() {
     let mut connector = Connector::new("exec sleep 600").await;
     connector.program.answer_within = Duration::from_millis(1500);
     let error = connector.check().await.0.unwrap_err();
@@ -145,14 +145,14 @@ async fn a_program_without_an_answer_is_ended_in_time() {
 }
 
 #[tokio::test]
-async fn an_answer_counts_although_its_program_does_not_end() {
+async fn answer_is_accepted_even_if_the_program_does_not_exit() {
     let connector = Connector::new(&(say(&[CATALOG]) + "exec >&-; exec sleep 600")).await;
     let catalog = connector.discover().await.0.unwrap();
     assert_eq!(catalog.streams[0].name, StreamName::new("users"));
 }
 
 #[tokio::test]
-async fn an_answer_counts_whatever_the_exit_code_is() {
+async fn answer_is_accepted_despite_a_nonzero_exit_code() {
     let connector = Connector::new(&(say(&[GOOD]) + "exit 1")).await;
     assert_eq!(connector.check().await, (Ok(()), None));
 }

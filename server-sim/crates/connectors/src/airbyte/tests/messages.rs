@@ -6,7 +6,7 @@ use serde_json::json;
 use tracing::Level;
 
 #[test]
-fn spec() {
+fn spec_message_is_parsed() {
     let line = r#"{"type":"SPEC","spec":{"connectionSpecification":{"type":"object","properties":{"b":{"airbyte_secret":true},"a":{}}},"documentationUrl":"https://docs","supportsIncremental":true,"supported_destination_sync_modes":["append","append_dedup"],"protocol_version":"0.2.0","advanced_auth":{}}}"#;
     let Some(Message::Spec(spec)) = parse(line) else { panic!() };
     assert_eq!(
@@ -24,7 +24,7 @@ fn spec() {
 }
 
 #[test]
-fn connection_status() {
+fn connection_status_message_is_parsed() {
     for (status, expected) in [
         (r#"{"status":"SUCCEEDED"}"#, ConnectionStatus::Succeeded),
         (r#"{"status":"SUCCEEDED","message":null}"#, ConnectionStatus::Succeeded),
@@ -37,7 +37,7 @@ fn connection_status() {
 }
 
 #[test]
-fn control() {
+fn control_message_is_parsed() {
     let line = r#"{"type":"CONTROL","control":{"type":"CONNECTOR_CONFIG","emitted_at":1.5,"connectorConfig":{"config":{"token": "new","n":1.0}}}}"#;
     let Some(Message::Control(control)) = parse(line) else { panic!() };
     assert_eq!(control.config, r#"{"token": "new","n":1.0}"#);
@@ -46,7 +46,7 @@ fn control() {
 }
 
 #[test]
-fn a_record_that_is_left_out() {
+fn rejected_message_is_parsed_or_reported_as_damaged() {
     let line =
         r#"{"type":"REJECTED","rejected":{"record_id":"7-1000000000000000004-41","reason":"no number"}}"#;
     let record = RecordId { shard_id: 7, batch_id: 1_000_000_000_000_000_004, batch_index: 41 };
@@ -71,7 +71,7 @@ fn a_configuration_never_gets_into_the_log() {
 }
 
 #[test]
-fn log() {
+fn log_message_is_parsed_with_its_level() {
     for (log, level, message) in [
         (r#"{"level":"INFO","message":"a"}"#, Level::INFO, "a"),
         (r#"{"level":"FATAL","message":"a","stack_trace":"at b"}"#, Level::ERROR, "a\nat b"),
@@ -87,7 +87,7 @@ fn log() {
 }
 
 #[test]
-fn trace_errors() {
+fn trace_error_is_parsed_with_its_cause() {
     let line = r#"{"type":"TRACE","trace":{"type":"ERROR","emitted_at":1795395870715.13,"error":{"message":"the key is wrong","internal_message":"401","stack_trace":"…","failure_type":"config_error","stream_descriptor":{"name":"a"}}}}"#;
     let error = TraceError {
         message: "the key is wrong".into(),
@@ -109,7 +109,7 @@ fn trace_errors() {
 }
 
 #[test]
-fn trace_status() {
+fn trace_stream_status_is_parsed() {
     let status = |text: &str| {
         let text =
             format!(r#""stream_status":{{"stream_descriptor":{{"name":"a","namespace":null}},{text}}}"#);
@@ -136,7 +136,7 @@ fn trace_status() {
 }
 
 #[test]
-fn other_messages_ask_for_nothing() {
+fn unused_message_types_are_parsed_as_other() {
     for trace in [
         r#"{"type":"ESTIMATE","emitted_at":1.0,"estimate":{"type":"STREAM","name":"a","row_estimate":100,"byte_estimate":18000}}"#,
         r#"{"type":"ANALYTICS","analytics":{"type":"t","value":"v"}}"#,
@@ -151,7 +151,7 @@ fn other_messages_ask_for_nothing() {
 }
 
 #[test]
-fn other_lines_are_for_the_log() {
+fn non_protocol_lines_are_not_parsed_as_messages() {
     for line in [
         "",
         "   ",
@@ -181,7 +181,7 @@ fn other_lines_are_for_the_log() {
 }
 
 #[test]
-fn answers_that_cannot_be_read_say_why() {
+fn malformed_messages_are_reported_with_the_reason() {
     for (line, expected) in [
         (
             r#"{"type":"SPEC","spec":{}}"#,
@@ -219,7 +219,7 @@ fn answers_that_cannot_be_read_say_why() {
 }
 
 #[test]
-fn what_destinations_read_is_one_line_each() {
+fn messages_for_destinations_are_written_as_single_lines() {
     let mut out = Vec::new();
     let spaced = "{\r\n\t\"shards\": {\"7\": \"7-5-\\n\"}\n}";
     write::state(&mut out, &stream(Some("s"), "a\"b"), write::Json::parse(spaced.as_bytes()).unwrap());

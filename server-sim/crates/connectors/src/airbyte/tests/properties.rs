@@ -33,7 +33,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(300, 10_000)))]
 
     #[test]
-    fn a_state_is_what_its_members_say(
+    fn state_is_parsed_in_any_field_order(
         name in any::<String>(),
         namespace in option::of(any::<String>()),
         blob in select(vec!["null", "{}", r#"{"at": 1.2500}"#, r#"["\ud800", 1e99]"#]),
@@ -70,7 +70,7 @@ proptest! {
     }
 
     #[test]
-    fn a_trace_is_what_its_members_say(
+    fn trace_is_parsed_in_any_field_order(
         name in any::<String>(),
         message in option::of("[ a-z\"\\\\ä]{0,5}"),
         internal in option::of("[a-z\n]{1,5}"),
@@ -115,7 +115,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_line_does_no_harm_and_shows_no_configuration(
+    fn corrupted_line_neither_panics_nor_leaks_the_config(
         line in select(LINES.to_vec()),
         edits in prop::collection::vec((any::<prop::sample::Index>(), option::of(any::<u8>()), any::<bool>()), 0..4),
         end in option::of(any::<prop::sample::Index>()),
@@ -139,7 +139,7 @@ proptest! {
 
 /// A killed program leaves a truncated line. It is logged unless it may hold a configuration.
 #[test]
-fn a_line_that_was_cut_is_no_message() {
+fn truncated_line_yields_no_message_and_leaks_no_config() {
     for cut in LINES.iter().flat_map(|line| (0..line.len()).map(|end| &line[..end])) {
         match parse(cut) {
             None => assert!(!cut.contains("s3"), "{cut}"),

@@ -11,7 +11,7 @@ fn record(line: &str) -> Record {
 }
 
 #[test]
-fn a_record_has_a_stream_data_and_a_time() {
+fn record_message_is_parsed() {
     let line = r#"{"type":"RECORD","record":{"stream":"users","namespace":"s","data":{"id":1},"emitted_at":1700000000000,"meta":{"changes":[{"field":"f","change":"NULLED","reason":"SOURCE_SERIALIZATION_ERROR"}]},"file_reference":{"file_size_bytes":1}}}"#;
     let record = record(line);
     assert_eq!(record.stream(), stream(Some("s"), "users"));
@@ -23,7 +23,7 @@ fn a_record_has_a_stream_data_and_a_time() {
 }
 
 #[test]
-fn what_does_not_matter_is_free() {
+fn record_parsing_tolerates_field_order_and_unknown_fields() {
     for (line, namespace, emitted_at) in [
         (
             r#"{"record":{"data":{"id":1},"stream":"users","file_reference":null},"type":"RECORD"}"#,
@@ -67,7 +67,7 @@ fn data_may_be_any_value() {
 }
 
 #[test]
-fn a_record_that_cannot_be_read_is_not_passed_over() {
+fn malformed_record_is_reported_as_damaged() {
     for (line, why) in [
         (r#"{"type":"RECORD","record":{"data":{}}}"#, "it names no stream"),
         (r#"{"type":"RECORD","record":null}"#, "it names no stream"),
@@ -97,7 +97,7 @@ fn a_record_that_cannot_be_read_is_not_passed_over() {
 }
 
 #[test]
-fn half_a_line_is_no_message() {
+fn truncated_record_line_yields_no_message() {
     let line = r#"{"type":"RECORD","record":{"stream":"users","data":{"name":"é\n","n":12}}}"#;
     assert!(matches!(parse(line), Some(Message::Record(_))));
     for end in 0..line.len() {
@@ -106,7 +106,7 @@ fn half_a_line_is_no_message() {
 }
 
 #[test]
-fn the_beginning_of_a_long_line_tells_what_it_was() {
+fn prefix_of_an_oversized_line_identifies_its_type_and_stream() {
     let cut = |start: &str| Cut::of(start.as_bytes());
     let users = Some(stream(Some("s"), "users"));
     assert_eq!(
@@ -173,7 +173,7 @@ fn json() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn text_in_is_text_out(
+    fn record_data_is_preserved_verbatim_without_copying(
         data in json(),
         other in json(),
         name in ".{0,9}",
@@ -205,7 +205,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_it_panic(
+    fn parser_never_panics_on_corrupted_input(
         kind in prop::sample::select(vec!["RECORD", "STATE", "TRACE", "CONTROL", "LOG", "SPEC", "CONNECTION_STATUS", "CATALOG", "STREAM"]),
         value in json(),
         changed in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),

@@ -18,7 +18,7 @@ fn file(states: &States) -> Option<String> {
 }
 
 #[test]
-fn every_shape_of_a_state_is_understood() {
+fn stream_global_and_legacy_states_are_parsed() {
     let users = state(USERS);
     assert_eq!((users.kind(), users.stream()), (StateKind::Stream, Some(&stream(Some("s"), "users"))));
     assert_eq!((users.text.as_ref(), users.source_records), (USERS.as_bytes(), Some(4.0)));
@@ -41,7 +41,7 @@ fn every_shape_of_a_state_is_understood() {
 }
 
 #[test]
-fn a_state_without_the_message_around_it_is_a_state() {
+fn state_without_a_message_envelope_is_parsed() {
     let bare = r#"{"type":"STREAM","stream":{"stream_state":{"n":1},"stream_descriptor":{"name":"a","namespace":null}},"global_":null,"data":null,"sourceStats":null,"destinationStats":null}"#;
     let Some(Message::State(found)) = parse(bare) else { panic!() };
     assert_eq!(found.scope, of_stream("a", r#"{"n":1}"#).scope);
@@ -51,7 +51,7 @@ fn a_state_without_the_message_around_it_is_a_state() {
 }
 
 #[test]
-fn a_source_gets_the_newest_state_of_each_stream_as_it_came() {
+fn state_file_has_the_newest_state_of_each_stream_verbatim() {
     let mut states = States::default();
     assert_eq!(file(&states), None);
     for text in [USERS.replace("1.2500", "1"), ORDERS.into(), USERS.into()] {
@@ -63,7 +63,7 @@ fn a_source_gets_the_newest_state_of_each_stream_as_it_came() {
 }
 
 #[test]
-fn what_is_saved_restores_the_same_states() {
+fn states_round_trip_through_storage() {
     let mut stored = std::collections::BTreeMap::new();
     let mut states = States::default();
     let order = [USERS, ORDERS, LEGACY, USERS, GLOBAL, ORDERS, USERS, GLOBAL, LEGACY];
@@ -80,7 +80,7 @@ fn what_is_saved_restores_the_same_states() {
 }
 
 #[test]
-fn one_state_for_all_streams_replaces_the_one_before() {
+fn global_or_legacy_state_replaces_the_previous_state() {
     let mut states = States::default();
     states.put(&state(&GLOBAL.replace("1.50", "1")));
     states.put(&state(GLOBAL));
@@ -91,7 +91,7 @@ fn one_state_for_all_streams_replaces_the_one_before() {
 }
 
 #[test]
-fn an_empty_state_never_replaces_one() {
+fn empty_state_never_replaces_a_stored_state() {
     let mut states = States::default();
     let kept = of_stream("a", r#"{"at":1}"#);
     states.put(&kept);
@@ -125,7 +125,7 @@ fn kinds_are_not_mixed_within_a_run() {
 }
 
 #[test]
-fn a_stream_that_is_forgotten_begins_anew() {
+fn forgetting_a_stream_removes_only_its_state() {
     let mut states = States::default();
     states.put(&of_stream("a", r#"{"__ab_full_refresh_sync_complete":true}"#));
     let kept = of_stream("b", r#"{"at":1}"#);

@@ -12,7 +12,7 @@ const PROGRAM: &str = "sleep 1000 & echo $!; env -i sleep 1000 & echo $!; echo $
 
 /// The body of the server process that is killed, not a real test.
 #[tokio::test]
-#[ignore = "run by a_killed_server_leaves_no_program_and_the_next_one_ends_its_children"]
+#[ignore = "run by program_dies_with_the_server_and_the_next_server_kills_its_children"]
 async fn launch_until_killed() {
     let Some(root) = std::env::var_os(TASKS) else { return };
     let folder = TaskFolder::open(Path::new(&root), "task").await.unwrap();
@@ -27,7 +27,7 @@ async fn launch_until_killed() {
 }
 
 #[tokio::test]
-async fn a_killed_server_leaves_no_program_and_the_next_one_ends_its_children() {
+async fn program_dies_with_the_server_and_the_next_server_kills_its_children() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Command::new(std::env::current_exe().unwrap())
         .args(["launch_until_killed", "--ignored", "--nocapture"])
@@ -51,7 +51,7 @@ async fn a_killed_server_leaves_no_program_and_the_next_one_ends_its_children() 
 }
 
 #[tokio::test]
-async fn a_stranger_with_the_number_of_a_leftover_is_not_touched() {
+async fn unrelated_process_with_a_reused_pid_is_not_killed() {
     let (task, stranger) = (Task::new().await, Task::new().await);
     let mut process = stranger.shell("sleep 1000 & echo $!; read line", &[]).await;
     let child = printed_process(&mut process).await;
@@ -78,7 +78,7 @@ async fn a_stranger_with_the_number_of_a_leftover_is_not_touched() {
 }
 
 #[tokio::test]
-async fn a_leftover_is_known_by_number_and_start() {
+async fn leftover_process_is_identified_by_pid_and_start_time() {
     let (task, other) = (Task::new().await, Task::new().await);
     // Only the `process` file ties this process to the task.
     let process = other.shell("sleep 1000", &[]).await;
@@ -92,7 +92,7 @@ async fn a_leftover_is_known_by_number_and_start() {
 }
 
 #[tokio::test]
-async fn leftovers_of_a_part_are_its_own() {
+async fn cleanup_of_a_part_kills_only_its_own_leftovers() {
     let task = Task::new().await;
     let mut running = Vec::new();
     for name in ["users", "orders"] {
@@ -110,7 +110,7 @@ async fn leftovers_of_a_part_are_its_own() {
 }
 
 #[tokio::test]
-async fn processes_are_found_though_their_folder_was_removed_under_them() {
+async fn leftovers_are_killed_even_if_their_folder_was_removed() {
     let task = Task::new().await;
     let process = task.shell("sleep 1000", &[]).await;
     let program = seen(process.group.id()).unwrap();
@@ -120,7 +120,7 @@ async fn processes_are_found_though_their_folder_was_removed_under_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_that_is_removed_while_a_program_starts_keeps_no_program() {
+async fn removing_a_task_during_a_launch_kills_the_program() {
     let root = tempfile::tempdir().unwrap();
     let task = Task::new().await;
     let sleep = program("/bin/sleep", &["1000"]);

@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use tokio::sync::watch;
 
 #[tokio::test]
-async fn a_program_that_fills_stderr_and_reads_late_holds_nothing_up() {
+async fn program_that_floods_stderr_before_reading_does_not_deadlock() {
     const LINES: usize = 40_000;
     let task = Task::new().await;
     let script = format!(
@@ -72,7 +72,7 @@ async fn a_line_that_is_too_long_is_skipped_and_measured() {
 /// Covers lines near the limit, all terminators and all read sizes. The paused clock advances as
 /// soon as nothing is left to read.
 #[tokio::test(start_paused = true)]
-async fn lines_are_the_same_however_they_are_cut_into_reads() {
+async fn line_splitting_is_independent_of_read_sizes() {
     const LONGEST: usize = 8;
     let mut text = Vec::new();
     let mut expected = Vec::new();
@@ -131,7 +131,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(100, 2000)))]
 
     #[test]
-    fn lines_are_what_stands_between_line_ends(
+    fn output_is_split_at_lf_and_crlf(
         parts in prop::collection::vec("[ab\r\n]{0,9}|\r?\n|\r", 0..12),
         longest in 0..12_usize,
     ) {
@@ -165,7 +165,7 @@ fn size_of_line(line: &Line) -> u64 {
 }
 
 #[tokio::test]
-async fn output_ends_with_the_program_though_a_child_holds_it() {
+async fn output_ends_at_program_exit_even_if_a_child_holds_the_pipe() {
     let task = Task::new().await;
     let mut process = task.shell("sleep 1000 & echo $!; seq 20000 | tr '\\n' ' '; exit 3", &[]).await;
     let child = printed_process(&mut process).await;
@@ -181,7 +181,7 @@ async fn output_ends_with_the_program_though_a_child_holds_it() {
 }
 
 #[tokio::test]
-async fn a_child_that_never_stops_writing_is_not_heard_out() {
+async fn output_ends_even_if_a_child_keeps_writing() {
     let task = Task::new().await;
     let mut process = task.shell("yes & yes >&2 & exit 3", &[]).await;
     let output = &mut process.output;
@@ -191,7 +191,7 @@ async fn a_child_that_never_stops_writing_is_not_heard_out() {
 }
 
 #[tokio::test]
-async fn the_line_of_stderr_that_tells_most_is_kept_without_secrets() {
+async fn most_relevant_stderr_line_is_kept_with_secrets_masked() {
     let task = Task::new().await;
     let secret_paths = crate::secrets::SecretPaths::default();
     let config = serde_json::json!({"password": "hunter2hunter2"});

@@ -4,7 +4,7 @@ use super::*;
 use std::os::unix::fs::PermissionsExt as _;
 
 #[tokio::test]
-async fn nothing_of_the_servers_environment_reaches_a_program() {
+async fn program_inherits_no_environment_variables() {
     assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some(), "this process has variables of its own");
     let task = Task::new().await;
     let mut env = program("/usr/bin/env", &[]);
@@ -40,7 +40,7 @@ async fn nothing_of_the_servers_environment_reaches_a_program() {
 }
 
 #[tokio::test]
-async fn each_run_begins_in_an_empty_folder_that_only_the_server_can_look_into() {
+async fn each_run_starts_in_an_empty_private_folder() {
     let task = Task::new().await;
     let script = "ls -A . $TMPDIR $AIRBYTE_STAGING_DIRECTORY | grep -v : | grep . ; pwd; stat -c %a . $TMPDIR; \
                   echo x >manifest.yaml; stat -c %a manifest.yaml";
@@ -54,7 +54,7 @@ async fn each_run_begins_in_an_empty_folder_that_only_the_server_can_look_into()
 }
 
 #[tokio::test]
-async fn files_and_limits_of_the_server_are_not_the_programs() {
+async fn program_inherits_no_descriptors_limits_or_session() {
     let task = Task::new().await;
     // Simulates an inherited descriptor without close-on-exec.
     let inherited = std::fs::File::open("/dev/null").unwrap();
@@ -84,7 +84,7 @@ async fn a_program_that_cannot_be_run_is_named_with_the_reason() {
 }
 
 #[tokio::test]
-async fn files_of_a_task_are_private_replaced_whole_and_stay_in_its_folder() {
+async fn task_files_are_private_replaced_whole_and_confined_to_the_folder() {
     let task = Task::new().await;
     let part = task.folder.part("users").await.unwrap();
     for folder in [&task.folder, &part] {

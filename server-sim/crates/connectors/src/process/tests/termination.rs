@@ -19,7 +19,7 @@ async fn a_program_that_ignores_sigterm_is_killed_with_its_children() {
 }
 
 #[tokio::test]
-async fn a_program_has_time_to_end_in_order() {
+async fn termination_allows_a_grace_period() {
     let task = Task::new().await;
     let mut process = task
         .shell("trap 'sleep 0.2; echo saved; exit 4' TERM; echo; while :; do sleep 0.05; done", &[])
@@ -32,7 +32,7 @@ async fn a_program_has_time_to_end_in_order() {
 
 /// Simulates a connector with a wrapper script, whose shell exits at once.
 #[tokio::test]
-async fn children_have_the_same_time_as_their_program() {
+async fn grace_period_also_applies_to_children() {
     let task = Task::new().await;
     let saved = task.folder.path().join("saved");
     let script = "(trap 'sleep 0.2; echo saving >&2; echo >\"$1\"; exit' TERM; echo; \
@@ -47,7 +47,7 @@ async fn children_have_the_same_time_as_their_program() {
 }
 
 #[tokio::test]
-async fn a_child_that_left_the_group_is_found() {
+async fn child_that_left_the_process_group_is_killed() {
     let task = Task::new().await;
     let script = "import os, subprocess\nsleep = ['sleep', '1000']\n\
                   print(subprocess.Popen(sleep, start_new_session=True, stdout=subprocess.DEVNULL).pid)\n\
@@ -61,7 +61,7 @@ async fn a_child_that_left_the_group_is_found() {
 }
 
 #[tokio::test]
-async fn a_dropped_process_is_killed_and_its_folder_goes() {
+async fn dropped_process_is_killed_and_its_folder_removed() {
     let task = Task::new().await;
     let mut process = task.shell("sleep 1000 & echo $!; wait", &[]).await;
     let child = printed_process(&mut process).await;
@@ -73,7 +73,7 @@ async fn a_dropped_process_is_killed_and_its_folder_goes() {
 }
 
 #[tokio::test]
-async fn programs_go_on_when_their_launcher_is_dropped() {
+async fn programs_keep_running_after_their_launcher_is_dropped() {
     let Task { folder, log, launcher, _root } = Task::new().await;
     let cat = program("/bin/cat", &[]);
     let mut process = launcher.launch(&cat, vec![], &folder, &log).await.unwrap();
@@ -85,7 +85,7 @@ async fn programs_go_on_when_their_launcher_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_program_whose_caller_has_given_up_is_killed() {
+async fn program_is_killed_if_its_launch_is_cancelled() {
     let task = Task::new().await;
     let (_stderr, stderr) = watch::channel(None);
     let reaper = Reaper {
@@ -105,7 +105,7 @@ async fn a_program_whose_caller_has_given_up_is_killed() {
 }
 
 #[tokio::test]
-async fn a_program_that_uses_too_much_memory_is_ended_with_the_reason() {
+async fn program_over_its_memory_limit_is_killed_with_the_reason() {
     let task = Task::new().await;
     // Four processes share 40 MiB, which must be counted once.
     let script = "import os, time\nx = bytearray(40 << 20)\nfor _ in range(3): os.fork() or time.sleep(1000)\n\
@@ -128,7 +128,7 @@ async fn a_program_that_uses_too_much_memory_is_ended_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_program_whose_working_files_grow_too_large_is_ended_with_the_reason() {
+async fn program_over_its_disk_limit_is_killed_with_the_reason() {
     let task = Task::new().await;
     let limit = Some(20 << 20);
     // A deleted file takes space until it is closed, like the temporary files of SQLite and Python.

@@ -29,7 +29,7 @@ fn columns_are_the_union_of_all_members() {
 }
 
 #[test]
-fn types_widen_to_what_holds_all_values() {
+fn column_type_widens_to_fit_all_values() {
     for (values, kind) in [
         (["1", "-9223372036854775808"], "integer"),
         (["1", "9223372036854775808"], "number"),
@@ -53,7 +53,7 @@ fn types_widen_to_what_holds_all_values() {
 }
 
 #[test]
-fn a_declared_time_format_applies_only_if_the_values_have_it() {
+fn declared_time_format_applies_only_if_the_values_match() {
     let (day, at) = (json!({"format": "date"}), json!({"format": "date-time"}));
     let declared = json!({"old": day, "day": day, "at": at, "zero": at, "later": at});
     let preferred = Columns::declared(declared.as_object().unwrap());
@@ -128,7 +128,7 @@ fn declared_types_win_over_the_first_values() {
 }
 
 #[test]
-fn objects_and_arrays_are_declared_with_what_is_in_them() {
+fn objects_and_arrays_are_declared_with_their_nested_types() {
     let expected = json!({
         "at": {"type": ["null", "object"], "additionalProperties": true, "properties": {
             "site": {"type": ["null", "string"]},
@@ -146,7 +146,7 @@ fn objects_and_arrays_are_declared_with_what_is_in_them() {
 }
 
 #[test]
-fn names_that_are_data_are_not_declared_one_by_one() {
+fn very_wide_or_deep_objects_are_declared_without_properties() {
     let object = |members: usize| {
         let members: Vec<_> = (0..members).map(|i| format!("\"k{i}\":1")).collect();
         format!("{{\"by\":{{{}}}}}", members.join(","))
@@ -160,7 +160,7 @@ fn names_that_are_data_are_not_declared_one_by_one() {
 }
 
 #[test]
-fn a_record_is_covered_if_nothing_of_it_would_be_lost() {
+fn columns_cover_a_record_only_if_no_value_would_be_lost() {
     let columns = learned(&[r#"{"a":1,"b":"x","c":{"d":1},"e":[1],"f":[],"g":{}}"#]);
     for (object, covered) in [
         (r#"{"a":2,"b":"y"}"#, true),
@@ -204,7 +204,7 @@ fn json() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn what_was_learned_is_covered_and_survives_being_stored(
+    fn learned_columns_cover_their_records_and_round_trip(
         objects in proptest::collection::vec(proptest::collection::btree_map("[a-e]", json(), 0..5), 1..6),
     ) {
         let objects: Vec<_> = objects.iter().map(|object| json!(object).to_string()).collect();

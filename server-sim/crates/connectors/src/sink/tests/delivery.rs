@@ -9,7 +9,7 @@ fn settings() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_record_arrives_once_however_states_come_back() {
+async fn every_record_arrives_once_in_every_echo_mode() {
     let deliver = async |echo: &str| {
         let node = Node::new().await;
         let stream = node.stream("s", 3).await;
@@ -49,7 +49,7 @@ async fn records_have_their_ids_and_arrive_in_the_order_of_their_shard() {
 
 /// The destination keeps the record with the highest `_hstream_order`.
 #[tokio::test(flavor = "multi_thread")]
-async fn later_records_replace_earlier_ones_also_after_a_clock_was_ahead() {
+async fn record_order_keeps_increasing_after_a_clock_was_ahead() {
     const NOW: u64 = 1_800_000_000_000;
     let now = Arc::new(AtomicU64::new(NOW));
     let clock = now.clone();
@@ -79,7 +79,7 @@ async fn later_records_replace_earlier_ones_also_after_a_clock_was_ahead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_not_confirmed_before_a_crash_comes_again() {
+async fn unconfirmed_records_are_resent_after_a_crash() {
     let node = Node::new().await;
     let stream = node.stream("s", 2).await;
     node.fill(&stream, 0..1000, 30).await;
@@ -100,7 +100,7 @@ async fn what_was_not_confirmed_before_a_crash_comes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_may_take_several_processes() {
+async fn batch_can_span_several_process_rotations() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     node.fill(&stream, 0..500, 500).await;
@@ -113,7 +113,7 @@ async fn a_batch_may_take_several_processes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn latest_means_the_creation_and_not_the_first_start_that_works() {
+async fn latest_starts_at_creation_time_even_if_the_first_run_fails() {
     let node = Node::new().await;
     let stream = node.stream("s", 2).await;
     node.fill(&stream, 0..10, 2).await;
@@ -142,7 +142,7 @@ async fn latest_means_the_creation_and_not_the_first_start_that_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_program_runs_before_there_is_a_record() {
+async fn program_starts_only_after_the_first_record() {
     let node = Node::new().await;
     let stream = node.stream("s", 2).await;
     let run = node.run(json!({}), settings());
@@ -155,7 +155,7 @@ async fn no_program_runs_before_there_is_a_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn several_streams_have_a_process_each_and_one_result() {
+async fn each_stream_gets_a_process_and_a_missing_stream_fails_the_run() {
     let node = Node::new().await;
     for (name, numbers) in [("a", 0..300), ("b", 300..600)] {
         let stream = node.stream(name, 1).await;
@@ -177,7 +177,7 @@ async fn several_streams_have_a_process_each_and_one_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_loses_the_connector_in_the_middle_moves_no_offset_any_more() {
+async fn node_that_loses_the_connector_stops_saving_offsets() {
     let mut node = Node::among_others().await;
     let stream = node.stream("s", 1).await;
     node.fill(&stream, 0..300, 5).await;
@@ -202,7 +202,7 @@ async fn a_node_that_loses_the_connector_in_the_middle_moves_no_offset_any_more(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_are_gone_are_told_and_not_passed_over_in_silence() {
+async fn trimmed_records_are_reported() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     let shard = stream.shards[0].id;
@@ -233,7 +233,7 @@ async fn records_that_are_gone_are_told_and_not_passed_over_in_silence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_the_log_has_lost_are_told() {
+async fn lost_records_are_reported() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     for n in 0..3 {

@@ -8,7 +8,7 @@ fn properties(start: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_member_arrives_in_a_process_that_was_told_of_it() {
+async fn new_field_restarts_the_destination_with_a_wider_schema() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     node.fill(&stream, 0..10, 5).await;
@@ -31,7 +31,7 @@ async fn a_new_member_arrives_in_a_process_that_was_told_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_gains_members_all_the_time_does_not_restart_for_each() {
+async fn frequent_new_fields_do_not_cause_a_restart_each() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     for first in (0..3000).step_by(100) {
@@ -47,7 +47,7 @@ async fn a_stream_that_gains_members_all_the_time_does_not_restart_for_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_replace_each_other_have_key_and_order_in_the_catalog() {
+async fn primary_key_sets_dedup_mode_key_and_cursor_in_the_catalog() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     node.fill(&stream, 0..3, 3).await;
@@ -66,7 +66,7 @@ async fn records_that_replace_each_other_have_key_and_order_in_the_catalog() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn columns_that_an_earlier_release_declared_with_labels_keep_them() {
+async fn labelled_columns_of_an_earlier_release_keep_their_labels() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     let earlier =

@@ -34,7 +34,7 @@ async fn an_echo_of_a_state_that_was_never_sent_ends_the_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_destinations_own_words_say_why_it_fails_and_whether_to_try_again() {
+async fn destination_error_sets_the_failure_reason_and_retryability() {
     for (kind, final_) in [("config_error", true), ("system_error", false)] {
         let node = Node::new().await;
         let stream = node.stream("s", 1).await;
@@ -47,7 +47,7 @@ async fn the_destinations_own_words_say_why_it_fails_and_whether_to_try_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_destination_is_stopped_in_order() {
+async fn slow_destination_is_stopped_gracefully() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     let text = "x".repeat(2000);
@@ -108,7 +108,7 @@ async fn rejected_records_are_counted_and_noted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_does_not_fit_goes_to_the_error_stream_and_holds_nothing_up() {
+async fn rejected_record_goes_to_the_error_stream_without_blocking_the_sink() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     let lsn = node.append(&stream, 0, &[0, 1, 2].map(|n| format!("{{\"n\":{n}}}"))).await;
@@ -141,7 +141,7 @@ async fn a_record_that_does_not_fit_goes_to_the_error_stream_and_holds_nothing_u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_are_not_confirmed_yet_are_told() {
+async fn status_reports_unconfirmed_records() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     node.fill(&stream, 0..50, 10).await;
@@ -158,7 +158,7 @@ async fn records_that_are_not_confirmed_yet_are_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_configuration_is_handed_on_and_used_by_the_next_process() {
+async fn updated_config_is_forwarded_and_used_by_the_next_process() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     node.fill(&stream, 0..20, 5).await;

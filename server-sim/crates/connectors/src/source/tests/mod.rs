@@ -22,7 +22,7 @@ fn why(ended: Result<End, Failure>) -> (String, bool) {
 }
 
 #[tokio::test]
-async fn records_arrive_as_they_came_and_the_next_run_goes_on() {
+async fn records_are_stored_verbatim_and_the_next_run_gets_the_state() {
     let mut harness = Harness::new().await;
     harness.settings.prefix = "people_".to_owned();
     let data = r#"{"id":"a b","price":1.2500, "big":9007199254740993,"far":1.8e308}"#;
@@ -122,7 +122,7 @@ async fn a_record_that_is_too_large_ends_the_run_or_leaves_a_note() {
 }
 
 #[tokio::test]
-async fn a_source_that_copies_files_is_told_to_send_records() {
+async fn file_transfer_records_fail_the_source_permanently() {
     let mut harness = Harness::new().await;
     let read = r#"say '{"type":"RECORD","record":{"stream":"users","data":{"id":1},"file_reference":{"staging_file_url":"/f"}}}'"#;
     let (why, final_) = why(harness.run(USERS, read).await);
@@ -137,7 +137,7 @@ const TELL: &str = r#"mode=$(echo "$CATALOG" | sed 's/.*"sync_mode":"\([a-z_]*\)
     record plans '{"mode":"'$mode'","cursor":'"$cursor"',"at":"'$at'"}'; state plans '{"at":7}' 1"#;
 
 #[tokio::test]
-async fn a_stream_without_a_cursor_is_read_from_the_one_that_its_user_names() {
+async fn stream_without_a_default_cursor_uses_the_configured_cursor() {
     const TABLE: &str =
         r#"{"name":"plans","json_schema":{},"supported_sync_modes":["full_refresh","incremental"]}"#;
     let mut harness = Harness::new().await;
@@ -191,7 +191,7 @@ async fn a_state_that_counts_records_that_never_came_is_not_saved() {
 }
 
 #[tokio::test]
-async fn a_run_that_is_told_to_stop_keeps_what_it_has() {
+async fn stopped_run_saves_records_and_states_sent_during_shutdown() {
     let mut harness = Harness::new().await;
     let read = r#"trap 'record users "{\"id\":2}"; state users "{\"at\":\"the end\"}" 1; exit 0' TERM
         record users '{"id":1}'; state users '{"at":1}' 1; until_there never"#;
@@ -205,7 +205,7 @@ async fn a_run_that_is_told_to_stop_keeps_what_it_has() {
 }
 
 #[tokio::test]
-async fn a_source_is_held_back_while_the_store_has_no_room() {
+async fn slow_store_applies_backpressure_to_the_source() {
     let mut harness = Harness::new().await;
     harness.log.0.open.send_replace(false);
     let text = "x".repeat(500);
@@ -222,7 +222,7 @@ async fn a_source_is_held_back_while_the_store_has_no_room() {
 }
 
 #[tokio::test]
-async fn streams_without_a_cursor_begin_anew_only_after_a_run_that_has_completed() {
+async fn full_refresh_streams_restart_only_after_a_completed_run() {
     let mut harness = Harness::new().await;
     let ends = |code: u8| {
         format!(
@@ -263,7 +263,7 @@ async fn a_source_that_skips_a_stream_and_exits_with_0_has_completed() {
 }
 
 #[tokio::test]
-async fn what_a_source_says_about_itself_decides() {
+async fn source_output_and_exit_code_determine_the_failure() {
     let mut harness = Harness::new().await;
     for (read, expected, is_final) in [
         (r#"status users COMPLETE; exit 3"#, "exit code 3", false),
@@ -282,7 +282,7 @@ async fn what_a_source_says_about_itself_decides() {
 }
 
 #[tokio::test]
-async fn a_new_configuration_is_handed_over_at_once() {
+async fn updated_config_is_forwarded_before_the_run_ends() {
     let mut harness = Harness::new().await;
     let read = r#"say '{"type":"CONTROL","control":{"type":"CONNECTOR_CONFIG","connectorConfig":{"config":{"token":"new"}}}}'
         until_there go"#;
@@ -294,7 +294,7 @@ async fn a_new_configuration_is_handed_over_at_once() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_lost_the_connector_writes_nothing_more() {
+async fn node_that_lost_the_connector_stops_writing() {
     let mut harness = Harness::new().await;
     harness.log.0.open.send_replace(false);
     let run =
@@ -332,11 +332,11 @@ async fn nothing_lands_late(mut harness: Harness) {
 }
 
 #[tokio::test]
-async fn a_batch_of_an_earlier_owner_does_not_land_behind_the_start_of_the_next_run() {
+async fn late_batch_of_an_earlier_owner_is_fenced() {
     nothing_lands_late(Harness::new().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nor_does_it_over_jetstream() {
+async fn late_batch_of_an_earlier_owner_is_fenced_on_jetstream() {
     nothing_lands_late(Harness::on_jetstream().await).await;
 }
