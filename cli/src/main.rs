@@ -1,6 +1,7 @@
 //! `hstream`, the HStreamDB command-line client.
 //!
 //! Exit codes: 0 for success, 1 for a failure (with the reason on stderr), 2 for a usage error, and 130 if interrupted.
+#![forbid(unsafe_code)]
 
 mod access;
 mod admin;

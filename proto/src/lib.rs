@@ -9,6 +9,7 @@
 //! - parsers for user input: times, numbers, sizes, names and text
 //!
 //! The `.proto` files are in `hstream/`. `cargo test` regenerates `src/generated` from them.
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod batch;

@@ -1,4 +1,5 @@
 //! HStreamDB-compatible server: the library behind the `hstream-server` binary.
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod api;

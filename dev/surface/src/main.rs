@@ -1,6 +1,7 @@
 //! Generates the bindings' management calls, types and options, and their reference pages, from the core's tables.
 //!
 //! With `--check` it writes nothing, and fails if a file is out of date.
+#![forbid(unsafe_code)]
 
 mod docs;
 mod erlang;

@@ -1,4 +1,5 @@
 //! The demo: every language appends and reads real rows, and the rows and their view survive a SIGKILL of the server.
+#![forbid(unsafe_code)]
 
 mod language;
 mod progress;

@@ -2,6 +2,7 @@
 //!
 //! Scenarios are data (`scenarios/*.json`). The runner manages the server process and the fault proxy, and checks the results.
 //! Each language has an adapter process that exposes its public API as JSON lines.
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod adapter;

@@ -1,4 +1,5 @@
 //! Runs the scenarios in each language. The last line is `conformance: N passed, N failed`.
+#![forbid(unsafe_code)]
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;

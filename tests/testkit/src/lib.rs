@@ -4,6 +4,7 @@
 //! - Polling with a deadline instead of sleeping.
 //! - Fault injection for the network ([`Link`]) and for gRPC calls ([`RpcProxy`]).
 //! - A checker that compares a recorded run with the delivery contract ([`history`]).
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod breakable_stream;

@@ -2,6 +2,7 @@
 //!
 //! Membership is only a hint for routing and failover. The guarantees (one owner at a time, checkpoints that never move
 //! backwards) rest on leases and epochs in the metadata store and hold under any network fault.
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod bootstrap;

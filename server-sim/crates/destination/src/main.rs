@@ -5,6 +5,7 @@
 //! - 0: success, including a `check` that reports a problem;
 //! - 1: failure, with the reason in a TRACE message;
 //! - 2: invalid command line.
+#![forbid(unsafe_code)]
 
 mod catalog;
 mod columns;

@@ -13,6 +13,7 @@
 //! | `meta` | the metadata store: streams, subscriptions and leases |
 //! | `log` | the record log |
 //! | `backup` | consistent backup and restore of both |
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod account;

@@ -11,6 +11,7 @@
 //! | `dead_letter` | adds the attributes of dead-letter records |
 //! | `cursor`, `tailer` | read one shard, or all shards of a stream |
 //! | `received` | converts a stored batch to the form that clients receive |
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod content;

@@ -3,6 +3,7 @@
 //! [`LogStore`] stores the records of every shard. [`MetaStore`] stores the metadata: streams, subscriptions,
 //! checkpoints and readers. The `embedded` module implements both on a local disk. Another engine only has to
 //! implement these two traits, and its log must pass the tests in [`mod@contract`].
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod append_time;

@@ -2,6 +2,7 @@
 //!
 //! Every record that a client appends or receives passes through this crate. The RPC handlers that use it are
 //! in `hstream-server`.
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod auth;

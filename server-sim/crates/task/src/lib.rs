@@ -14,6 +14,7 @@
 //! | `registry` | the local state of each task on this node |
 //! | `checkpoint` | checkpoints and run numbers, written only by the owner |
 //! | `status`, `progress` | the stored status and the live status |
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod backoff;

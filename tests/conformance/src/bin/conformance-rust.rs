@@ -1,4 +1,5 @@
 //! The Rust adapter: exposes the client's public API as JSON lines.
+#![forbid(unsafe_code)]
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hstreamdb::{

@@ -1,6 +1,7 @@
 //! Failover test that kills, pauses and isolates cluster nodes under load from every language.
 //!
 //! On success the last line is `failover: 1 passed, 0 failed`.
+#![forbid(unsafe_code)]
 
 use anyhow::Result;
 use clap::Parser;

@@ -2,6 +2,7 @@
 //!
 //! It does only what the protocol requires of clients, such as hashing keys and packing batches. It has no retries, reconnects or
 //! producer stamps.
+#![forbid(unsafe_code)]
 
 mod command;
 mod managing;
