@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the wheel, installs it for the CPythons found (PATH and pyenv, 3.7 and newer) and runs the tests there against a
-# real server; checks the types with the first one. Ends with `python: N passed, N failed`.
+# real server; checks the types and the ABI with the first one. Ends with `python: N passed, N failed`.
 #
 # The default interpreter and the oldest one run all tests, the newest one those that depend on the interpreter.
 # HSTREAM_TEST_ALL=1 runs all tests with every version; PYTHONS="python3 /path/python3.9" chooses the interpreters.
@@ -78,6 +78,7 @@ while read -r python; do
         timeout 600 "$environment/bin/python" -X faulthandler bindings-python/tests $modules || echo "it ended with status $?"
         if [ "${#versions[@]}" = 1 ]; then
             bindings-python/types.sh "$environment/bin/python" || echo "it ended with status $?"
+            bindings-python/abi.sh .setup/wheel/hstreamdb-*.whl || echo "it ended with status $?"
         fi
     } >"$logs/$version" 2>&1 </dev/null &
 done < <(candidates)
