@@ -191,7 +191,8 @@ class Inference(TableCase):
         self.assertEqual(table["votes"][1999].as_py(), [("user-1999", 1999)])
 
     def test_an_empty_result_has_its_known_columns(self):
-        self.assertEqual(pa.table(self.reader()).shape, (0, 0))
+        self.assertEqual(pa.table(self.reader()).to_pydict(), {"@id": []})
+        self.assertEqual(pa.table(self.reader().as_table(metadata=True)).column_names, ["@id", "@key", "@time"])
         self.assertEqual(pa.table(self.reader().as_table(pa.schema({"n": pa.int8()}))).schema.types, [pa.int8()])
         self.assertEqual(pa.table(self.client.select("SELECT b, a FROM " + self.stream)).column_names, ["b", "a"])
 

@@ -140,6 +140,11 @@ class Libraries(TableCase):
         self.assertEqual(self.append(duckdb.sql(totals), key="user"), 3)
         self.assertEqual(self.records()[2].value(), {"user": "user-2", "total": 1650})
 
+    def test_duckdb_counts_no_rows_in_an_empty_stream(self):
+        duckdb = library("duckdb")
+        for orders in (self.reader(), self.client.select("SELECT * FROM " + self.stream)):  # noqa: B007
+            self.assertEqual(duckdb.sql("SELECT count(*) FROM orders").fetchall(), [(0,)])
+
     def test_a_handler_reads_a_table(self):
         pa = library("pyarrow")
         self.new_stream(ROWS)

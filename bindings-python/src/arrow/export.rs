@@ -10,7 +10,7 @@ use super::{
     waiting::{Failure, Waiter},
 };
 use crate::{caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock};
-use arrow_schema::Schema;
+use arrow_schema::{DataType, Field, Schema};
 use hstreamdb::{Error, ErrorKind};
 use pyo3::{prelude::*, types::PyCapsule};
 use std::sync::{
@@ -177,7 +177,12 @@ fn infer(source: &mut Source, limit: Option<usize>) -> Result<(Schema, usize), F
         }
         (batches, bytes) = (batches + 1, bytes + content.bytes().len());
     }
-    Ok((Schema::new(inference.finish(&source.columns())), records))
+    let mut fields = inference.finish(&source.columns());
+    if records == 0 && fields.is_empty() {
+        // DuckDB rejects a table without columns.
+        fields = vec![Field::new("@id", DataType::Utf8, false)].into();
+    }
+    Ok((Schema::new(fields), records))
 }
 
 fn layout(schema: &Schema, options: &TableOptions) -> hstreamdb::Result<Layout> {
