@@ -36,6 +36,9 @@ python3 -B dev/log_arguments.py
 # All files must have the same version.
 dev/release/version.py
 
+# The licence notices must list the crates in Cargo.lock that are linked.
+python3 -B dev/notices --check
+
 # Links and anchors between Markdown files, and the program of the Rust quick start.
 dev/docs.sh links
 
