@@ -1,18 +1,18 @@
 #!/usr/bin/env escript
-%% Builds a Hex package with rebar3's tarball code: escript package.escript FOLDER VERSION OUTPUT
-main([Folder, Version, Output]) ->
+%% Builds a Hex package with rebar3's tarball code: escript package.escript FOLDER PACKAGE VERSION OUTPUT [REPOSITORY]
+main([Folder, Package, Version, Output | Repository]) ->
     ok = load_rebar3(),
     Names = [Name || Name <- filelib:wildcard("**", Folder), filelib:is_regular(filename:join(Folder, Name))],
     Files = [{Name, read(filename:join(Folder, Name))} || Name <- Names],
     Metadata = #{
-        <<"name">> => <<"hstreamdb_erl">>,
+        <<"name">> => list_to_binary(Package),
         <<"app">> => <<"hstreamdb_erl">>,
         <<"version">> => list_to_binary(Version),
         <<"description">> => <<"HStreamDB client: the Rust core as a NIF">>,
         <<"licenses">> => [<<"Apache-2.0">>],
         <<"build_tools">> => [<<"rebar3">>],
         <<"requirements">> => #{},
-        <<"links">> => #{},
+        <<"links">> => maps:from_list([{<<"Repository">>, list_to_binary(Url)} || Url <- Repository]),
         <<"files">> => [list_to_binary(Name) || Name <- Names]
     },
     {ok, #{tarball := Tarball}} = r3_hex_tarball:create(Metadata, Files),

@@ -19,7 +19,7 @@ if [ -z "$library" ]; then
     HSTREAMDB_PROFILE=${HSTREAMDB_PROFILE:-release} sh hstreamdb_erl/build.sh
     library=${HSTREAMDB_NIF_PATH:-hstreamdb_erl/priv}/libhstreamdb_nif.so
 fi
-# The platform's `uname` output. Hex has no per-platform variants, so further platforms get their own package names.
+# The platform's `uname` output.
 case ${2:-} in
 '') machine="$(uname -s) $(uname -m)" ;;
 linux-x64-*) machine="Linux x86_64" ;;
@@ -31,7 +31,8 @@ darwin-arm64) machine="Darwin arm64" ;;
     exit 2
     ;;
 esac
-cp -r hstreamdb_erl/{src,include,rebar.config,build.sh} README.md ../LICENSE "$staging"
+cp -r hstreamdb_erl/{src,include,rebar.config,build.sh} ../LICENSE LICENSE-THIRD-PARTY "$staging"
+../dev/release/repository.py readme bindings-erlang/README.md >"$staging/README.md"
 cp "$library" "$staging/priv/libhstreamdb_nif.so"
 (
     cd "$staging/priv"
@@ -40,6 +41,8 @@ cp "$library" "$staging/priv/libhstreamdb_nif.so"
     { sha256sum libhstreamdb_nif.so 2>/dev/null || shasum -a 256 libhstreamdb_nif.so; } >libhstreamdb_nif.so.sha256
     echo "$machine" >machine
 )
-name=hstreamdb_erl-$version
-[ "${2:-linux-x64-gnu}" = linux-x64-gnu ] || name=$name-$2
-escript package.escript "$staging" "$version" "$folder/$name.tar"
+# Hex has no per-platform variants, so further platforms get their own package names. The application keeps its name.
+name=hstreamdb_erl file=hstreamdb_erl-$version
+[ "${2:-linux-x64-gnu}" = linux-x64-gnu ] || name=${name}_${2//-/_} file=$file-$2
+repository=$(../dev/release/repository.py url)
+escript package.escript "$staging" "$name" "$version" "$folder/$file.tar" ${repository:+"$repository"}

@@ -20,6 +20,7 @@ if ! "$tools/bin/python" -c 'import maturin, wheel' 2>/dev/null; then
     "$tools/bin/pip" install -q --disable-pip-version-check 'maturin>=1.7,<2' 'wheel>=0.40,<1' >&2
 fi
 "$tools/bin/maturin" pep517 write-dist-info --metadata-directory "$scratch" >/dev/null
+../dev/release/repository.py metadata bindings-python "$scratch"/*.dist-info/METADATA
 sed -i.old '/^Tag: /d' "$scratch"/*.dist-info/WHEEL
 rm "$scratch"/*.dist-info/WHEEL.old
 # shellcheck disable=SC2086 # One line for each tag.

@@ -82,5 +82,6 @@ node)
 erlang)
     bindings-erlang/package.sh "$(library hstreamdb_nif)" "" "$dist"
     install "$built/hstream-server" "$built/hstream" "$dist"
+    install -m 644 LICENSE server-sim/packages/LICENSE-THIRD-PARTY "$dist"
     ;;
 esac

@@ -117,6 +117,7 @@ sampled_language_suites() {
     install_python
     suite examples examples/test.sh
     suite published tests/compat/python/test.sh
+    suite packing python3 -B dev/release/test_packing.py
     suite sql-duckdb tests/sql/test.sh
     suite conformance target/debug/conformance --languages "$all_languages"
     # Bindings cannot see the store, so the wire and the core are enough.
@@ -234,7 +235,10 @@ manual() {
 
 part_quickstarts() { manual quickstarts; }
 part_installs() { manual installs; }
-part_release() { manual release; }
+part_release() {
+    suite packing python3 -B dev/release/test_packing.py
+    manual release
+}
 
 [ $# -gt 0 ] || sampled
 for part in "${parts[@]}"; do

@@ -40,6 +40,7 @@ jobs:
         shell: bash
         run: |
           python -m pip install 'maturin>=1.7,<2'
+          python dev/release/repository.py project bindings-python
           python -m maturin build --locked --profile release --target ${{ matrix.target }} -m bindings-python/Cargo.toml -o dist
           python -m pip install --no-index --find-links dist hstreamdb
           python -c 'import hstreamdb, hstreamdb.sync'

@@ -17,6 +17,19 @@ const {
 } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'))
 /** The release workflow builds the other platforms, but they are untested. */
 const TESTED = new Set(['linux-x64-gnu'])
+/** The licences of the code that is linked into a library or program. */
+export const NOTICES = 'LICENSE-THIRD-PARTY'
+
+/** Runs a command of dev/release/repository.py and returns its output. */
+function repository(...args) {
+  const script = path.join(root, '..', 'dev', 'release', 'repository.py')
+  return execFileSync(process.platform === 'win32' ? 'python' : 'python3', [script, ...args], { encoding: 'utf8' })
+}
+
+/** Returns a README of the repository, with links that work on a package page. */
+export function readme(file) {
+  return repository('readme', file)
+}
 
 /** package.json of each platform's package. */
 export const platformManifests = Object.fromEntries(
@@ -28,7 +41,7 @@ export const platformManifests = Object.fromEntries(
       description: `Native library of hstreamdb for ${name}${TESTED.has(name) ? '' : ' (untested)'}`,
       license: source.license,
       main: './hstreamdb.node',
-      files: ['hstreamdb.node'],
+      files: ['hstreamdb.node', NOTICES],
       engines: source.engines,
       os: [os],
       cpu: [cpu],
@@ -50,13 +63,13 @@ export function pack(folder, libraries, code = path.join(root, 'dist')) {
     // npm installs the one that fits the system.
     optionalDependencies: Object.fromEntries(manifests.map(({ name, version }) => [name, version])),
   }
-  const files = { dist: code, 'README.md': path.join(root, 'README.md') }
   const native = Object.values(libraries).map((library, index) => {
     const { name, description } = manifests[index]
     const text = `# ${name}\n\n${description}. npm installs it with \`hstreamdb\`; programs do not name it.\n`
-    return packOne(folder, manifests[index], { 'hstreamdb.node': library }, { 'README.md': text })
+    const files = { 'hstreamdb.node': library, [NOTICES]: path.join(root, NOTICES) }
+    return packOne(folder, manifests[index], files, { 'README.md': text })
   })
-  return [packOne(folder, client, files), ...native]
+  return [packOne(folder, client, { dist: code }, { 'README.md': readme('bindings-node/README.md') }), ...native]
 }
 
 /**
@@ -72,6 +85,8 @@ export function packedFile(answer) {
  * }.
  */
 export function packOne(folder, manifest, copies, texts = {}) {
+  const url = repository('url').trim()
+  if (url) manifest = { ...manifest, repository: { type: 'git', url: `git+${url}.git` } }
   const stage = mkdtempSync(path.join(tmpdir(), 'hstreamdb-pack-'))
   try {
     const files = { LICENSE: path.join(root, '..', 'LICENSE'), ...copies }

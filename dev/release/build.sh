@@ -13,10 +13,12 @@ if [ -z "$target" ]; then
     exit 2
 fi
 version=$(python3 dev/release/version.py show)
+repository=$(dev/release/repository.py url)
 built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
 root=$PWD
 dist=$root/dist
 server_crates=(server-sim server-sim/crates/{store,jetstream,records,cluster,streams,task,connectors,query,sql})
+licences=(LICENSE server-sim/packages/LICENSE-THIRD-PARTY)
 scratch=$(mktemp -d)
 trap 'jobs -p | xargs kill 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
@@ -64,17 +66,18 @@ archive() {
     tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$time" -C "$2" -cf - "$3" | gzip -n >"$dist/$1.tar.gz"
 }
 
-# program NAME MANUAL FILE...: writes an archive to unpack over a prefix such as /usr/local. It has the man pages and completions
-# from the folder MANUAL, and the FILEs as documentation. The executables must already be in its bin folder.
+# program NAME MANUAL README FILE...: writes an archive to unpack over a prefix such as /usr/local. It has the man pages and
+# completions from the folder MANUAL, and the other files as documentation. The executables must already be in its bin folder.
 program() {
-    local name=$1 manual=$2 full=$1-$version-$platform folder share
-    shift 2
+    local name=$1 manual=$2 readme=$3 full=$1-$version-$platform folder share
+    shift 3
     folder=$scratch/$full share=$folder/share
     install -D -m 644 -t "$share/man/man1" "$manual"/*.1
     install -D -m 644 "$manual/$name.bash" "$share/bash-completion/completions/$name"
     install -D -m 644 -t "$share/zsh/site-functions" "$manual/_$name"
     install -D -m 644 -t "$share/fish/vendor_completions.d" "$manual/$name.fish"
-    install -D -m 644 -t "$share/doc/$name" LICENSE "$@"
+    install -D -m 644 -t "$share/doc/$name" "${licences[@]}" "$@"
+    dev/release/repository.py readme "$readme" >"$share/doc/$name/README.md"
     archive "$full" "$scratch" "$full"
 }
 
@@ -101,7 +104,8 @@ make_programs() {
 make_container() {
     local name=hstream-container-$version-$platform
     install -D -t "$scratch/$name/programs" "$built"/hstream{,-server,-destination}
-    sed -n '/^FROM debian/,$ { s|--from=build /programs/|programs/|; p }' deploy/helm/Containerfile >"$scratch/$name/Dockerfile"
+    install -m 644 -t "$scratch/$name" "${licences[@]}"
+    sed -n '/^FROM debian/,$ { s|--from=build /programs/|programs/|; s|server-sim/packages/||; p }' deploy/helm/Containerfile >"$scratch/$name/Dockerfile"
     archive "$name" "$scratch/$name" .
 }
 
@@ -163,7 +167,7 @@ pack() {
 
 # Prints a fingerprint of the inputs and outputs of a complete release.
 packed() {
-    echo "$platform $time"
+    echo "$platform $time $repository"
     git -C "$root" ls-files -z --cached --others --exclude-standard | (cd "$root" && xargs -0 sha256sum 2>&1) || true
     # Cargo rewrites the .d files on every run.
     find "$built" -maxdepth 1 -type f ! -name '*.d' -printf '%p %s %T@\n' | sort
@@ -178,7 +182,13 @@ for part in "${parts[@]}"; do
         exit 2
     fi
 done
-case " ${parts[*]} " in *" programs "* | *" container "* | *" wheel "* | *" node "* | *" erlang "* | *" server "*) compile ;; esac
+[ -n "$repository" ] || echo "build.sh: the packages will name no repository; set HSTREAM_REPOSITORY_URL before you publish them" >&2
+case " ${parts[*]} " in
+*" programs "* | *" container "* | *" wheel "* | *" node "* | *" erlang "* | *" server "*)
+    python3 -B dev/notices --check
+    compile
+    ;;
+esac
 if [ $# = 0 ] && cmp -s "$built.packed" <(packed); then
     echo "Nothing has changed since dist/ was written." >&2
     cat "$dist/CONTENTS.md"

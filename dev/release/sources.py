@@ -11,6 +11,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import repository
+
 ROOT = Path(__file__).resolve().parents[2]
 # Relative to a crate.
 NOT_SHIPPED = re.compile(r"(tests|benches|examples|crates|packages)/|[^/]*\.sh$")
@@ -25,6 +27,7 @@ def main(folder, *crates):
             shutil.copyfile(ROOT / file, folder / file)
         shutil.copyfile(ROOT / "LICENSE", folder / crate / "LICENSE")
         (folder / crate / "Cargo.toml").write_text(crate_manifest((ROOT / crate / "Cargo.toml").read_text()))
+        repository.adapt_project(crate, folder)
     (folder / "Cargo.toml").write_text(workspace_manifest((ROOT / "Cargo.toml").read_text(), crates))
     # The versions that the repository is tested with.
     shutil.copyfile(ROOT / "Cargo.lock", folder / "Cargo.lock")
@@ -41,6 +44,8 @@ def files(crate):
 def crate_manifest(text):
     dropped = ("[dev-dependencies]", "[[test]]", "[[bench]]")
     kept = "".join(section for section in sections(text) if not section.startswith(dropped))
+    if repository.url():
+        kept = kept.replace("[package]\n", f'[package]\nrepository = "{repository.url()}"\n', 1)
     return re.sub(r"^(# .*\n)?(autotests|publish|workspace-hack)\b.*\n", "", kept, flags=re.M)
 
 

@@ -178,8 +178,8 @@ archives() {
 container() {
     local sources
     tar -xf "$root"/dist/hstream-container-*.tar.gz
-    sources=$(sed -nE 's/^COPY (.*) .*/\1/p' Dockerfile)
-    [ "$sources" = programs/ ]
+    sources=$(sed -nE 's/^COPY (.*) .*/\1/p' Dockerfile | xargs)
+    [ "$sources" = "programs/ LICENSE LICENSE-THIRD-PARTY" ]
     grep -x 'ENTRYPOINT \["/usr/local/bin/hstream-server"\]' Dockerfile
     programs/hstream-server --version | grep '^SQL: '
 }
@@ -221,7 +221,7 @@ versions() {
     dev/release/version.py
     [ "$(dev/release/version.py show)" = 12.3.4 ]
     cargo metadata --locked --offline --no-deps --format-version 1 | grep -c '"version":"12.3.4"'
-    if git grep -nF "$version" -- . ':!CHANGELOG.md' ':!*.lock' ':!*package-lock.json'; then return 1; fi
+    if git grep -nF "$version" -- . ':!CHANGELOG.md' ':!*.lock' ':!*package-lock.json' ':!*LICENSE-THIRD-PARTY'; then return 1; fi
 }
 
 # The root package must have the same entries as the one in bindings-node.
@@ -243,6 +243,8 @@ done
 serve "$scratch/prefix/bin/hstream-server"
 check "checksums" sh -c "cd '$root/dist' && sha256sum --check SHA256SUMS"
 check "glibc 2.17" runs_on_old_systems
+check "licences, links and names" "$root/dev/release/contents.py" "$root/dist"
+check "stable ABI" "$root/bindings-python/abi.sh" "$root"/dist/hstreamdb-"$version"-*.whl
 check "archives" archives
 check "container" container
 check "chart" chart

@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-import { packOne } from '../../../bindings-node/npm/pack.mjs'
+import { NOTICES, packOne, readme } from '../../../bindings-node/npm/pack.mjs'
 
 const here = path.dirname(fileURLToPath(import.meta.url))
 const platforms = JSON.parse(readFileSync(path.join(here, '../../../bindings-node/npm/platforms.json'), 'utf8'))
@@ -24,7 +24,7 @@ const manifest = {
   version,
   description: `The programs hstream-server and hstream for ${platform}`,
   license: source.license,
-  files: ['hstream', 'hstream-server'],
+  files: ['hstream', 'hstream-server', NOTICES],
   // Package managers that keep packages zipped must unpack this one, because it contains executables.
   preferUnplugged: true,
   os: [os],
@@ -33,12 +33,14 @@ const manifest = {
 }
 const text = `# ${manifest.name}\n\n${manifest.description}. npm installs it with \`${source.name}\`; programs do not name it.\n`
 const programs = { 'hstream-server': binary, hstream: path.join(path.dirname(binary), 'hstream') }
-console.log(packOne(folder, manifest, programs, { 'README.md': text }).tarball)
+const notices = { [NOTICES]: path.join(here, '..', NOTICES) }
+console.log(packOne(folder, manifest, { ...programs, ...notices }, { 'README.md': text }).tarball)
 
 // `npm ci` fails if a listed package is not in the registry.
 const packed = Object.keys(platforms).filter((name) =>
   existsSync(path.join(folder, `hstreamdb-server-${name}-${version}.tgz`)),
 )
 const optionalDependencies = Object.fromEntries(packed.map((name) => [nameOf(name), version]))
-const files = Object.fromEntries([...source.files, 'README.md'].map((name) => [name, path.join(here, name)]))
-console.log(packOne(folder, { ...source, version, optionalDependencies }, files).tarball)
+const files = Object.fromEntries(source.files.map((name) => [name, path.join(here, name)]))
+const texts = { 'README.md': readme('server-sim/packages/npm/README.md') }
+console.log(packOne(folder, { ...source, version, optionalDependencies }, files, texts).tarball)

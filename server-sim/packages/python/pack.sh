@@ -20,5 +20,7 @@ if ! "$tools/bin/python" -c 'import hatchling' 2>/dev/null; then
     [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
     "$tools/bin/pip" install -q --disable-pip-version-check 'hatchling>=1.24,<2' >&2
 fi
+HSTREAM_REPOSITORY_URL=$(../../../dev/release/repository.py url)
+export HSTREAM_REPOSITORY_URL
 HSTREAM_SERVER_BINARY=$binary HSTREAMDB_PLATFORM=$2 HSTREAMDB_VERSION=$(python3 ../../../dev/release/version.py show) \
     "$tools/bin/python" -m hatchling build -t wheel -d "$folder"

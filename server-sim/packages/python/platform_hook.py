@@ -1,9 +1,10 @@
-"""Build hook that adds HSTREAM_SERVER_BINARY and the `hstream` beside it to a wheel for HSTREAMDB_PLATFORM."""
+"""Build hooks: add HSTREAM_SERVER_BINARY and the `hstream` beside it, the platform tag and the repository's address."""
 
 import os
 from typing import Any, Dict
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 
 class PlatformHook(BuildHookInterface):
@@ -13,4 +14,9 @@ class PlatformHook(BuildHookInterface):
         server = os.environ["HSTREAM_SERVER_BINARY"]
         build_data["force_include"][server] = "hstreamdb_server/hstream-server"
         build_data["force_include"][os.path.join(os.path.dirname(server), "hstream")] = "hstreamdb_server/hstream"
-        build_data["force_include"][os.path.join(self.root, "../../../LICENSE")] = "hstreamdb_server/LICENSE"
+
+
+class RepositoryHook(MetadataHookInterface):
+    def update(self, metadata: Dict[str, Any]) -> None:
+        address = os.environ.get("HSTREAM_REPOSITORY_URL")
+        metadata["urls"] = {"Repository": address} if address else {}
