@@ -1,4 +1,4 @@
-# Linters and tests on Linux; on macOS, the demo and the packages of the quick start.
+# Linters and tests on Linux, and a build with the oldest supported Rust; on macOS, the demo and the packages of the quick start.
 name: ci
 on: [push, pull_request]
 
@@ -13,6 +13,9 @@ jobs:
   linux:
     runs-on: ubuntu-latest
     timeout-minutes: 90
+    env:
+      # Pinned, because each Rust release adds lints and clippy's warnings are errors.
+      RUSTUP_TOOLCHAIN: 1.95.0
     steps:
       - uses: actions/checkout@v4
         with:
@@ -21,7 +24,20 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 22
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: .ci/run
+
+  oldest-rust:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - name: Install the rust-version of Cargo.toml
+        run: |
+          version=$(sed -nE 's/^rust-version = "(.*)"$/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal
+          echo "RUSTUP_TOOLCHAIN=$version" >>"$GITHUB_ENV"
+      - run: cargo build --locked --workspace
 
   macos:
     runs-on: macos-latest
