@@ -1,71 +1,49 @@
 //! The server's SQL engine. It parses statements and turns rows into results, independently of storage and the server.
 //!
-//! | Stage | Modules |
+//! Each stage is a folder, and imports only the stages above it in this table. `tests/stages.rs` checks that.
+//!
+//! | Stage | Contents |
 //! | --- | --- |
-//! | Parse | `syntax` turns text into syntax trees. |
-//! | Bind | `binder` resolves names, checks types with `typing`, and builds `blocks`, each with a `plan`. |
-//! | Run one `SELECT` over one stream | `projection`, `group_by` and `limit` are the operators. |
-//! | Run any other query | `planner` builds a `pipeline` of nodes: `join`, `grouped`, `over`, `unnest`, `sort` and `materialize`. |
-//! | Run once | `stored` runs a pipeline over stored records. `finite` reads a view, or evaluates a `SELECT` without a source. |
+//! | `values` | SQL values, and their encoding in records. |
+//! | `state` | The parts that stateful code shares: the encoding of keys and state, the changes of a step, and the watermark. |
+//! | `expressions` | Expression trees with their evaluation and types, scalar functions, aggregates and window shapes. |
+//! | `syntax` | Parses text into syntax trees. |
+//! | `logical` | The logical plan of a query, of each `SELECT` in it, and of each operator. |
+//! | `binding` | Resolves names, checks types, and turns a syntax tree into a logical plan. |
+//! | `operators` | Projection, grouping, joins, window functions and sorting, and the pipeline that connects them. |
+//! | `planning` | Turns a logical plan into a pipeline of operators. |
+//! | `execution` | Runs a `SELECT` once, over a view or over stored records, and explains queries. |
+//!
+//! A continuous `SELECT` over one stream needs no pipeline: it is a single operator.
 //!
 //! `docs/sql-differences.md` lists the differences from PostgreSQL and from the upstream server.
 
-mod aggregates;
-mod binder;
-mod blocks;
-mod changes;
-mod evaluator;
-mod event_time;
-mod explain;
-mod expression;
-mod finite;
-mod flow;
-mod functions;
-mod group_by;
-mod grouped;
-mod interval;
-mod join;
-mod limit;
-mod materialize;
-mod node;
-mod node_plans;
-mod number;
-mod over;
-mod pipeline;
-mod plan;
-mod planner;
-mod projection;
-mod record;
-mod results;
-mod scan;
-mod select_list;
-mod sort;
-mod sort_key;
-mod state_codec;
-mod stored;
-mod struct_codec;
-mod suggest;
+mod binding;
+mod execution;
+mod expressions;
+mod logical;
+mod operators;
+mod planning;
+mod state;
 mod syntax;
 #[cfg(test)]
 mod testing;
-mod time;
-mod typing;
-mod unnest;
-mod value;
-mod watermark;
-mod window;
+mod values;
 
-use binder::Purpose;
-use group_by::GroupBy;
+use binding::Purpose;
+use execution::{explain, stored_read, view_read};
+use expressions::functions;
 use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
     Statement,
 };
-use limit::Limit;
-use pipeline::Continuous;
-use plan::Select;
-use projection::Projection;
-use results::refused;
+use logical::query::VIEW_NEEDS_GROUPS;
+use logical::select::Select;
+use operators::group_by::{self, GroupBy};
+use operators::limit::Limit;
+use operators::pipeline::Continuous;
+use operators::projection::Projection;
+use operators::results::refused;
 
 /// Maximum size of the rows of a `SELECT` without a source.
 const MAX_CONSTANT_BYTES: usize = 16 << 20;
@@ -99,19 +77,19 @@ impl Engine for Sql {
     }
 
     fn parse(&self, text: &str, context: &Context) -> Result<Command, SqlError> {
-        binder::statement(text, context)
+        binding::statement(text, context)
     }
 
     fn plan(&self, query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError> {
-        let blocks = binder::blocks(query, context, Purpose::Stream)?;
+        let blocks = binding::blocks(query, context, Purpose::Stream)?;
         let limit = blocks.root.select.limit;
-        let operator: Box<dyn Operator> = if planner::is_pipeline(&blocks, context) {
-            let (pipeline, schedule) = planner::continuous(blocks, context)?;
-            Box::new(Continuous::new(pipeline, schedule, bind_read))
+        let operator: Box<dyn Operator> = if planning::is_pipeline(&blocks, context) {
+            let (pipeline, schedule) = planning::continuous(blocks, context)?;
+            Box::new(Continuous::new(pipeline, schedule, view_read::read))
         } else if blocks.root.select.grouping.is_some() {
-            Box::new(GroupBy::new(blocks.root.select, binder::identity_of).with_reader(bind_read))
+            Box::new(GroupBy::new(blocks.root.select, binding::identity_of).with_reader(view_read::read))
         } else if query.is_view {
-            return Err(refused(blocks::VIEW_NEEDS_GROUPS));
+            return Err(refused(VIEW_NEEDS_GROUPS));
         } else {
             Box::new(Projection::new(blocks.root.select))
         };
@@ -122,14 +100,14 @@ impl Engine for Sql {
     }
 
     fn is_pipeline(&self, query: &Query, context: &Context) -> bool {
-        binder::blocks(query, context, Purpose::Stream)
-            .is_ok_and(|blocks| planner::is_pipeline(&blocks, context))
+        binding::blocks(query, context, Purpose::Stream)
+            .is_ok_and(|blocks| planning::is_pipeline(&blocks, context))
     }
 
     fn is_view_read(&self, select: &Query, context: &Context) -> bool {
         let has_window =
             |select: &Select| select.grouping.as_ref().is_some_and(|grouping| grouping.window.is_some());
-        let blocks = binder::blocks(select, context, Purpose::Read);
+        let blocks = binding::blocks(select, context, Purpose::Read);
         select.sources.len() == 1
             && blocks.is_ok_and(|blocks| blocks.is_simple() && !has_window(&blocks.root.select))
     }
@@ -139,33 +117,37 @@ impl Engine for Sql {
     }
 
     fn columns(&self, query: &Query, context: &Context) -> Result<Vec<(String, String)>, SqlError> {
-        binder::columns(query, context)
+        binding::columns(query, context)
     }
 
     fn key_columns(&self, view: &Query, context: &Context) -> Result<Option<Vec<String>>, SqlError> {
-        binder::blocks(view, context, Purpose::View).map(|blocks| planner::key_columns(&blocks))
+        binding::blocks(view, context, Purpose::View).map(|blocks| planning::key_columns(&blocks))
     }
 
     fn keeps_groups(&self, old: (&Query, &Context), new: (&Query, &Context)) -> bool {
         if self.is_pipeline(old.0, old.1) || self.is_pipeline(new.0, new.1) {
             let form = |(query, context): (&Query, &Context)| {
                 Some((
-                    binder::canonical_text(query, context).ok()?,
+                    binding::canonical_text(query, context).ok()?,
                     context.dialect,
                     context.parameters.clone(),
                 ))
             };
             return form(old).is_some() && form(old) == form(new);
         }
-        let [old, new] = [old, new].map(|(query, context)| binder::select(query, context, Purpose::Stream));
+        let [old, new] = [old, new].map(|(query, context)| binding::select(query, context, Purpose::Stream));
         old.ok().zip(new.ok()).is_some_and(|(old, new)| group_by::keeps_groups(&old, &new))
     }
 
     fn evaluate(&self, select: &Query, context: &Context) -> Result<Box<dyn RowSet>, SqlError> {
-        if binder::blocks(select, context, Purpose::Read)?.is_simple() {
-            return finite::run(bind_read(select, context)?, None, MAX_CONSTANT_BYTES);
+        if binding::blocks(select, context, Purpose::Read)?.is_simple() {
+            return view_read::run(
+                binding::select(select, context, Purpose::Read)?,
+                None,
+                MAX_CONSTANT_BYTES,
+            );
         }
-        stored::evaluate(stored::query(select, context, MAX_CONSTANT_BYTES)?, MAX_CONSTANT_BYTES)
+        stored_read::evaluate(stored_read::query(select, context, MAX_CONSTANT_BYTES)?, MAX_CONSTANT_BYTES)
     }
 
     fn plan_finite(
@@ -174,19 +156,10 @@ impl Engine for Sql {
         context: &Context,
         max_bytes: usize,
     ) -> Result<Box<dyn FiniteQuery>, SqlError> {
-        stored::query(select, context, max_bytes)
+        stored_read::query(select, context, max_bytes)
     }
 
     fn functions(&self) -> Vec<FunctionInfo> {
         functions::infos()
-    }
-}
-
-/// Binds a `SELECT` that runs once.
-fn bind_read(query: &Query, context: &Context) -> Result<Select, SqlError> {
-    let select = binder::select(query, context, Purpose::Read)?;
-    match select.grouping.as_ref().and_then(|grouping| grouping.window.as_ref()) {
-        Some(_) => Err(refused("a view read cannot use TUMBLE, HOP or SESSION: use GROUP BY DATE_TRUNC(…)")),
-        None => Ok(select),
     }
 }

@@ -1,8 +1,8 @@
 //! Test helpers that build input rows and format results.
 
 use crate::Sql;
-use crate::record::payload;
-use crate::struct_codec;
+use crate::values::record::payload;
+use crate::values::struct_codec;
 use bytes::Bytes;
 use hstream_query::engine::{Operator, Output, RowError, Rows, Statement, Step};
 use hstream_query::{Engine, PARTS, part_of};

@@ -1,9 +1,20 @@
 //! Syntax trees of statements. Positions are token indexes into the [`Source`](super::Source).
 
-use crate::node_plans::JoinKind;
 use hstream_query::engine::{Command, Kind};
 use sqlparser::ast::{Expr, OrderByExpr, WindowSpec};
 use std::ops::Range;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JoinKind {
+    Inner,
+    Left,
+    Right,
+    Full,
+    /// Each left row that has a match, once and without right fields.
+    Semi,
+    /// Each left row that has no match.
+    Anti,
+}
 
 /// An expression and its tokens.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use super::keywords::{bare, begins_operand, interval_unit, is_any_word, is_reserved, is_word, units};
 use super::subquery;
-use crate::suggest::listed;
+use crate::syntax::suggest::listed;
 use sqlparser::ast::{
     AccessExpr, Array, BinaryOperator, CastKind, DateTimeField, Expr, Ident, Interval, Map, MapEntry,
     ObjectName, Subscript, TypedString, UnaryOperator, Value,

@@ -1,11 +1,10 @@
 //! Parses `FROM`: tables, joins, and a window in our spelling or in that of Flink or ksqlDB.
 
-use super::ast::{From, Join, Located, Rows, Setting, Table, Window};
+use super::ast::{From, Join, JoinKind, Located, Rows, Setting, Table, Window};
 use super::cursor::Cursor;
 use super::keywords::{bare, is_any_word, is_word};
 use super::unsupported::CLAUSES;
-use crate::node_plans::JoinKind;
-use crate::suggest::nearest;
+use crate::syntax::suggest::nearest;
 use hstream_query::engine::SqlError;
 use sqlparser::tokenizer::Token;
 

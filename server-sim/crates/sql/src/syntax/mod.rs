@@ -14,13 +14,14 @@ mod select;
 mod source;
 mod statement;
 pub(crate) mod subquery;
+pub(crate) mod suggest;
 mod unsupported;
 
 pub(crate) use keywords::interval_unit;
 pub(crate) use source::{Source, position};
 pub(crate) use unsupported::SUBQUERIES;
 
-use crate::expression::MAX_LEVELS;
+use crate::expressions::MAX_LEVELS;
 use cursor::Cursor;
 use dialect::Hooks;
 use hstream_query::engine::{Dialect, SqlError};

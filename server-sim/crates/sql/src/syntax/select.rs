@@ -1,10 +1,9 @@
 //! Parses the clauses of a `SELECT`.
 
-use super::ast::{Emit, From, Item, Join, Located, Rows, Select, Setting, Table};
+use super::ast::{Emit, From, Item, Join, JoinKind, Located, Rows, Select, Setting, Table};
 use super::cursor::Cursor;
 use super::keywords::{begins_operand, is_any_word, is_prefix, is_word};
 use super::unsupported::{CLAUSES, STATEMENTS};
-use crate::node_plans::JoinKind;
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, OrderByExpr, WindowSpec};
 use sqlparser::parser::Parser;

@@ -1,0 +1,23 @@
+//! A bound expression.
+
+use crate::expressions::Expression;
+use crate::expressions::typing::Types;
+use crate::values::Value;
+
+/// An expression and the types that its values can have.
+#[derive(Debug, Clone)]
+pub(super) struct Bound {
+    pub(super) expression: Expression,
+    pub(super) types: Types,
+}
+
+impl Bound {
+    pub(super) fn constant(value: Value<'static>) -> Bound {
+        let types = if value == Value::Null { Types::ANY } else { Types::of(value.kind()) };
+        Bound { expression: Expression::Constant(value), types }
+    }
+
+    pub(super) fn text(text: impl Into<String>) -> Bound {
+        Bound::constant(Value::text(text.into()))
+    }
+}

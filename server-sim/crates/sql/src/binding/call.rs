@@ -1,0 +1,340 @@
+//! Binds calls of scalar functions and aggregates.
+
+use super::bound::Bound;
+use super::identity;
+use super::scope::{Aliases, Binder};
+use crate::expressions::aggregates;
+use crate::expressions::functions;
+use crate::expressions::typing::Types;
+use crate::expressions::{Expression, Operation};
+use crate::logical::select::{Aggregate, SortKey, WINDOW};
+use crate::syntax::interval_unit;
+use crate::syntax::suggest::nearest;
+use crate::values::Value;
+use crate::values::record::Column;
+use hstream_query::engine::SqlError;
+use sqlparser::ast::{
+    self, DuplicateTreatment, Expr, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
+    NullTreatment, OrderByExpr, OrderBySort,
+};
+
+const MAX_AGGREGATES: usize = 1000;
+
+/// The functions of the first dialect that take one argument. These lists never change.
+const FIRST_UNARY: &str = "ABS ACOS ACOSH ARRAY_DISTINCT ARRAY_JOIN ARRAY_LENGTH ARRAY_MAX ARRAY_MIN ARRAY_SORT ASIN ASINH \
+    ATAN ATANH AVG CEIL COS COSH COUNT EXP FLOOR IS_ARRAY IS_BOOL IS_DATE IS_FLOAT IS_INT IS_NUM IS_STR IS_TIME LEFT_TRIM \
+    LOG LOG10 LOG2 MAX MIN REVERSE RIGHT_TRIM ROUND SIGN SIN SINH SQRT STRLEN SUM TAN TANH TO_LOWER TO_STR TO_UPPER TRIM";
+const FIRST_BINARY: &str = "ARRAY_CONTAIN ARRAY_CONTAINS ARRAY_EXCEPT ARRAY_INTERSECT ARRAY_JOIN ARRAY_REMOVE ARRAY_UNION \
+    CHUNKSOF DATETOSTRING DROP DROPEND IFNULL NULLIF SPLIT STRINGTODATE TAKE TAKEEND TOPK TOPKDISTINCT";
+
+/// Functions that do not evaluate every argument, or that catch its failure.
+const CONDITIONAL: [&str; 6] = ["COALESCE", "IFNULL", "NVL", "IF", "IIF", "TRY"];
+/// Functions whose first argument is a unit of time, which may be a bare word.
+const WITH_UNIT: [&str; 7] =
+    ["TIMESTAMPADD", "TIMESTAMPDIFF", "DATEADD", "DATEDIFF", "DATE_DIFF", "DATE_PART", "DATE_TRUNC"];
+/// The parameters of `MAKE_INTERVAL`.
+const INTERVAL_PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
+/// The functions that exist only with `OVER`.
+pub(super) const WINDOW_FUNCTIONS: [&str; 5] = ["ROW_NUMBER", "RANK", "DENSE_RANK", "LAG", "LEAD"];
+pub(super) const UNSUPPORTED_WINDOW_FUNCTIONS: [&str; 4] =
+    ["PERCENT_RANK", "CUME_DIST", "NTILE", "NTH_VALUE"];
+const SET_RETURNING: [&str; 5] =
+    ["UNNEST", "EXPLODE", "GENERATE_SERIES", "JSONB_ARRAY_ELEMENTS", "JSONB_EACH"];
+
+/// The name of a call in upper case.
+pub(super) fn name_of(function: &ast::Function) -> String {
+    function.name.to_string().to_ascii_uppercase()
+}
+
+fn argument_list(function: &ast::Function) -> &[FunctionArg] {
+    match &function.args {
+        FunctionArguments::List(list) => &list.args,
+        FunctionArguments::None | FunctionArguments::Subquery(_) => &[],
+    }
+}
+
+/// The arguments of a call, if all are plain expressions.
+pub(super) fn plain_arguments(function: &ast::Function) -> Option<Vec<&Expr>> {
+    let plain = argument_list(function).iter().map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    });
+    plain.collect()
+}
+
+/// The parts of a call that only aggregates have.
+#[derive(Default)]
+struct Modifiers<'f> {
+    is_distinct: bool,
+    order: &'f [OrderByExpr],
+    filter: Option<&'f Expr>,
+    nulls: Option<NullTreatment>,
+}
+
+impl Binder<'_> {
+    pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
+        let (at, name) = (self.at, name_of(function));
+        if function.over.is_some()
+            || WINDOW_FUNCTIONS.iter().chain(&UNSUPPORTED_WINDOW_FUNCTIONS).any(|known| *known == name)
+        {
+            return self.window_call(&name, function);
+        }
+        let names = [FIRST_UNARY, FIRST_BINARY].get(argument_list(function).len().wrapping_sub(1)).copied();
+        if !names.unwrap_or_default().split_whitespace().any(|known| known == name) {
+            self.needs_standard(at, &format!("this call of {name}"))?;
+        }
+        let modifiers = self.modifiers(function)?;
+        if aggregates::names().any(|known| known == name) {
+            return self.aggregate(name, function, &modifiers);
+        }
+        let Modifiers { is_distinct, order, filter, nulls } = modifiers;
+        let is_modified = is_distinct || !order.is_empty() || filter.is_some() || nulls.is_some();
+        if (is_modified || !function.within_group.is_empty()) && functions::names().any(|known| known == name)
+        {
+            return Err(self.error(
+                at,
+                &format!("{name} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER"),
+            ));
+        }
+        // Flink's earlier spelling of the window bounds.
+        if let Some(("TUMBLE" | "HOP" | "SESSION", bound @ ("START" | "END"))) = name.split_once('_') {
+            return Ok(self.numbered(Column::Field(WINDOW[usize::from(bound == "END")].to_owned())));
+        }
+        let Some(exprs) = plain_arguments(function) else {
+            return self.with_named_arguments(&name, function);
+        };
+        let mut arguments = match CONDITIONAL.contains(&name.as_str()) {
+            true => self.bind_conditional(exprs.iter().copied())?,
+            false => {
+                self.bind_all(exprs.iter().copied().skip(usize::from(bare_unit(&name, &exprs).is_some())))?
+            }
+        };
+        arguments.splice(..0, bare_unit(&name, &exprs).map(Bound::text));
+        // PostgreSQL's SHA256 returns bytes, so `ENCODE(SHA256(x), 'hex')` must encode the hash, not its digits.
+        if name == "ENCODE"
+            && let Some((Expr::Function(inner), digits)) = exprs.first().copied().zip(arguments.first_mut())
+            && matches!(name_of(inner).as_str(), "SHA256" | "SHA512")
+        {
+            *digits = self.scalar(at, "FROM_HEX", vec![digits.clone()])?;
+        }
+        self.scalar(at, &name, arguments)
+    }
+
+    fn modifiers<'f>(&self, function: &'f ast::Function) -> Result<Modifiers<'f>, SqlError> {
+        let mut modifiers = Modifiers {
+            filter: function.filter.as_deref(),
+            nulls: function.null_treatment,
+            ..Modifiers::default()
+        };
+        let FunctionArguments::List(list) = &function.args else { return Ok(modifiers) };
+        modifiers.is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
+        for clause in &list.clauses {
+            match clause {
+                FunctionArgumentClause::OrderBy(order) => modifiers.order = order,
+                FunctionArgumentClause::IgnoreOrRespectNulls(nulls) => modifiers.nulls = Some(*nulls),
+                _ => {
+                    return Err(
+                        self.error(self.at, "a call supports only DISTINCT, ORDER BY and IGNORE NULLS")
+                    );
+                }
+            }
+        }
+        Ok(modifiers)
+    }
+
+    /// `STRUCT(a := 1)`, `MAP('a' := 1)`, `JSON_OBJECT('a' VALUE 1)` and `MAKE_INTERVAL(days => 1)`
+    fn with_named_arguments(&mut self, name: &str, function: &ast::Function) -> Result<Bound, SqlError> {
+        let entries = argument_list(function).iter().map(|argument| match argument {
+            FunctionArg::ExprNamed { name, arg: FunctionArgExpr::Expr(value), .. } => Some((name, value)),
+            _ => None,
+        });
+        match entries.collect::<Option<Vec<_>>>() {
+            Some(entries) if matches!(name, "STRUCT" | "STRUCT_PACK" | "MAP" | "JSON_OBJECT") => {
+                self.object(entries.into_iter())
+            }
+            Some(entries) if name == "MAKE_INTERVAL" => self.interval_of_parts(&entries),
+            _ => Err(self.error(self.at, &format!("{name} does not support * or named arguments"))),
+        }
+    }
+
+    fn interval_of_parts(&mut self, parts: &[(&Expr, &Expr)]) -> Result<Bound, SqlError> {
+        let mut arguments = INTERVAL_PARTS.map(|_| None);
+        for (name, count) in parts {
+            let is_named =
+                |part: &str| matches!(name, Expr::Identifier(name) if name.value.eq_ignore_ascii_case(part));
+            match INTERVAL_PARTS.into_iter().zip(&mut arguments).find(|(part, _)| is_named(part)) {
+                Some((_, argument @ None)) => *argument = Some(self.bind(count)?),
+                _ => {
+                    let message =
+                        format!("MAKE_INTERVAL takes each of these once: {}", INTERVAL_PARTS.join(", "));
+                    return Err(self.error(self.at, &message));
+                }
+            }
+        }
+        let or_zero =
+            |argument: Option<Bound>| argument.unwrap_or_else(|| Bound::constant(Value::Integer(0)));
+        self.scalar(self.at, "MAKE_INTERVAL", arguments.map(or_zero).into())
+    }
+
+    /// Binds the call of a scalar function by its name.
+    pub(super) fn scalar(&self, at: usize, name: &str, arguments: Vec<Bound>) -> Result<Bound, SqlError> {
+        match functions::build(name, arguments.iter().map(|argument| argument.expression.clone()).collect()) {
+            Some(built) => self.checked(at, built.map_err(|why| self.error(at, &why))?, &arguments, 0),
+            None if SET_RETURNING.contains(&name) => {
+                let advice = "only UNNEST(array) can, in FROM or as a whole select item";
+                Err(self.error(at, &format!("{name} cannot return several rows here: {advice}")))
+            }
+            None => {
+                let near = nearest(name, functions::names().chain(aggregates::names()));
+                let advice = if near.is_empty() { "; SHOW FUNCTIONS lists them" } else { &near };
+                Err(self.error(at, &format!("there is no function {name}{advice}")))
+            }
+        }
+    }
+
+    /// Checks the operations that a function has built around its arguments. `index` is the argument that is probably this one.
+    fn checked(
+        &self,
+        at: usize,
+        built: Expression,
+        arguments: &[Bound],
+        index: usize,
+    ) -> Result<Bound, SqlError> {
+        let known =
+            arguments.get(index).into_iter().chain(arguments).find(|argument| argument.expression == built);
+        match (known, built) {
+            (Some(known), expression) => Ok(Bound { expression, types: known.types }),
+            (None, Expression::Constant(value)) => Ok(Bound::constant(value)),
+            (None, Expression::Call { operation, arguments: operands, .. }) => {
+                let operands =
+                    operands.into_iter().zip(0..).map(|(one, index)| self.checked(at, one, arguments, index));
+                self.call(at, operation, operands.collect::<Result<_, _>>()?)
+            }
+            (None, expression) => Ok(Bound { expression, types: Types::ANY }),
+        }
+    }
+
+    fn aggregate(
+        &mut self,
+        name: String,
+        function: &ast::Function,
+        modifiers: &Modifiers<'_>,
+    ) -> Result<Bound, SqlError> {
+        let at = self.at;
+        if let Some(reason) = self.no_aggregates {
+            return Err(self.error(at, reason));
+        }
+        if modifiers.is_distinct && name != "COUNT" {
+            self.needs_standard(at, &format!("{name}(DISTINCT …)"))?;
+        }
+        self.no_aggregates = Some("aggregates cannot be nested");
+        let aliases = std::mem::replace(&mut self.aliases, Aliases::Hidden);
+        let call = self.aggregate_call(name.clone(), function);
+        (self.no_aggregates, self.aliases) = (None, aliases);
+        let (bound, inputs, types) = aggregates::bind(call?).map_err(|why| self.error(at, &why))?;
+        let clauses = usize::from(!function.within_group.is_empty()) + usize::from(function.filter.is_some());
+        let end = (0..=clauses).fold(at, |from, _| self.source.after_parentheses(from));
+        let text = format!("{name}{}", self.source.compact(at + 1..end));
+        self.add_aggregate(at, text, (bound, inputs, types))
+    }
+
+    /// The value of the last row of a group.
+    pub(super) fn last_of_group(&mut self, at: usize, value: Bound) -> Result<Bound, SqlError> {
+        let arguments = vec![(value.expression, value.types)];
+        let call = aggregates::Call { name: "LAST".to_owned(), arguments, ..aggregates::Call::default() };
+        let bound = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
+        self.add_aggregate(at, self.source.compact(at..self.source.after_parentheses(at)), bound)
+    }
+
+    fn add_aggregate(
+        &mut self,
+        at: usize,
+        text: String,
+        (bound, inputs, types): (aggregates::Function, Vec<Expression>, Types),
+    ) -> Result<Bound, SqlError> {
+        let identity = identity::of_aggregate(&bound, &inputs, &self.columns);
+        // The first dialect stores a state for each spelling.
+        let is_same = |known: &Aggregate| {
+            if self.is_standard() { known.identity == identity } else { known.text == text }
+        };
+        let index = self.aggregates.iter().position(is_same).unwrap_or(self.aggregates.len());
+        if index == MAX_AGGREGATES {
+            return Err(self.error(at, &format!("a query has at most {MAX_AGGREGATES} aggregates")));
+        } else if index == self.aggregates.len() {
+            self.aggregates.push(Aggregate { function: bound, inputs, text, identity });
+        }
+        let expression =
+            Expression::call(Operation::Aggregate(index), Vec::new()).ok_or_else(|| self.too_deep(at))?;
+        Ok(Bound { expression, types })
+    }
+
+    pub(super) fn aggregate_call(
+        &mut self,
+        name: String,
+        function: &ast::Function,
+    ) -> Result<aggregates::Call, SqlError> {
+        let modifiers = self.modifiers(function)?;
+        let counts_rows = name == "COUNT" && !modifiers.is_distinct;
+        let every_row = || vec![Bound::constant(Value::Boolean(true))];
+        let arguments = match (plain_arguments(function), argument_list(function)) {
+            (Some(exprs), _) => match &exprs[..] {
+                [Expr::Tuple(row)] if name == "COUNT" && modifiers.is_distinct && self.is_standard() => {
+                    let values = self.bind_all(row)?;
+                    vec![self.call(self.at, Operation::Function(&functions::ARRAY), values)?]
+                }
+                _ => self.bind_all(exprs)?,
+            },
+            (None, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) if counts_rows => every_row(),
+            (None, _) => {
+                return Err(
+                    self.error(self.at, &format!("{name} does not support * or named arguments here"))
+                );
+            }
+        };
+        let arguments = match &arguments[..] {
+            [Bound { expression: Expression::Constant(value), .. }]
+                if counts_rows && *value != Value::Null =>
+            {
+                every_row()
+            }
+            _ => arguments,
+        };
+        let types = |argument: &Bound| if self.checks_types { argument.types } else { Types::ANY };
+        let arguments =
+            arguments.iter().map(|argument| (argument.expression.clone(), types(argument))).collect();
+        let filter = modifiers.filter.map(|filter| self.condition(self.at, filter)).transpose()?;
+        let mut keys = |order: &[OrderByExpr]| -> Result<Vec<SortKey>, SqlError> {
+            order
+                .iter()
+                .map(|key| self.bind(&key.expr).map(|bound| sort_key(key, bound.expression)))
+                .collect()
+        };
+        Ok(aggregates::Call {
+            name,
+            is_distinct: modifiers.is_distinct,
+            arguments,
+            filter: filter.map(|filter| filter.expression),
+            order: keys(modifiers.order)?,
+            within_group: keys(&function.within_group)?,
+            ignore_nulls: modifiers.nulls == Some(NullTreatment::IgnoreNulls),
+        })
+    }
+}
+
+/// The unit in `TIMESTAMPADD(HOUR, …)`.
+fn bare_unit(name: &str, arguments: &[&Expr]) -> Option<&'static str> {
+    match arguments {
+        // With two arguments, DATEDIFF takes two dates, and `day` may be one.
+        [_, _] if matches!(name, "DATEDIFF" | "DATE_DIFF") => None,
+        [Expr::Identifier(word), ..] if word.quote_style.is_none() && WITH_UNIT.contains(&name) => {
+            interval_unit(&word.value)
+        }
+        _ => None,
+    }
+}
+
+/// NULLs sort as the largest values by default, as in PostgreSQL.
+pub(super) fn sort_key(key: &OrderByExpr, expression: Expression) -> SortKey {
+    let is_descending = key.options.sort == Some(OrderBySort::Desc);
+    SortKey { expression, is_descending, nulls_first: key.options.nulls_first.unwrap_or(is_descending) }
+}

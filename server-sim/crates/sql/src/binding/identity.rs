@@ -1,0 +1,75 @@
+//! Identifies expressions regardless of their spelling, so that a replaced query keeps its state.
+//!
+//! Identities are stored. The text for an existing operation must never change.
+
+use crate::expressions::aggregates;
+use crate::expressions::functions::cast::{Modifier, Target};
+use crate::expressions::{Arithmetic, Comparison, Expression, Operation};
+use crate::values::quoted;
+use crate::values::record::Column;
+
+pub(super) fn of(expression: &Expression, columns: &[Column]) -> String {
+    match expression {
+        // A string is marked, because a quoted text is a field.
+        Expression::Constant(value) => format!("={}", value.to_json()),
+        Expression::Column(index) => match columns.get(*index) {
+            Some(Column::Field(name)) => quoted(name),
+            other => other.map_or("", Column::name).to_owned(),
+        },
+        Expression::Call { operation, arguments, .. } => call(&name(operation), arguments, columns),
+    }
+}
+
+pub(super) fn of_aggregate(
+    function: &aggregates::Function,
+    inputs: &[Expression],
+    columns: &[Column],
+) -> String {
+    call(&function.identity(), inputs, columns)
+}
+
+fn call(name: &str, arguments: &[Expression], columns: &[Column]) -> String {
+    format!(
+        "{name}({})",
+        arguments.iter().map(|argument| of(argument, columns)).collect::<Vec<_>>().join(",")
+    )
+}
+
+fn name(operation: &Operation) -> String {
+    let name = match operation {
+        Operation::And => "AND",
+        Operation::Or => "OR",
+        Operation::Not => "NOT",
+        Operation::IsNull => "IS NULL",
+        Operation::OrNull => "TRY",
+        Operation::Case => "CASE",
+        Operation::CaseOf => "CASE OF",
+        Operation::Coalesce => "COALESCE",
+        Operation::Now => "NOW",
+        Operation::Compare(Comparison::Equal) => "==",
+        Operation::Compare(Comparison::NotEqual) => "<>",
+        Operation::Compare(Comparison::Less) => "<",
+        Operation::Compare(Comparison::LessOrEqual) => "<=",
+        Operation::Compare(Comparison::Greater) => ">",
+        Operation::Compare(Comparison::GreaterOrEqual) => ">=",
+        Operation::Arithmetic(Arithmetic::Add) => "+",
+        Operation::Arithmetic(Arithmetic::Subtract) => "-",
+        Operation::Arithmetic(Arithmetic::Multiply) => "*",
+        Operation::Arithmetic(Arithmetic::Divide) => "/",
+        Operation::Arithmetic(Arithmetic::Remainder) => "%",
+        Operation::Function(_) | Operation::Compiled(_) => {
+            operation.function().map_or("", |function| function.name)
+        }
+        Operation::Aggregate(index) => return format!("#{index}"),
+        Operation::Cast(Target { to, levels, modifier }) => {
+            let modifier = match modifier {
+                Modifier::None => String::new(),
+                Modifier::Round => " ROUND".to_owned(),
+                Modifier::Length(length) => format!(" {length}"),
+                Modifier::Decimal { precision, scale } => format!(" {precision} {scale}"),
+            };
+            return format!("::{}{modifier}{}", to.name(), "[]".repeat((*levels).into()));
+        }
+    };
+    name.to_owned()
+}

@@ -1,0 +1,228 @@
+//! Binds constants, intervals and type names.
+
+use super::bound::Bound;
+use super::scope::Binder;
+use crate::expressions::functions::cast::{Modifier, Target};
+use crate::expressions::{Arithmetic, Expression, Operation};
+use crate::syntax::position;
+use crate::syntax::suggest::nearest;
+use crate::values::interval::Interval;
+use crate::values::number::finite;
+use crate::values::{Type, Value};
+use hstream_query::engine::SqlError;
+use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TypedString};
+
+/// Maximum nesting of array types.
+const MAX_ARRAY_LEVELS: u8 = 29;
+/// The number of digits that a DECIMAL can hold.
+const MAX_PRECISION: u32 = 28;
+
+/// The type names of every dialect.
+const TYPES: [(&str, Type); 11] = [
+    ("INTEGER", Type::Integer),
+    ("FLOAT", Type::Float),
+    ("NUMERIC", Type::Float),
+    ("BOOLEAN", Type::Boolean),
+    ("BYTEA", Type::Bytes),
+    ("STRING", Type::Text),
+    ("DATE", Type::Date),
+    ("TIME", Type::Time),
+    ("TIMESTAMP", Type::Timestamp),
+    ("INTERVAL", Type::Interval),
+    ("JSONB", Type::Json),
+];
+
+/// The further names of the standard dialect.
+const STANDARD_TYPES: [(Type, &[&str]); 9] = [
+    (Type::Integer, &["INT", "BIGINT", "SMALLINT", "TINYINT", "INT2", "INT4", "INT8", "INT64", "LONG"]),
+    (Type::Float, &["DOUBLE", "DOUBLE PRECISION", "REAL", "FLOAT4", "FLOAT8", "FLOAT64"]),
+    (Type::Decimal, &["DECIMAL", "DEC"]),
+    (Type::Boolean, &["BOOL"]),
+    (
+        Type::Text,
+        &["TEXT", "VARCHAR", "CHAR", "CHARACTER", "CHARACTER VARYING", "CHAR VARYING", "NVARCHAR", "UUID"],
+    ),
+    (Type::Bytes, &["BYTES", "BLOB", "BINARY", "VARBINARY"]),
+    (Type::Time, &["TIME WITHOUT TIME ZONE"]),
+    (
+        Type::Timestamp,
+        &[
+            "TIMESTAMPTZ",
+            "TIMESTAMP WITH TIME ZONE",
+            "TIMESTAMP WITHOUT TIME ZONE",
+            "TIMESTAMP_LTZ",
+            "DATETIME",
+        ],
+    ),
+    (Type::Json, &["JSON"]),
+];
+
+impl Binder<'_> {
+    pub(super) fn literal(&mut self, value: &ast::Value) -> Result<Bound, SqlError> {
+        let value = match value {
+            ast::Value::Null => Value::Null,
+            ast::Value::Boolean(value) => Value::Boolean(*value),
+            ast::Value::SingleQuotedString(text) => Value::text(text.clone()),
+            ast::Value::Placeholder(name) => return self.parameter(self.at, name),
+            ast::Value::Number(digits, _) => {
+                self.number(digits).ok_or_else(|| self.error(self.at, "this number is too large"))?
+            }
+            ast::Value::HexStringLiteral(digits) => {
+                let digit = |digit: &u8| char::from(*digit).to_digit(16);
+                let byte = |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
+                let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(byte).collect();
+                Value::Bytes(
+                    bytes.ok_or_else(|| self.error(self.at, "expected pairs of hexadecimal digits"))?.into(),
+                )
+            }
+            _ => return Err(self.error(self.at, "expected a string in single quotes")),
+        };
+        Ok(Bound::constant(value))
+    }
+
+    /// `7.0` is a FLOAT. A whole number beyond 64 bits is a DECIMAL if that can hold it, so that it equals such an id in a record.
+    fn number(&self, digits: &str) -> Option<Value<'static>> {
+        let large = || digits.parse::<i128>().ok().filter(|_| self.is_standard());
+        let decimal =
+            || rust_decimal::Decimal::try_from_i128_with_scale(large()?, 0).ok().map(Value::Decimal);
+        let float = || digits.parse().ok().and_then(finite).map(Value::Float);
+        digits.parse().ok().map(Value::Integer).or_else(decimal).or_else(float)
+    }
+
+    /// `DATE '2024-03-10'` and the like.
+    pub(super) fn typed_literal(&mut self, literal: &TypedString) -> Result<Bound, SqlError> {
+        let at = position(literal.value.span).unwrap_or(self.at);
+        let target = match &literal.data_type {
+            // Only a cast to NUMERIC has a released meaning.
+            DataType::Numeric(_) => Target::to(Type::Decimal),
+            data_type => self.target(data_type)?,
+        };
+        let ast::Value::SingleQuotedString(text) = &literal.value.value else {
+            return Err(self.error(at, "expected a string in single quotes"));
+        };
+        let value = target.cast(&Value::text(text.as_str())).map_err(|why| self.error(at, &why))?;
+        // An old node must be able to parse the same text.
+        if !self.is_standard() && !is_released_time(target.to, text) {
+            return Err(self.error(at, "found this form of a time"));
+        }
+        Ok(Bound::constant(value.into_owned()))
+    }
+
+    pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Bound, SqlError> {
+        let count = self.bind(&interval.value)?;
+        let at = match &*interval.value {
+            Expr::Value(value) => position(value.span).unwrap_or(self.at),
+            _ => self.at,
+        };
+        let Some(unit) = interval.leading_field.as_ref().map(ToString::to_string) else {
+            return self.call(at, Operation::Cast(Target::to(Type::Interval)), vec![count]);
+        };
+        let of =
+            |count| Interval::of(count, &unit).ok_or_else(|| self.error(at, "this interval is too long"));
+        let count = match &count.expression {
+            Expression::Constant(Value::Text(text)) => Bound::constant(
+                self.number(text.trim()).ok_or_else(|| self.error(at, "an interval needs a number"))?,
+            ),
+            _ => count,
+        };
+        if let Expression::Constant(Value::Integer(count)) = count.expression {
+            return Ok(Bound::constant(Value::Interval(of(count)?)));
+        }
+        self.needs_standard(at, "an interval that is not a whole number")?;
+        let operands = vec![count, Bound::constant(Value::Interval(of(1)?))];
+        self.call(at, Operation::Arithmetic(Arithmetic::Multiply), operands)
+    }
+
+    pub(super) fn cast(&mut self, value: &Expr, data_type: &DataType) -> Result<Bound, SqlError> {
+        let target = self.target(data_type)?;
+        // A FLOAT would lose digits of `2.50::DECIMAL`.
+        let exact = match value {
+            Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. })
+                if target.to == Type::Decimal =>
+            {
+                rust_decimal::Decimal::from_str_exact(digits).ok()
+            }
+            _ => None,
+        };
+        let value = match exact {
+            Some(number) => Bound::constant(Value::of_decimal(number)),
+            None => self.bind(value)?,
+        };
+        self.call(self.at, Operation::Cast(target), vec![value])
+    }
+
+    /// Resolves the type of a cast.
+    pub(super) fn target(&self, mut data_type: &DataType) -> Result<Target, SqlError> {
+        let mut levels = 0;
+        while let DataType::Array(array) = data_type {
+            data_type = match array {
+                _ if levels == MAX_ARRAY_LEVELS => return Err(self.too_deep(self.at)),
+                ArrayElemTypeDef::SquareBracket(element, None) => element,
+                ArrayElemTypeDef::AngleBracket(element) | ArrayElemTypeDef::Qualified(element, None) => {
+                    element
+                }
+                _ => return Err(self.error(self.at, "array types with a size are not supported")),
+            };
+            levels += 1;
+        }
+        // The text of a type is its name, with its numbers in parentheses.
+        let text = data_type.to_string().to_ascii_uppercase();
+        let (before, rest) = text.split_once('(').unwrap_or((&text, ")"));
+        let (numbers, after) = rest.split_once(')').unwrap_or((rest, ""));
+        let name = format!("{before}{after}");
+        let numbers: Vec<u32> = numbers.split(',').filter_map(|number| number.trim().parse().ok()).collect();
+        let released = TYPES.iter().find(|(known, _)| *known == name).map(|(_, to)| *to);
+        if let Some(to) = released.filter(|_| name == text) {
+            return Ok(Target { levels, ..Target::to(to) });
+        }
+        let standard =
+            STANDARD_TYPES.iter().find(|(_, names)| names.contains(&name.as_str())).map(|(to, _)| *to);
+        let Some(to) = (if name == "NUMERIC" { Some(Type::Decimal) } else { released.or(standard) }) else {
+            let standard = STANDARD_TYPES.iter().flat_map(|(_, names)| names.iter().copied());
+            let near = nearest(&name, TYPES.iter().map(|(name, _)| *name).chain(standard));
+            let name: String = name.chars().take(40).collect();
+            return Err(self.error(self.at, &format!("there is no type {name}{near}")));
+        };
+        self.needs_standard(self.at, &format!("the type {text}"))?;
+        let modifier = match (to, &numbers[..]) {
+            (Type::Integer, _) => Modifier::Round,
+            (Type::Text, [length]) => Modifier::Length(*length),
+            (Type::Decimal, [precision, scale @ ..]) => {
+                self.decimal(*precision, scale.first().copied().unwrap_or(0))?
+            }
+            _ => Modifier::None,
+        };
+        Ok(Target { to, levels, modifier })
+    }
+
+    /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(38, 2)`. A value that does not fit then fails.
+    fn decimal(&self, precision: u32, scale: u32) -> Result<Modifier, SqlError> {
+        match precision.min(MAX_PRECISION) {
+            precision if precision > 0 && scale <= precision => {
+                Ok(Modifier::Decimal { precision: precision as u8, scale: scale as u8 })
+            }
+            _ => {
+                let message = format!(
+                    "a DECIMAL needs a positive precision, and a scale of at most the precision and {MAX_PRECISION}"
+                );
+                Err(self.error(self.at, &message))
+            }
+        }
+    }
+}
+
+/// Whether release `bcdba41e` reads this text as a constant of the type.
+fn is_released_time(kind: Type, text: &str) -> bool {
+    use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
+    let is_date = text.parse::<NaiveDate>().is_ok();
+    let has_form = |format: &&str| NaiveDateTime::parse_from_str(text, format).is_ok();
+    match kind {
+        Type::Date => is_date,
+        Type::Time => text.parse::<NaiveTime>().is_ok(),
+        _ => {
+            is_date
+                || DateTime::parse_from_rfc3339(text).is_ok()
+                || ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f"].iter().any(has_form)
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Gives syntax trees their meaning: resolves names, checks types and builds the [plan](crate::logical::select).
+//!
+//! A statement has the meaning of its dialect. The first dialect lacks the later syntax and the type checks, and keeps a few
+//! readings that the standard dialect corrects. `docs/decisions/0050-sql-parser.md` lists them.
+
+mod bound;
+mod call;
+mod expression;
+mod from;
+mod grouping;
+mod identity;
+mod items;
+mod lists;
+mod literal;
+mod options;
+mod order;
+mod over;
+mod purpose;
+mod query;
+mod scope;
+mod select;
+mod statement;
+mod tables;
+mod visible;
+mod window;
+
+use crate::logical::query::Blocks;
+use crate::logical::select::Select;
+use crate::syntax::{ast::Setting, with_cursor};
+use hstream_query::engine::{Command, Context, Dialect, Query, Source, SqlError};
+pub(crate) use purpose::Purpose;
+pub(crate) use query::MAX_SOURCES;
+use scope::Binder;
+
+/// Parses and binds one statement.
+pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {
+    let bind = |context: &Context| {
+        with_cursor(text, context.dialect, |cursor, source| {
+            let statement = cursor.statement()?;
+            let mut binder = Binder::new(source, context)?;
+            let command = binder.statement(statement)?;
+            binder.check_parameters().map(|()| command)
+        })
+    };
+    bind(context).map_err(|error| {
+        if context.dialect >= Dialect::STANDARD {
+            return error;
+        }
+        match bind(&Context::new(Dialect::STANDARD).with_parameters(context.parameters.as_str())) {
+            Ok(_) => {
+                let text = format!("the syntax here needs SQL dialect {}", Dialect::STANDARD.0);
+                SqlError { class: SqlError::DIALECT, text, ..error }
+            }
+            Err(error) => error,
+        }
+    })
+}
+
+/// Binds the text of a query that [`statement()`] returned earlier.
+pub(crate) fn blocks(query: &Query, context: &Context, purpose: Purpose) -> Result<Blocks, SqlError> {
+    let source_columns = context.sources.iter().map(|source| match source {
+        Source::View { query, context } => {
+            blocks(query, context, Purpose::View).map(|view| view.root.columns())
+        }
+        Source::ViewRows { columns, .. } => {
+            Ok(Some(columns.clone()).filter(|all| !all.is_empty() && all.iter().all(|name| name != "*")))
+        }
+        _ => Ok(None),
+    });
+    let source_columns = source_columns.collect::<Result<_, _>>()?;
+    with_cursor(&query.text, context.dialect, |cursor, source| {
+        let select = cursor.select()?;
+        cursor.end()?;
+        let mut binder = Binder::new(source, context)?;
+        binder.source_columns = source_columns;
+        binder.query(&select, if query.is_view { Purpose::View } else { purpose }).map(|(blocks, _)| blocks)
+    })
+}
+
+/// Like [`blocks()`], for a query that is a single `SELECT`.
+pub(crate) fn select(query: &Query, context: &Context, purpose: Purpose) -> Result<Select, SqlError> {
+    blocks(query, context, purpose).map(|blocks| blocks.root.select)
+}
+
+/// Returns the name and the text of each result column.
+pub(crate) fn columns(query: &Query, context: &Context) -> Result<Vec<(String, String)>, SqlError> {
+    let Blocks { root, change_column, .. } = blocks(query, context, Purpose::Read)?;
+    let mut columns = with_cursor(&query.text, context.dialect, |cursor, source| {
+        Ok(items::described(&*cursor.select()?, source, &root.select))
+    })?;
+    columns.extend(change_column.map(|name| (name, "CHANGE_COLUMN".to_owned())));
+    Ok(columns)
+}
+
+/// Whether a query has an `EMIT` clause.
+pub(crate) fn emits(query: &Query, context: &Context) -> bool {
+    with_cursor(&query.text, context.dialect, |cursor, _| Ok(cursor.select()?.emit.is_some()))
+        .unwrap_or(false)
+}
+
+/// Returns the parts of a query's text that its state depends on: all tokens but the options that can change with the state kept.
+pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String, SqlError> {
+    with_cursor(&query.text, context.dialect, |cursor, source| {
+        let select = cursor.select()?;
+        let is_trailing = |setting: &&Setting| {
+            matches!(source.token(setting.at - 1), "(" | ",") && source.token(setting.at + 1) == "="
+        };
+        let options: Vec<&Setting> = select.options.iter().filter(is_trailing).collect();
+        // The options start with `WITH (`.
+        let end = options.first().map_or(select.tokens.end, |first| first.at - 2);
+        let is_stored = |setting: &&&Setting| {
+            ["TIME_ZONE", "OFFSET", "CHANGE_COLUMN"]
+                .iter()
+                .any(|name| name.eq_ignore_ascii_case(&setting.name))
+        };
+        let stored = options
+            .iter()
+            .filter(is_stored)
+            .map(|setting| source.compact(setting.at..setting.value.tokens.end));
+        Ok(stored.fold(source.compact(0..end), |text, option| text + " " + &option))
+    })
+}
+
+/// Returns the identity of an aggregate or a `GROUP BY` value from its text in stored state.
+pub(crate) fn identity_of(text: &str) -> Option<String> {
+    let identity = with_cursor(text, Dialect::FIRST, |cursor, source| {
+        let value = cursor.expression()?;
+        cursor.end()?;
+        Binder::new(source, &Context::new(Dialect::FIRST))?.stored_identity(&value)
+    });
+    identity.ok()
+}
+
+/// Binds an expression without columns, and without the checks that refuse an operation that always fails.
+#[cfg(test)]
+pub(crate) fn constant(text: &str) -> Result<crate::expressions::Expression, SqlError> {
+    with_cursor(text, Dialect::STANDARD, |cursor, source| {
+        let value = cursor.expression()?;
+        cursor.end()?;
+        let mut binder = Binder::new(source, &Context::new(Dialect::STANDARD))?;
+        binder.checks_types = false;
+        binder.without_columns(&value).map(|bound| bound.expression)
+    })
+}
+
+#[cfg(test)]
+mod tests;

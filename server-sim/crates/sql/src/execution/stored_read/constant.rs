@@ -1,0 +1,59 @@
+//! Evaluates a `SELECT` that has no source but several operators, such as one over `VALUES`.
+
+use super::queue::RowQueue;
+use crate::execution::view_read::memory_error;
+use crate::operators::results::refused;
+use bytes::Bytes;
+use hstream_query::engine::{FiniteQuery, RowSet, SqlError};
+
+/// Bounds the work, which the caller cannot cancel. A join of a few short lists can have billions of rows.
+const MAX_STEPS: usize = 32;
+
+#[derive(Debug)]
+struct ConstantRows {
+    columns: Vec<String>,
+    rows: RowQueue,
+}
+
+/// Takes all rows of a query that has no source.
+///
+/// # Errors
+/// An expression fails, or the query needs too much time or memory.
+pub(crate) fn evaluate(
+    mut query: Box<dyn FiniteQuery>,
+    max_bytes: usize,
+) -> Result<Box<dyn RowSet>, SqlError> {
+    let mut result = ConstantRows { columns: Vec::new(), rows: RowQueue::default() };
+    for _ in 0..MAX_STEPS {
+        result.rows.extend(query.next_page(usize::MAX)?.unwrap_or_default());
+        if let Some((_, _, why)) = query.failures().first() {
+            return Err(refused(why));
+        }
+        if result.held_bytes() > max_bytes {
+            return Err(memory_error(max_bytes, "add a WHERE condition or a LIMIT"));
+        }
+        if query.is_finished() {
+            result.columns = query.columns().to_vec();
+            return Ok(Box::new(result));
+        }
+    }
+    Err(refused("this SELECT reads no stream and computes too many rows: join fewer or shorter lists"))
+}
+
+impl RowSet for ConstantRows {
+    fn columns(&self) -> &[String] {
+        &self.columns
+    }
+
+    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
+        self.rows.take(max_bytes)
+    }
+
+    fn failures(&self) -> Vec<(&'static str, u64, String)> {
+        Vec::new()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.rows.held_bytes()
+    }
+}

@@ -1,0 +1,242 @@
+//! Runs a `SELECT` over stored records: it feeds them to a pipeline, and returns the result in pages.
+
+mod backlog;
+mod constant;
+mod header;
+mod queue;
+mod range;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use constant::evaluate;
+
+use crate::binding;
+use crate::execution::view_read::{Failures, memory_error};
+use crate::operators::flow::END;
+use crate::operators::pipeline::Pipeline;
+use crate::planning::{self, Finite, SourceFilter};
+use crate::values::record;
+use backlog::Backlog;
+use bytes::{Buf as _, Bytes};
+use header::Header;
+use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
+use queue::RowQueue;
+use range::Candidates;
+use std::collections::VecDeque;
+
+/// Maximum records of a step. The operators make several passes over them, so they should fit into the CPU's cache.
+const MAX_STEP_ROWS: usize = if cfg!(test) { 64 } else { 2048 };
+/// Once the results have this size, further records wait until the caller has taken them.
+const MAX_QUEUED_BYTES: usize = 4 << 20;
+
+/// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`.
+///
+/// # Errors
+/// The statement is invalid.
+pub(crate) fn query(
+    select: &Query,
+    context: &Context,
+    max_bytes: usize,
+) -> Result<Box<dyn FiniteQuery>, SqlError> {
+    let Finite { pipeline, columns, has_all, filters, ordered } = planning::finite(select, context)?;
+    let items = if has_all && !columns.is_empty() { binding::columns(select, context)? } else { Vec::new() };
+    let before_star = items.iter().zip(&columns).take_while(|((item, _), column)| item == *column).count();
+    Ok(Box::new(StoredQuery {
+        pipeline,
+        filters,
+        max_bytes,
+        progress: Progress { ordered, watermark: 0, ended: Vec::new() },
+        pushed_watermark: 0,
+        pushed_ends: Vec::new(),
+        backlog: Backlog::default(),
+        header: Header::new(columns, has_all.then_some(before_star)),
+        results: RowQueue::default(),
+        failures: Failures::default(),
+    }))
+}
+
+/// How far the pipeline has read its sources.
+#[derive(Debug)]
+struct Progress {
+    /// The sources that `watermark` applies to.
+    ordered: Vec<usize>,
+    watermark: i64,
+    ended: Vec<usize>,
+}
+
+impl Progress {
+    fn watermark_of(&self, source: Option<usize>) -> i64 {
+        match source {
+            Some(source) if self.ended.contains(&source) => END,
+            Some(source) if self.ordered.contains(&source) => self.watermark,
+            Some(_) => 0,
+            None => END,
+        }
+    }
+}
+
+struct StoredQuery {
+    pipeline: Pipeline,
+    filters: Vec<SourceFilter>,
+    max_bytes: usize,
+    progress: Progress,
+    /// These two become part of `progress` once the backlog is empty.
+    pushed_watermark: i64,
+    pushed_ends: Vec<usize>,
+    backlog: Backlog,
+    header: Header,
+    results: RowQueue,
+    failures: Failures,
+}
+
+impl StoredQuery {
+    fn has_ended(&self) -> bool {
+        self.pipeline.watermark() == Some(END)
+    }
+
+    /// With `is_last`, no pushed records are left after these.
+    fn step(&mut self, batches: &[Rows<'_>], is_last: bool) -> Result<(), SqlError> {
+        if is_last {
+            self.progress.watermark = self.pushed_watermark;
+            self.progress.ended.append(&mut self.pushed_ends);
+        }
+        let pass = self.pipeline.run(batches, |source| self.progress.watermark_of(source))?;
+        let mut previous = None;
+        for error in pass.errors {
+            if error.place.is_none() || std::mem::replace(&mut previous, error.place) != error.place {
+                self.failures.next_row();
+            }
+            self.failures.add(error.reason, error.why);
+        }
+        let mut rows = pass.rows.records;
+        for row in &mut rows {
+            // The fields are the end of the record.
+            row.advance(row.len() - record::fields_of(row).len());
+            self.header.note(row);
+        }
+        self.results.extend(rows);
+        if self.has_ended() {
+            self.backlog = Backlog::default();
+            return Ok(());
+        }
+        self.check_memory()
+    }
+
+    /// The limit applies to state. The rows of one step have a fixed bound.
+    fn check_memory(&self) -> Result<(), SqlError> {
+        let (operators, header) = (self.pipeline.held_bytes(), self.header.held_bytes());
+        if operators + header <= self.max_bytes {
+            return Ok(());
+        }
+        let advice = match header > operators {
+            true => {
+                "the rows have too many different field names, so list the columns instead of *".to_owned()
+            }
+            false => self.pipeline.memory_advice(),
+        };
+        Err(memory_error(self.max_bytes, &advice))
+    }
+
+    /// Runs a step that needs no further input. Returns `false` if there is none.
+    fn resume(&mut self) -> Result<bool, SqlError> {
+        let is_busy = self.pipeline.is_busy();
+        if self.has_ended() || (!is_busy && self.backlog.is_empty() && self.pushed_ends.is_empty()) {
+            return Ok(false);
+        }
+        let (max_rows, mut records) = (if is_busy { 0 } else { self.max_step_rows() }, Vec::new());
+        let batches = self.backlog.take(max_rows, &mut records);
+        self.step(&batches, self.backlog.is_empty()).map(|()| true)
+    }
+
+    fn max_step_rows(&self) -> usize {
+        self.pipeline.max_step_rows().clamp(1, MAX_STEP_ROWS)
+    }
+
+    /// Whether [`FiniteQuery::push`] may run a step, instead of copying its records to the backlog.
+    fn can_step_now(&self) -> bool {
+        self.backlog.is_empty() && !self.pipeline.is_busy() && self.results.held_bytes() < MAX_QUEUED_BYTES
+    }
+}
+
+/// Removes up to `max_rows` records from the front of `batches`.
+fn take_front<'r>(batches: &mut VecDeque<Rows<'r>>, mut max_rows: usize) -> Vec<Rows<'r>> {
+    let mut front = Vec::new();
+    while max_rows > 0
+        && let Some(batch) = batches.pop_front()
+    {
+        let (records, later) = batch.records.split_at(max_rows.min(batch.records.len()));
+        if !later.is_empty() {
+            batches.push_front(Rows { first: batch.first + records.len() as u32, records: later, ..batch });
+        }
+        max_rows -= records.len();
+        front.push(Rows { records, ..batch });
+    }
+    front
+}
+
+impl FiniteQuery for StoredQuery {
+    fn columns(&self) -> &[String] {
+        self.header.names()
+    }
+
+    fn range(&self, source: usize) -> ScanRange {
+        let uses = self.filters.iter().filter(|filter| filter.source == source);
+        let candidates = uses.map(|SourceFilter { columns, condition, .. }| match condition {
+            Some(condition) => Candidates::of(&condition.clone().folded(), columns),
+            None => Candidates::ALL,
+        });
+        candidates.reduce(Candidates::or).unwrap_or(Candidates::ALL).to_range()
+    }
+
+    fn ordered_sources(&self) -> Vec<usize> {
+        self.progress.ordered.clone()
+    }
+
+    fn push(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<(), SqlError> {
+        if self.has_ended() {
+            return Ok(());
+        }
+        // Only `end_source` may end an input.
+        let watermark = i64::try_from(watermark_ms).unwrap_or(END).min(END - 1);
+        self.pushed_watermark = self.pushed_watermark.max(watermark);
+        let mut rest: VecDeque<Rows<'_>> = batches.iter().copied().collect();
+        // If one record causes much work, each page runs one step, so that the caller can cancel in between.
+        let rows: usize = batches.iter().map(|batch| batch.records.len()).sum();
+        let is_light = rows <= self.pipeline.max_step_rows().max(1);
+        while is_light && self.can_step_now() {
+            let front = take_front(&mut rest, self.max_step_rows());
+            self.step(&front, rest.is_empty())?;
+            if rest.is_empty() || self.has_ended() {
+                return Ok(());
+            }
+        }
+        self.backlog.push(rest.make_contiguous());
+        Ok(())
+    }
+
+    fn end_source(&mut self, source: usize) {
+        self.pushed_ends.push(source);
+    }
+
+    fn next_page(&mut self, max_bytes: usize) -> Result<Option<Vec<Bytes>>, SqlError> {
+        if self.results.is_empty() && !self.resume()? {
+            return Ok(None);
+        }
+        Ok(Some(self.results.take(max_bytes)))
+    }
+
+    fn is_finished(&self) -> bool {
+        self.has_ended() && self.results.is_empty()
+    }
+
+    fn failures(&self) -> Vec<(&'static str, u64, String)> {
+        self.failures.counts.clone()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.pipeline.held_bytes()
+            + self.header.held_bytes()
+            + self.backlog.held_bytes()
+            + self.results.held_bytes()
+    }
+}

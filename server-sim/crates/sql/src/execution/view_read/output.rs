@@ -1,0 +1,123 @@
+//! The select list, `DISTINCT`, `ORDER BY`, `OFFSET` and `LIMIT` of a finite result.
+
+use super::failures::Failures;
+use super::request::Request;
+use super::snapshot::Snapshot;
+use crate::expressions::aggregates::exact_codec;
+use crate::operators::results::refused;
+use crate::operators::sort::Sorter;
+use crate::state::key_set::KeySet;
+use crate::state::state_codec;
+use crate::values::Value;
+use hstream_query::engine::SqlError;
+use smallvec::SmallVec;
+use std::ops::ControlFlow;
+
+const ADVICE: &str = "add a WHERE condition or a LIMIT, or select fewer columns";
+
+/// # Errors
+/// `bytes` exceeds the limit.
+pub(super) fn check_memory(bytes: usize, max_bytes: usize, advice: &str) -> Result<(), SqlError> {
+    if bytes <= max_bytes { Ok(()) } else { Err(memory_error(max_bytes, advice)) }
+}
+
+/// The error of a `SELECT` that exceeds its memory limit.
+pub(crate) fn memory_error(max_bytes: usize, advice: &str) -> SqlError {
+    let limit =
+        if max_bytes >= 1 << 20 { format!("{} MiB", max_bytes >> 20) } else { format!("{max_bytes} bytes") };
+    refused(&format!("this SELECT needs more than {limit} of memory: {advice}"))
+}
+
+/// Turns rows or groups into the rows of a snapshot.
+#[derive(Debug)]
+pub(super) struct Output<'r> {
+    request: &'r Request,
+    max_bytes: usize,
+    /// The rows that `DISTINCT` has seen.
+    seen: KeySet,
+    sorter: Option<Sorter>,
+    snapshot: Snapshot,
+    /// The number of unsorted rows so far, including those that `OFFSET` skips.
+    rows: u64,
+    /// `OFFSET` plus `LIMIT`.
+    end: u64,
+    /// Buffers for the encoded row, and for its `DISTINCT` key.
+    row: Vec<u8>,
+    key: Vec<u8>,
+}
+
+impl<'r> Output<'r> {
+    pub(super) fn new(request: &'r Request, max_bytes: usize) -> Self {
+        let end = request.offset.saturating_add(request.limit.unwrap_or(u64::MAX));
+        Output {
+            request,
+            max_bytes,
+            seen: KeySet::default(),
+            sorter: (!request.order.is_empty())
+                .then(|| Sorter::new(&request.order, request.distinct_keys, end)),
+            snapshot: Snapshot::new(request.names.clone()),
+            rows: 0,
+            end,
+            row: Vec::new(),
+            key: Vec::new(),
+        }
+    }
+
+    /// Adds the result for a row. Breaks once the result is complete.
+    ///
+    /// # Errors
+    /// The result and `other_bytes` together take too much memory.
+    pub(super) fn add(
+        &mut self,
+        row: &[Value<'_>],
+        other_bytes: usize,
+        failures: &mut Failures,
+    ) -> Result<ControlFlow<()>, SqlError> {
+        let request = self.request;
+        let keys: SmallVec<[Value<'_>; 4]> =
+            request.order.iter().map(|key| failures.evaluate(&key.expression, row)).collect();
+        if self.sorter.as_ref().is_some_and(|sorter| sorter.excludes(&keys)) {
+            return Ok(ControlFlow::Continue(()));
+        }
+        self.row.clear();
+        self.key.clear();
+        for item in &request.items {
+            let value = failures.evaluate(item, row);
+            exact_codec::write(&mut self.row, &value);
+            if request.is_distinct {
+                state_codec::write(&mut self.key, &value);
+            }
+            check_memory(self.row.len(), self.max_bytes, ADVICE)?;
+        }
+        if request.is_distinct && !self.seen.insert(&self.key).1 {
+            return Ok(ControlFlow::Continue(()));
+        }
+        let other_bytes = other_bytes + self.seen.held_bytes();
+        let bytes = match &mut self.sorter {
+            Some(sorter) => {
+                sorter.add(&keys, &self.row, self.max_bytes.saturating_sub(other_bytes) / 2);
+                sorter.peak_bytes()
+            }
+            None => {
+                self.rows += 1;
+                if self.rows > request.offset {
+                    self.snapshot.push(&self.row);
+                }
+                self.snapshot.row_bytes()
+            }
+        };
+        check_memory(other_bytes + bytes, self.max_bytes, ADVICE)?;
+        Ok(if self.rows < self.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    }
+
+    pub(super) fn finish(self, failures: Failures) -> Snapshot {
+        let Output { request, seen, sorter, mut snapshot, .. } = self;
+        drop(seen);
+        if let Some(mut sorter) = sorter {
+            sorter.sort();
+            sorter.rows(request.offset).for_each(|row| snapshot.push(row));
+        }
+        snapshot.failures = failures;
+        snapshot
+    }
+}

@@ -1,0 +1,93 @@
+//! The rows of a finite result in a compact encoding.
+
+use super::failures::Failures;
+use crate::expressions::aggregates::exact_codec;
+use crate::operators::results::NO_VALUE;
+use crate::state::state_codec::{sized, write_sized};
+use crate::values::Value;
+use crate::values::struct_codec::write_field;
+use bytes::Bytes;
+use hstream_query::engine::RowSet;
+use std::collections::VecDeque;
+
+/// A block ends once it has this many bytes. The snapshot frees each block after its last row is taken.
+const MAX_BLOCK_BYTES: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(super) struct Snapshot {
+    columns: Vec<String>,
+    /// Length-prefixed rows in `exact_codec`.
+    blocks: VecDeque<Vec<u8>>,
+    /// The bytes of the first block that are already taken.
+    taken: usize,
+    row_bytes: usize,
+    pub(super) failures: Failures,
+}
+
+impl Snapshot {
+    pub(super) fn new(columns: Vec<String>) -> Snapshot {
+        Snapshot { columns, blocks: VecDeque::new(), taken: 0, row_bytes: 0, failures: Failures::default() }
+    }
+
+    pub(super) fn push(&mut self, row: &[u8]) {
+        if self.blocks.back().is_none_or(|block| block.len() >= MAX_BLOCK_BYTES) {
+            self.blocks.push_back(Vec::new());
+        }
+        let Some(block) = self.blocks.back_mut() else { return };
+        self.row_bytes -= block.len();
+        write_sized(block, row);
+        self.row_bytes += block.len();
+        if block.len() >= MAX_BLOCK_BYTES {
+            block.shrink_to_fit();
+        }
+    }
+
+    pub(super) fn row_bytes(&self) -> usize {
+        self.row_bytes
+    }
+
+    /// Encodes the next row as a Struct. Returns `None` at the end.
+    fn write_next(&mut self, out: &mut Vec<u8>) -> Option<()> {
+        let block = self.blocks.front()?;
+        let mut rest = block.get(self.taken..)?;
+        let mut row = sized(&mut rest)?;
+        self.failures.next_row();
+        for name in &self.columns {
+            let start = out.len();
+            if let Err(error) = write_field(out, name, &exact_codec::read(&mut row)?) {
+                self.failures.add(NO_VALUE, format!("{name}: {error}"));
+                out.truncate(start);
+                write_field(out, name, &Value::Null).ok()?;
+            }
+        }
+        self.taken = block.len() - rest.len();
+        if rest.is_empty() {
+            self.row_bytes -= std::mem::take(&mut self.taken);
+            self.blocks.pop_front();
+        }
+        Some(())
+    }
+}
+
+impl RowSet for Snapshot {
+    fn columns(&self) -> &[String] {
+        &self.columns
+    }
+
+    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
+        let (mut page, mut ends) = (Vec::new(), Vec::new());
+        while (ends.is_empty() || page.len() < max_bytes) && self.write_next(&mut page).is_some() {
+            ends.push(page.len());
+        }
+        let (page, mut start) = (Bytes::from(page), 0);
+        ends.into_iter().map(|end| page.slice(std::mem::replace(&mut start, end)..end)).collect()
+    }
+
+    fn failures(&self) -> Vec<(&'static str, u64, String)> {
+        self.failures.counts.clone()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.row_bytes
+    }
+}

@@ -1,0 +1,182 @@
+//! Arithmetic on numbers, times and intervals.
+
+use super::function_entry::Outcome;
+use crate::values::interval::{DAY, Interval};
+use crate::values::number::finite;
+use crate::values::time::{self, OUT_OF_RANGE, to_plausible_timestamp};
+use crate::values::{Type, Value, json, quoted};
+use chrono::TimeDelta;
+use rust_decimal::Decimal;
+
+const INTERVAL_TOO_LONG: &str = "the interval is too long";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Arithmetic {
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+    Remainder,
+}
+
+impl Arithmetic {
+    pub(crate) fn symbol(self) -> &'static str {
+        match self {
+            Arithmetic::Add => "+",
+            Arithmetic::Subtract => "-",
+            Arithmetic::Multiply => "*",
+            Arithmetic::Divide => "/",
+            Arithmetic::Remainder => "%",
+        }
+    }
+
+    /// Applies the operator to non-NULL values.
+    ///
+    /// Whole numbers are exact within 64 bits regardless of their type, because one source may send both `7` and `7.5`. So `7 /
+    /// 2` is 3.5, and a sum that overflows an INTEGER is a FLOAT.
+    #[inline]
+    pub(crate) fn apply<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
+        if matches!(left, Value::Decimal(_)) || matches!(right, Value::Decimal(_)) {
+            if let Some(result) = self.of_decimals(left, right) {
+                return Ok(Value::of_decimal(result));
+            }
+        } else if let (Some(left), Some(right)) = (left.as_integer(), right.as_integer())
+            && let Some(result) = self.of_integers(left, right)
+        {
+            return Ok(Value::Integer(result));
+        }
+        match (left.to_float(), right.to_float()) {
+            (Some(left), Some(right)) => Ok(Value::Float(self.of_floats(left, right)?)),
+            _ => self.of_times(left, right),
+        }
+    }
+
+    /// Returns `None` if an operand or the result is not a DECIMAL.
+    fn of_decimals(self, left: &Value<'_>, right: &Value<'_>) -> Option<Decimal> {
+        let (left, right) = (left.to_decimal()?, right.to_decimal()?);
+        match self {
+            Arithmetic::Add => left.checked_add(right),
+            Arithmetic::Subtract => left.checked_sub(right),
+            Arithmetic::Multiply => left.checked_mul(right),
+            Arithmetic::Divide => left.checked_div(right),
+            Arithmetic::Remainder => left.checked_rem(right),
+        }
+    }
+
+    /// Returns `None` if the result is not an INTEGER.
+    fn of_integers(self, left: i64, right: i64) -> Option<i64> {
+        match self {
+            Arithmetic::Add => left.checked_add(right),
+            Arithmetic::Subtract => left.checked_sub(right),
+            Arithmetic::Multiply => left.checked_mul(right),
+            Arithmetic::Divide => None,
+            Arithmetic::Remainder => left.checked_rem(right),
+        }
+    }
+
+    fn of_floats(self, left: f64, right: f64) -> Result<f64, &'static str> {
+        let result = match self {
+            Arithmetic::Add => left + right,
+            Arithmetic::Subtract => left - right,
+            Arithmetic::Multiply => left * right,
+            Arithmetic::Divide | Arithmetic::Remainder if right == 0.0 => return Err("division by zero"),
+            Arithmetic::Divide => left / right,
+            Arithmetic::Remainder => left % right,
+        };
+        finite(result).ok_or("the result is too large")
+    }
+
+    fn of_times<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
+        use Arithmetic::{Add, Divide, Multiply, Subtract};
+        let interval = |result: Option<Interval>| Ok(Value::Interval(result.ok_or(INTERVAL_TOO_LONG)?));
+        let is_instant =
+            |value: &Value<'_>| matches!(value, Value::Date(_) | Value::Timestamp(_)) || value.is_number();
+        match (self, left, right, right.to_float()) {
+            (Subtract, Value::Json(json), Value::Text(key), _) => Ok(without(json, key)),
+            (Add | Subtract, Value::Text(_), _, _) | (Add | Subtract, _, Value::Text(_), _) => {
+                self.of_texts(left, right)
+            }
+            (Subtract, _, Value::Interval(right), _) => Add.of_times(left, &interval(right.negative())?),
+            (Add, Value::Interval(left), Value::Interval(right), _) => interval(left.plus(*right)),
+            (Add, Value::Time(time), Value::Interval(right), _) => {
+                Ok(Value::Time(*time + TimeDelta::microseconds(right.micros % DAY)))
+            }
+            (Add, _, Value::Interval(right), _) if is_instant(left) => {
+                Ok(Value::Timestamp(time::add(to_plausible_timestamp(left)?, *right).ok_or(OUT_OF_RANGE)?))
+            }
+            (Add | Subtract, Value::Date(date), _, Some(_)) => {
+                let days = right.as_integer().ok_or_else(|| right.type_error("a whole number of days"))?;
+                let days = TimeDelta::try_days(days).map(|days| if self == Add { days } else { -days });
+                Ok(Value::Date(days.and_then(|days| date.checked_add_signed(days)).ok_or(OUT_OF_RANGE)?))
+            }
+            (Add, Value::Date(date), Value::Time(time), _) => {
+                Ok(Value::Timestamp(date.and_time(*time).and_utc()))
+            }
+            (Add, Value::Interval(_), Value::Time(_), _) | (Add, Value::Time(_), Value::Date(_), _) => {
+                self.of_times(right, left)
+            }
+            (Add, Value::Interval(_), _, _) if is_instant(right) => self.of_times(right, left),
+            (Add, _, Value::Date(_), _) | (Multiply, _, Value::Interval(_), _) if left.is_number() => {
+                self.of_times(right, left)
+            }
+            (Subtract, Value::Date(left), Value::Date(right), _) => {
+                Ok(Value::Integer((*left - *right).num_days()))
+            }
+            (Subtract, Value::Time(left), Value::Time(right), _) => interval(
+                (*left - *right).num_microseconds().and_then(|micros| Interval::of_difference(micros.into())),
+            ),
+            (Subtract, _, _, _) if is_instant(left) && is_instant(right) => {
+                let (end, start) = (to_plausible_timestamp(left)?, to_plausible_timestamp(right)?);
+                interval(Interval::of_difference(time::micros_between(start, end)))
+            }
+            (Multiply, Value::Interval(left), _, Some(factor)) => interval(left.times(factor)),
+            (Divide, Value::Interval(_), _, Some(0.0)) => Err("division by zero".into()),
+            (Divide, Value::Interval(left), _, Some(divisor)) => interval(left.scaled(|part| part / divisor)),
+            (Divide, Value::Interval(left), Value::Interval(right), _) => {
+                Ok(Value::Float(self.of_floats(left.length_micros() as f64, right.length_micros() as f64)?))
+            }
+            _ => Err(not_a_number(left, right)),
+        }
+    }
+
+    /// Reads a string as the kind of time that suits the other operand.
+    fn of_texts<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
+        let read = |value: &Value<'_>, other: &Value<'_>| {
+            let Value::Text(text) = value else { return Ok(value.clone().into_owned()) };
+            let timestamp = || Type::Timestamp.read(text);
+            let or_else = |error, kind: Type| kind.read(text).map_err(|_| error);
+            match other {
+                Value::Date(_) if !text.contains(':') => {
+                    Type::Date.read(text).or_else(|error| or_else(error, Type::Interval))
+                }
+                Value::Date(_) | Value::Timestamp(_) => {
+                    timestamp().or_else(|error| or_else(error, Type::Interval))
+                }
+                Value::Interval(_) => timestamp()
+                    .or_else(|error| or_else(error, Type::Time))
+                    .or_else(|error| or_else(error, Type::Interval)),
+                Value::Time(_) if self == Arithmetic::Add => Type::Interval.read(text),
+                Value::Time(_) => Type::Time.read(text).or_else(|error| or_else(error, Type::Interval)),
+                Value::Text(_) if self == Arithmetic::Subtract && text.parse::<f64>().is_err() => {
+                    timestamp().map_err(|_| value.type_error("a number"))
+                }
+                _ => Err(not_a_number(left, right)),
+            }
+        };
+        self.of_times(&read(left, right)?, &read(right, left)?)
+    }
+}
+
+/// Removes a field from an object, or a string from an array.
+fn without<'a>(json: &str, key: &str) -> Value<'a> {
+    if json.starts_with('[') {
+        let key = quoted(key);
+        return Value::array(json::elements(json).filter(|element| *element != key));
+    }
+    let fields: Vec<_> = json::fields(json).filter(|(name, _)| name != key).collect();
+    Value::object(fields.iter().map(|(name, value)| (name.as_ref(), (*value).to_owned())))
+}
+
+fn not_a_number(left: &Value<'_>, right: &Value<'_>) -> String {
+    if left.is_number() { right.type_error("a number") } else { left.type_error("a number") }
+}

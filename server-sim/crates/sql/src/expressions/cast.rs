@@ -1,0 +1,179 @@
+//! `CAST(… AS …)`.
+
+use super::function_entry::Outcome;
+use crate::values::interval::{Interval, SECOND};
+use crate::values::number::{integer, parse_decimal};
+use crate::values::time::to_timestamp;
+use crate::values::{Type, Value, quoted};
+use rust_decimal::{Decimal, RoundingStrategy};
+use std::borrow::Cow;
+
+/// The target type of a cast: `to`, possibly nested in arrays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Target {
+    pub(crate) to: Type,
+    pub(crate) levels: u8,
+    pub(crate) modifier: Modifier,
+}
+
+/// A refinement of the target type.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(crate) enum Modifier {
+    #[default]
+    None,
+    /// `DECIMAL(precision, scale)`
+    Decimal { precision: u8, scale: u8 },
+    /// `VARCHAR(length)`, which cuts longer strings.
+    Length(u32),
+    /// Rounds to the nearest integer instead of down.
+    Round,
+}
+
+impl Target {
+    pub(crate) const fn to(to: Type) -> Target {
+        Target { to, levels: 0, modifier: Modifier::None }
+    }
+
+    /// Casts a non-NULL value to this type.
+    pub(crate) fn cast<'a>(self, value: &Value<'a>) -> Outcome<'a> {
+        let Some(levels) = self.levels.checked_sub(1) else { return self.scalar(value) };
+        let (element, array) = (Target { levels, ..self }, to_array(value)?);
+        let cast = array.elements()?.into_iter().map(|json| match Value::of_json(json) {
+            Some(Value::Null) => Ok("null".to_owned()),
+            Some(value) => element.cast(&value).map(|value| value.to_json()),
+            None => Err(value.type_error("an array")),
+        });
+        Ok(Value::array(cast.collect::<Result<Vec<_>, _>>()?))
+    }
+
+    fn scalar<'a>(self, value: &Value<'a>) -> Outcome<'a> {
+        let to = self.to;
+        let refused = || value.type_error(&format!("what a cast to {} takes", to.name()));
+        let rounds = self.modifier == Modifier::Round;
+        Ok(match (to, value) {
+            (Type::Decimal, _) => self.decimal(value).ok_or_else(refused)??,
+            (Type::Text, _) => self.text(value),
+            (to, value) if value.kind() == to => value.clone(),
+            (Type::Integer, Value::Float(number)) => {
+                Value::Integer(integer(if rounds { number.round_ties_even() } else { number.floor() })?)
+            }
+            (Type::Integer, Value::Decimal(number)) => {
+                let whole =
+                    Value::Decimal(if rounds { round(*number, 0) } else { number.floor() }).as_integer();
+                Value::Integer(whole.ok_or_else(|| format!("{number} is too large for an INTEGER"))?)
+            }
+            (Type::Integer, Value::Boolean(value)) => Value::Integer((*value).into()),
+            (Type::Integer, Value::Date(_) | Value::Timestamp(_)) => {
+                Value::Integer(to_timestamp(value)?.timestamp_millis())
+            }
+            (Type::Integer | Type::Float, Value::Text(text)) => {
+                self.scalar(&parsed(text).ok_or_else(refused)?)?
+            }
+            (Type::Float, Value::Boolean(value)) => Value::Float(f64::from(u8::from(*value))),
+            (Type::Float, _) => Value::Float(value.to_float().ok_or_else(refused)?),
+            (Type::Boolean, Value::Text(text)) => match text.trim().to_ascii_uppercase().as_str() {
+                "TRUE" | "T" | "YES" | "Y" | "ON" => Value::Boolean(true),
+                "FALSE" | "F" | "NO" | "N" | "OFF" => Value::Boolean(false),
+                number => self.scalar(&parsed(number).ok_or_else(refused)?)?,
+            },
+            (Type::Boolean, _) => Value::Boolean(value.to_float().ok_or_else(refused)? != 0.0),
+            (Type::Date | Type::Time | Type::Timestamp | Type::Interval, Value::Text(text)) => {
+                to.read(text)?
+            }
+            (Type::Date, _) => Value::Date(to_timestamp(value).map_err(|_| refused())?.date_naive()),
+            (Type::Time, _) => Value::Time(to_timestamp(value).map_err(|_| refused())?.time()),
+            (Type::Timestamp, _) => Value::Timestamp(to_timestamp(value).map_err(|_| refused())?),
+            (Type::Interval, _) => {
+                let micros = integer((value.to_float().ok_or_else(refused)? * SECOND as f64).round())?;
+                Value::Interval(Interval { micros, ..Interval::default() })
+            }
+            (Type::Bytes, Value::Text(text)) => Value::Bytes(text.as_bytes().to_vec().into()),
+            (Type::Json, Value::Text(text)) => {
+                Value::of_any_json(text).ok_or_else(|| value.type_error("JSON"))?
+            }
+            (Type::Json, _) => value.clone(),
+            _ => return Err(refused()),
+        })
+    }
+
+    fn text<'a>(self, value: &Value<'a>) -> Value<'a> {
+        let mut text = match value {
+            Value::Text(text) | Value::Json(text) => text.clone(),
+            other => Cow::Owned(other.to_text().into_owned()),
+        };
+        if let Modifier::Length(length) = self.modifier
+            && let Some((end, _)) = text.char_indices().nth(length as usize)
+        {
+            text = text[..end].to_owned().into();
+        }
+        Value::Text(text)
+    }
+
+    /// Returns `None` if the value is not a number.
+    fn decimal<'a>(self, value: &Value<'_>) -> Option<Outcome<'a>> {
+        // A number with more than 28 digits after the point is rounded.
+        let nearest =
+            |number: f64| (number.abs() < 1.0).then(|| parse_decimal(&format!("{number:.28}"))).flatten();
+        let number = match value {
+            Value::Boolean(value) => Some(u8::from(*value).into()),
+            Value::Text(text) => match parse_decimal(text.trim()) {
+                Some(number) => Some(number),
+                None => {
+                    let float = parsed(text)?.to_float()?;
+                    let rounded =
+                        Some(text.trim()).filter(|text| text.len() <= 64).and_then(|text| text.parse().ok());
+                    rounded.or_else(|| nearest(float))
+                }
+            },
+            _ => {
+                let float = value.to_float()?;
+                value.to_decimal().or_else(|| nearest(float))
+            }
+        };
+        let (number, name) = match self.modifier {
+            Modifier::Decimal { precision, scale } => {
+                (number.and_then(|number| fit(number, precision, scale)), Some((precision, scale)))
+            }
+            _ => (number, None),
+        };
+        Some(number.map(Value::of_decimal).ok_or_else(|| {
+            let digits = name.map(|(precision, scale)| format!("({precision}, {scale})")).unwrap_or_default();
+            value.type_error(&format!("small enough for a DECIMAL{digits}"))
+        }))
+    }
+}
+
+/// Rounds to a number of digits after the point, with ties going away from zero.
+pub(crate) fn round(number: Decimal, scale: u32) -> Decimal {
+    number.round_dp_with_strategy(scale, RoundingStrategy::MidpointAwayFromZero)
+}
+
+/// Gives a number the scale. Returns `None` if it then has more digits than `precision`.
+fn fit(number: Decimal, precision: u8, scale: u8) -> Option<Decimal> {
+    let mut number = round(number, scale.into());
+    let whole_digits = number.trunc().mantissa().unsigned_abs().checked_ilog10().map_or(0, |log| log + 1);
+    number.rescale(u32::from(scale).min(Decimal::MAX_SCALE));
+    (whole_digits <= precision.saturating_sub(scale).into()).then_some(number)
+}
+
+/// Parses a number from a string.
+fn parsed(text: &str) -> Option<Value<'static>> {
+    match text.trim().parse() {
+        Ok(integer) => Some(Value::Integer(integer)),
+        Err(_) => text.trim().parse().ok().map(Value::of_number).filter(|value| !value.is_null()),
+    }
+}
+
+/// Reads a string as a JSON array, or as a flat array literal such as `{a,b}`. Other values stay as they are.
+pub(crate) fn to_array<'v>(value: &'v Value<'_>) -> Outcome<'v> {
+    let Value::Text(text) = value else { return Ok(value.borrowed()) };
+    let literal = text.trim().strip_prefix('{').and_then(|text| text.strip_suffix('}'));
+    let array = match literal {
+        Some(list) if list.contains(['{', '"']) => Value::of_any_json(&format!("[{list}]")),
+        Some(list) => Some(Value::array(list.split_terminator(',').map(str::trim).map(|element| {
+            if element.eq_ignore_ascii_case("NULL") { "null".to_owned() } else { quoted(element) }
+        }))),
+        None => Value::of_any_json(text),
+    };
+    array.ok_or_else(|| value.type_error("an array"))
+}

@@ -1,0 +1,104 @@
+//! Writes the results of groups to a flow.
+
+use super::output::{Output, Sink};
+use super::table::Table;
+use crate::expressions::window::Span;
+use crate::operators::flow::{self, END, Input, Origin};
+use crate::operators::node::Outcome;
+use crate::operators::results::{Refusal, Results, refused};
+use hstream_query::engine::SqlError;
+
+/// The kind of flow that a grouped operator emits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FlowKind {
+    /// Append-only. The time of a row is the end of its window.
+    Final,
+    AppendOnly,
+    Updating,
+    /// Updating. As in a view read, a failed expression is not reported.
+    ViewRows,
+}
+
+pub(super) struct FlowSink<'a> {
+    kind: FlowKind,
+    time_ms: i64,
+    rows: &'a mut flow::Output,
+    errors: &'a mut Results,
+    /// A buffer for encoding an id.
+    id: Vec<u8>,
+}
+
+impl<'a> FlowSink<'a> {
+    pub(super) fn new(kind: FlowKind, time_ms: i64, outcome: &'a mut Outcome) -> Self {
+        FlowSink { kind, time_ms, rows: &mut outcome.rows, errors: &mut outcome.errors, id: Vec::new() }
+    }
+
+    fn is_updating(&self) -> bool {
+        matches!(self.kind, FlowKind::Updating | FlowKind::ViewRows)
+    }
+
+    pub(super) fn delete(&mut self, id: &[u8]) {
+        if self.is_updating() {
+            self.rows.delete(id);
+        }
+    }
+
+    pub(super) fn settle(&mut self, table: &Table, group: u32) {
+        self.id.clear();
+        table.write_id(group, &mut self.id);
+        self.rows.settle(&self.id);
+    }
+
+    /// Emits the result of an aggregate without `GROUP BY` over no rows.
+    pub(super) fn emit_empty(&mut self, output: &Output, table: &Table) -> Result<(), SqlError> {
+        let mut empty = table.another();
+        let group = empty.begin(empty.row(&[]), Span::default());
+        output.write(&empty, &[group], self)
+    }
+}
+
+impl Sink for FlowSink<'_> {
+    fn add_result(
+        &mut self,
+        (table, group): (&Table, u32),
+        key: String,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        self.id.clear();
+        let id = self.is_updating().then(|| {
+            table.write_id(group, &mut self.id);
+            self.id.as_slice()
+        });
+        let time = if self.kind == FlowKind::Final { table.span(group).last } else { self.time_ms };
+        self.rows.try_push(id, Origin::at(time), &key, write)
+    }
+
+    fn omit(&mut self, table: &Table, group: u32) {
+        if self.is_updating() {
+            self.id.clear();
+            table.write_id(group, &mut self.id);
+            self.rows.delete(&self.id);
+        }
+    }
+
+    fn report(&mut self, reason: &'static str, why: String) {
+        if self.kind != FlowKind::ViewRows {
+            self.errors.leave_out_group(reason, why);
+        }
+    }
+
+    fn result_bytes(&self) -> usize {
+        self.rows.bytes()
+    }
+}
+
+/// Returns the time for the results of a step. It is not before any earlier watermark, nor before a row of the step.
+pub(super) fn step_time(input: &Input<'_>, previous: i64) -> i64 {
+    let rows = input.batches.iter().map(|batch| i64::try_from(batch.time_ms).unwrap_or(END - 1));
+    rows.fold(if input.watermark == END { previous } else { input.watermark }, i64::max)
+}
+
+/// Returns the only input of an operator.
+pub(super) fn only<'i, 'a>(inputs: &'i [Input<'a>]) -> Result<&'i Input<'a>, SqlError> {
+    inputs.first().ok_or_else(|| refused("GROUP BY has no input"))
+}

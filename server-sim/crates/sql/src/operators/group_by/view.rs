@@ -1,0 +1,192 @@
+//! Presents the groups of a view as the rows of a finite `SELECT`.
+
+use super::closed_windows::ClosedWindows;
+use super::eviction::Evicted;
+use super::output::{GroupColumns, Output, Sink};
+use super::state_schema::{StateSchema, group_id};
+use super::table::Table;
+use crate::expressions::Expression;
+use crate::expressions::evaluator::MAX_CHUNK_ROWS;
+use crate::expressions::window::Span;
+use crate::logical::select::{Grouping, Item};
+use crate::operators::results::refused;
+use crate::operators::view_rows::{RowVisitor, Source};
+use crate::state::state_codec;
+use crate::values::Value;
+use chrono::Utc;
+use hstream_query::engine::SqlError;
+use hstream_query::part_of;
+use std::ops::ControlFlow;
+
+/// The condition and select list of a view's query.
+#[derive(Debug)]
+pub(super) struct View {
+    group_columns: GroupColumns,
+    having: Option<Expression>,
+    /// Name and expression of each view column.
+    columns: Vec<(String, Expression)>,
+    /// Whether only closed windows are visible.
+    is_final: bool,
+}
+
+impl View {
+    pub(super) fn new(grouping: &Grouping, items: &[Item]) -> View {
+        let columns = items.iter().filter_map(|item| match item {
+            Item::Field(name, expression) => Some((name.clone(), expression.clone())),
+            Item::All | Item::Key(_) => None,
+        });
+        View {
+            group_columns: GroupColumns::new(grouping),
+            having: grouping.having.as_ref().map(|(condition, _)| condition.clone()),
+            columns: columns.collect(),
+            is_final: grouping.is_final,
+        }
+    }
+
+    pub(super) fn is_final(&self) -> bool {
+        self.is_final
+    }
+
+    pub(super) fn names(&self) -> Vec<&str> {
+        self.columns.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Returns the encoded group key if `equal` fixes every `GROUP BY` value, which allows a lookup instead of a scan.
+    fn key(&self, equal: &[Option<&Value<'static>>]) -> Option<Vec<u8>> {
+        let mut key = Vec::new();
+        for by in 0..self.group_columns.by {
+            let value = self.columns.iter().zip(equal).find_map(|((_, expression), value)| {
+                value.filter(|_| *expression == Expression::Column(by))
+            })?;
+            state_codec::write(&mut key, value);
+        }
+        Some(key)
+    }
+}
+
+/// A view and its current groups.
+pub(super) struct ViewRows<'a> {
+    pub(super) view: &'a View,
+    pub(super) table: &'a Table,
+    pub(super) evicted: &'a Evicted,
+    pub(super) closed_windows: Option<&'a ClosedWindows>,
+    pub(super) schema: &'a StateSchema,
+}
+
+impl<'a> ViewRows<'a> {
+    fn is_visible(&self, group: u32) -> bool {
+        !self.view.is_final && !self.evicted.is_partial(self.table.span(group).first)
+    }
+
+    /// Decodes the closed groups whose stored key is `wanted`, and passes them to `each` in small tables until it breaks.
+    fn closed_groups(
+        &self,
+        wanted: impl Fn(&'a [u8]) -> bool,
+        mut each: impl FnMut(&Table) -> Result<ControlFlow<()>, SqlError>,
+    ) -> Result<(), SqlError> {
+        let Some(closed_windows) = self.closed_windows else { return Ok(()) };
+        let damaged = || refused("a closed window of this view cannot be decoded");
+        let mut chunk = self.table.another();
+        for (stored, state) in closed_windows.iter().filter(|(stored, _)| wanted(stored)) {
+            chunk.restore(group_id(stored).ok_or_else(damaged)?, state, self.schema).ok_or_else(damaged)?;
+            if chunk.len() == MAX_CHUNK_ROWS {
+                if each(&chunk)?.is_break() {
+                    return Ok(());
+                }
+                chunk = self.table.another();
+            }
+        }
+        each(&chunk).map(drop)
+    }
+
+    /// Writes the rows of the groups in one state part.
+    pub(super) fn emit_part(&self, part: u32, output: &Output, sink: &mut impl Sink) -> Result<(), SqlError> {
+        let open: Vec<u32> = self.table.part(part).filter(|group| self.is_visible(*group)).collect();
+        output.write(self.table, &open, sink)?;
+        self.closed_groups(
+            |stored| part_of(stored) == part,
+            |chunk| output.write(chunk, &chunk.groups().collect::<Vec<_>>(), sink).map(ControlFlow::Continue),
+        )
+    }
+}
+
+impl Source for ViewRows<'_> {
+    fn columns(&self) -> Vec<&str> {
+        self.view.names()
+    }
+
+    fn scan(
+        &self,
+        needed: &[bool],
+        equal: &[Option<&Value<'static>>],
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        let (view, table) = (self.view, self.table);
+        let (reader, key) = (RowReader::new(view, needed), view.key(equal));
+        // An aggregate without GROUP BY has one row, also over no input.
+        if view.group_columns.first_aggregate == 0 && table.len() == 0 {
+            let mut empty = table.another();
+            let group = empty.begin(empty.row(&[]), Span::default());
+            let _ = reader.read(&empty, [group].into_iter(), each);
+            return Ok(());
+        }
+        let is_visible = |group: &u32| self.is_visible(*group);
+        let flow = match &key {
+            _ if view.is_final => ControlFlow::Continue(()),
+            Some(key) => reader.read(table, table.with_key(key).into_iter().filter(is_visible), each),
+            None => reader.read(table, table.groups().filter(is_visible), each),
+        };
+        if flow.is_break() {
+            return Ok(());
+        }
+        let values = |stored| Some(table.split_key(group_id(stored)?)?.1);
+        self.closed_groups(
+            |stored| key.is_none() || key.as_deref() == values(stored),
+            |chunk| Ok(reader.read(chunk, chunk.groups(), each)),
+        )
+    }
+}
+
+/// Evaluates the columns of a view that one read needs.
+struct RowReader {
+    group_columns: GroupColumns,
+    /// The columns of a group that the expressions use.
+    wanted: Vec<bool>,
+    having: Option<Expression>,
+    /// `None` for a column that the read does not need.
+    expressions: Vec<Option<Expression>>,
+}
+
+impl RowReader {
+    fn new(view: &View, needed: &[bool]) -> RowReader {
+        let now = Utc::now();
+        let having = view.having.clone().map(|condition| condition.at(now));
+        let columns = view.columns.iter().zip(needed);
+        let expressions: Vec<_> = columns
+            .map(|((_, expression), is_needed)| is_needed.then(|| expression.clone().at(now)))
+            .collect();
+        let mut wanted = vec![false; view.group_columns.count];
+        having.iter().chain(expressions.iter().flatten()).for_each(|expression| expression.mark(&mut wanted));
+        RowReader { group_columns: view.group_columns, wanted, having, expressions }
+    }
+
+    fn read(
+        &self,
+        table: &Table,
+        groups: impl Iterator<Item = u32>,
+        each: &mut RowVisitor<'_>,
+    ) -> ControlFlow<()> {
+        let mut values = Vec::new();
+        for group in groups {
+            self.group_columns.read(table, group, &self.wanted, &mut values);
+            if self.having.as_ref().is_none_or(|condition| condition.holds(&values) == Ok(true)) {
+                // A failed expression is NULL in the view.
+                let row = self.expressions.iter().map(|expression| {
+                    expression.as_ref().and_then(|expression| expression.evaluate(&values).ok())
+                });
+                each(&row.map(|value| value.unwrap_or(Value::Null)).collect::<smallvec::SmallVec<[_; 8]>>())?;
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,212 @@
+//! Joins two updating inputs, and keeps the results up to date.
+//!
+//! The changes of the inputs wait in logs. Each is compared with the table of the other side, and then enters its own table.
+
+use super::action::{DELETE, SET};
+use super::condition::Condition;
+use super::description;
+use super::keys::KeyHasher;
+use super::log::Log;
+use super::net_changes::{Joined, NetChanges};
+use super::probe::{Budget, Probe};
+use super::reader::Reader;
+use super::row::{Row, ordered};
+use super::stored::{PROGRESS, Progress, TABLE_ROW, restored};
+use super::table::{Slot, Table};
+use crate::logical::operator_plans::JoinPlan;
+use crate::operators::flow::{END, Input, Origin};
+use crate::operators::node::{Node, Outcome};
+use crate::operators::results::Results;
+use crate::state::state_codec::{signed, write_signed};
+use hstream_query::engine::SqlError;
+
+/// A symmetric hash join with retractions.
+#[derive(Debug)]
+pub(super) struct UpdatingJoin {
+    plan: JoinPlan,
+    hasher: KeyHasher,
+    readers: [Reader; 2],
+    condition: Condition,
+    tables: [Table; 2],
+    pending: [Log; 2],
+    /// The search that the last step has interrupted.
+    probe: Option<Probe>,
+    /// The watermark of the output.
+    output: i64,
+    progress: Progress,
+}
+
+impl UpdatingJoin {
+    pub(super) fn new(plan: JoinPlan) -> UpdatingJoin {
+        let hasher = KeyHasher::default();
+        UpdatingJoin {
+            readers: [0, 1].map(|side| Reader::new(&plan, side, &hasher)),
+            hasher,
+            condition: Condition::new(&plan),
+            tables: [0, 1].map(Table::new),
+            pending: [0, 1].map(|side| Log::new(side, i64::MAX)),
+            probe: None,
+            output: i64::MIN,
+            progress: Progress::default(),
+            plan,
+        }
+    }
+
+    /// Appends the changes of an input to its log.
+    fn read(&mut self, side: usize, input: &Input<'_>, outcome: &mut Outcome) -> Result<(), SqlError> {
+        let log = &mut self.pending[side];
+        let now = Origin::at(if input.watermark == END { self.output } else { input.watermark });
+        self.readers[side]
+            .read_changes((input, now), &mut outcome.errors, |hash, change| log.push(hash, change))?;
+        log.seal();
+        Ok(())
+    }
+
+    /// Compares the first pending change of a side with its partners. Returns `false` if the step ends before the last one.
+    ///
+    /// `counts` receives the partners whose number of matches changes.
+    fn compare(&self, probe: &mut Probe, work: &mut Work<'_>, counts: &mut Vec<(usize, u64)>) -> bool {
+        let (side, kind) = (probe.side, self.plan.kind);
+        let (own, other) = (&self.tables[side], &self.tables[1 - side]);
+        let Some((hash, change)) = self.pending[side].get(self.pending[side].head()) else { return true };
+        let old = own.find(change.id).map(|slot| own.slot(slot));
+        let (old_row, old_hash) = (old.map_or(Row::EMPTY, Slot::row), old.and_then(|old| old.hash));
+        let new_hash = (change.time == SET).then_some(hash);
+        // A row that keeps its key needs one pass, and its results are never withdrawn in between.
+        let passes = [old_hash.filter(|_| old_hash != new_hash), new_hash];
+        for hash in passes.into_iter().skip(probe.is_second_pass.into()) {
+            let first = probe.next;
+            for (entry, slot) in hash.into_iter().flat_map(|hash| other.partners(hash, first)) {
+                if !work.budget.take(work.net.bytes()) {
+                    probe.next = entry;
+                    return false;
+                }
+                let (partner, matches) = (other.slot(slot).row(), other.slot(slot).matches);
+                let was_match =
+                    hash == old_hash && self.condition.holds(ordered(side, &old_row, &partner)) == Ok(true);
+                let is_match =
+                    hash == new_hash && probe.test(&self.condition, (&change, &partner), work.errors);
+                if kind.emits_pairs() {
+                    let pair = Joined::Pair(ordered(side, &change, &partner));
+                    work.net.update(pair, (was_match, is_match), change.origin);
+                }
+                if was_match != is_match && kind.tracks_matches(1 - side) {
+                    let after = if is_match { matches + 1 } else { matches.saturating_sub(1) };
+                    let [existed, exists] =
+                        [matches, after].map(|count| kind.emits_alone(1 - side, count > 0));
+                    if existed != exists {
+                        work.net.update(Joined::Alone(1 - side, &partner), (existed, exists), change.origin);
+                    }
+                    counts.push((slot, after));
+                }
+            }
+            (probe.is_second_pass, probe.next) = (true, Probe::FIRST_ENTRY);
+        }
+        let existed = old.is_some_and(|old| kind.emits_alone(side, old.matches > 0));
+        let exists = change.time != DELETE && kind.emits_alone(side, probe.matches > 0);
+        work.net.update(Joined::Alone(side, &change), (existed, exists), change.origin);
+        true
+    }
+
+    /// Applies the pending changes, until the step ends.
+    fn apply_pending(&mut self, outcome: &mut Outcome) {
+        let mut work =
+            Work { budget: Budget::default(), net: NetChanges::default(), errors: &mut outcome.errors };
+        let mut counts = Vec::new();
+        while let Some(side) = self.pending.iter().position(Log::has_pending) {
+            let mut probe = self.probe.take().unwrap_or(Probe::new(side));
+            let side = probe.side;
+            let is_complete =
+                work.budget.take(work.net.bytes()) && self.compare(&mut probe, &mut work, &mut counts);
+            counts.drain(..).for_each(|(slot, matches)| self.tables[1 - side].set_matches(slot, matches));
+            if !is_complete {
+                self.probe = Some(probe);
+                break;
+            }
+            if let Some((hash, change)) = self.pending[side].get(self.pending[side].head()) {
+                let matches = if self.plan.kind.tracks_matches(side) { probe.matches } else { 0 };
+                self.tables[side].apply((hash, &change), matches, &mut outcome.changes);
+            }
+            self.pending[side].pop();
+        }
+        work.net.emit(&mut outcome.rows);
+    }
+
+    fn restore_entry(&mut self, key: &[u8], state: &[u8]) -> Option<()> {
+        match *key {
+            [PROGRESS] => {
+                let rest = &mut self.progress.restore(state)?;
+                self.pending.iter_mut().try_for_each(|log| log.restore_position(rest))?;
+                self.tables.iter_mut().try_for_each(|table| table.restore_position(rest))?;
+                (self.probe, self.output) = (Probe::read(rest)?, signed(rest)?);
+                rest.is_empty().then_some(())
+            }
+            [TABLE_ROW, side, ref id @ ..] => {
+                self.tables.get_mut(usize::from(side))?.restore(id, state, &self.hasher)
+            }
+            [kind, side, ref number @ ..] => {
+                self.pending.get_mut(usize::from(side))?.restore(kind, number, state, &self.hasher)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The outcome of a step so far.
+struct Work<'a> {
+    budget: Budget,
+    net: NetChanges,
+    errors: &'a mut Results,
+}
+
+impl Node for UpdatingJoin {
+    fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
+        let (was_busy, before) = (self.is_busy(), outcome.changes.len());
+        for (side, input) in inputs.iter().enumerate() {
+            self.read(side, input, outcome)?;
+        }
+        self.apply_pending(outcome);
+        if !self.is_busy() {
+            self.output = self.output.max(inputs[0].watermark.min(inputs[1].watermark));
+        }
+
+        let changes = &mut outcome.changes;
+        self.tables.iter_mut().for_each(|table| table.save(changes));
+        self.pending.iter_mut().for_each(|log| log.save(changes));
+        if was_busy || changes.len() > before {
+            self.progress.save(changes, |out| {
+                self.pending.iter().for_each(|log| log.write_position(out));
+                self.tables.iter().for_each(|table| table.write_position(out));
+                Probe::write(self.probe, out);
+                write_signed(out, self.output);
+            });
+        }
+        Ok(self.output)
+    }
+
+    fn describe(&self) -> Vec<String> {
+        description::updating(&self.plan)
+    }
+
+    fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        restored(self.restore_entry(key, state))
+    }
+
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        self.progress.part(part, each);
+        self.pending.iter().for_each(|log| log.part(part, each));
+        self.tables.iter().for_each(|table| table.part(part, each));
+    }
+
+    fn is_busy(&self) -> bool {
+        self.pending.iter().any(Log::has_pending)
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.tables.iter().map(Table::held_bytes).chain(self.pending.iter().map(Log::held_bytes)).sum()
+    }
+
+    fn memory_advice(&self) -> String {
+        format!("join fewer rows or columns of {} and {}", self.plan.sides[0].name, self.plan.sides[1].name)
+    }
+}

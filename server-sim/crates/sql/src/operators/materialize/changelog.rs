@@ -1,0 +1,119 @@
+//! Turns a flow into append-only rows that say how each result changed.
+
+use super::rows::{Row, StoredRows, rows_of};
+use crate::operators::flow::{END, Input, Origin, Output};
+use crate::operators::node::{Node, Outcome};
+use crate::values::struct_codec::{self, nested};
+use bytes::Bytes;
+use hashbrown::HashSet;
+use hstream_query::engine::SqlError;
+
+pub(super) struct Changelog {
+    column: String,
+    has_updating_input: bool,
+    /// The last emitted version of each row that can still change.
+    rows: StoredRows,
+}
+
+impl Changelog {
+    pub(super) fn new(column: String, has_updating_input: bool) -> Changelog {
+        Changelog { column, has_updating_input, rows: StoredRows::default() }
+    }
+
+    /// Emits a row with the change column, which replaces a field of the same name.
+    fn emit(&self, change: &str, row: Row<'_>, origin: Origin, output: &mut Output) {
+        let (fields, column) = (|| struct_codec::entries(row.fields).flatten(), self.column.as_bytes());
+        output.push(None, origin, row.key, |out| {
+            if fields().any(|(name, _)| name == column) {
+                for (name, value) in fields().filter(|(name, _)| *name != column) {
+                    struct_codec::copy_member(out, name, value);
+                }
+            } else {
+                out.extend_from_slice(row.fields);
+            }
+            write_entry(out, &self.column, |out| struct_codec::text(out, STRING_VALUE, change));
+        });
+    }
+}
+
+/// The field number of a string in `google.protobuf.Value`.
+const STRING_VALUE: u8 = 3;
+
+fn write_entry(out: &mut Vec<u8>, name: &str, value: impl FnOnce(&mut Vec<u8>)) {
+    nested(out, 1, |out| {
+        struct_codec::text(out, 1, name);
+        nested(out, 2, value);
+    });
+}
+
+impl Node for Changelog {
+    fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
+        let Some(input) = inputs.first() else { return Ok(END) };
+        let Outcome { rows: output, changes, .. } = outcome;
+        if !self.has_updating_input {
+            rows_of(input).for_each(|(row, origin)| self.emit("insert", row, origin, output));
+            return Ok(input.watermark);
+        }
+        // Untouched capacity uses no physical memory.
+        let input_bytes: usize = input.batches.iter().flat_map(|batch| batch.records).map(Bytes::len).sum();
+        output.reserve(input_bytes + input_bytes / 4);
+        // Deletions come first, so that the last record of a partition key is never the deletion of a replaced row.
+        for id in input.deleted {
+            if let Some(known) = self.rows.seek(id) {
+                self.emit("delete", self.rows.row(known), Origin::at(input.watermark), output);
+                self.rows.remove(known, changes);
+            }
+        }
+        let settled: HashSet<&Bytes> = input.settled.iter().collect();
+        let mut upserts = Vec::with_capacity(input.ids.len());
+        for ((row, origin), id) in rows_of(input).zip(input.ids) {
+            let known = self.rows.seek(id);
+            let change = match known.map(|known| self.rows.row(known)) {
+                None => "insert",
+                Some(old) if old == row => continue,
+                Some(old) if old.key == row.key => "update",
+                // The two versions may go to different shards.
+                Some(old) => {
+                    self.emit("delete", old, origin, output);
+                    "insert"
+                }
+            };
+            if !settled.contains(id) {
+                self.rows.set(known, row, changes);
+            }
+            upserts.push((change, row, origin));
+        }
+        upserts.into_iter().for_each(|(change, row, origin)| self.emit(change, row, origin, output));
+        for id in input.settled {
+            self.rows.seek(id).into_iter().for_each(|known| self.rows.remove(known, changes));
+        }
+        Ok(input.watermark)
+    }
+
+    fn describe(&self) -> Vec<String> {
+        let column = &self.column;
+        match self.has_updating_input {
+            true => vec![
+                format!("Adds the column {column} with insert, update or delete."),
+                "Keeps the last version of each result that can still change.".to_owned(),
+            ],
+            false => vec![format!("Adds the column {column}, which is always insert.")],
+        }
+    }
+
+    fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        if self.has_updating_input { self.rows.restore(key, state) } else { Ok(false) }
+    }
+
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        self.rows.part(part, each);
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.rows.held_bytes()
+    }
+
+    fn memory_advice(&self) -> String {
+        "expire old results using WITH (TTL = …), or remove CHANGE_COLUMN".to_owned()
+    }
+}

@@ -1,0 +1,172 @@
+//! The last operator of a view whose rows are not groups.
+
+use super::rows::{StoredRows, rows_of};
+use crate::expressions::window::duration;
+use crate::operators::flow::{END, Input, Origin};
+use crate::operators::group_by::wall_clock;
+use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
+use crate::operators::results::refused;
+use crate::operators::view_rows::{RowVisitor, Source};
+use crate::values::Value;
+use crate::values::record::{HIDDEN, read_member};
+use crate::values::struct_codec;
+use hashbrown::{HashMap, HashSet};
+use hstream_query::engine::SqlError;
+
+/// Maximum number of rows that one step evicts.
+const MAX_EVICTED: usize = MAX_OUTPUT_BYTES / 64;
+
+pub(super) struct View {
+    columns: Vec<String>,
+    has_all: bool,
+    /// Whether it emits its changes. The id of a row is then its state key.
+    is_copy: bool,
+    /// How long a row of an append-only input is kept.
+    keep_ms: Option<i64>,
+    /// The wall-clock time of the last step.
+    now: i64,
+    rows: StoredRows,
+}
+
+impl View {
+    pub(super) fn new(columns: Vec<String>, has_all: bool, is_copy: bool, keep_ms: Option<i64>) -> View {
+        View { columns, has_all, is_copy, keep_ms, now: 0, rows: StoredRows::default() }
+    }
+
+    /// Withdraws the current row from the output of a copy.
+    fn withdraw(&self, outcome: &mut Outcome) {
+        if self.is_copy {
+            outcome.rows.delete(self.rows.current_key());
+        }
+    }
+
+    /// The fields that only `*` selects, in the order in which the rows have them.
+    fn other_fields(&self) -> Vec<&str> {
+        let mut known: HashSet<&str> = self.columns.iter().map(String::as_str).collect();
+        let rows = self.rows.rows().flat_map(|row| struct_codec::members(row.fields));
+        let names = rows.flatten().map(|(name, _)| name);
+        names.filter(|name| !name.starts_with(HIDDEN) && known.insert(name)).collect()
+    }
+}
+
+impl Node for View {
+    fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
+        let Some(input) = inputs.first() else { return Ok(END) };
+        self.now = self.now.max(wall_clock()).max(if input.watermark == END { 0 } else { input.watermark });
+        for _ in 0..MAX_EVICTED {
+            if !self.is_busy() {
+                break;
+            }
+            self.rows.remove_oldest(&mut outcome.changes);
+            self.withdraw(outcome);
+        }
+        for id in input.deleted {
+            if let Some(known) = self.rows.seek(id) {
+                self.rows.remove(known, &mut outcome.changes);
+                self.withdraw(outcome);
+            }
+        }
+        for (index, (row, origin)) in rows_of(input).enumerate() {
+            match input.ids.get(index).map(|id| self.rows.seek(id)) {
+                None => self.rows.append(row, self.now, &mut outcome.changes),
+                Some(Some(known)) if self.rows.row(known) == row => continue,
+                Some(known) => {
+                    self.rows.set(known, row, &mut outcome.changes);
+                }
+            }
+            if self.is_copy {
+                let id = Some(self.rows.current_key());
+                outcome.rows.push(id, origin, row.key, |out| out.extend_from_slice(row.fields));
+            }
+        }
+        Ok(input.watermark)
+    }
+
+    fn describe(&self) -> Vec<String> {
+        let what = if self.is_copy { "Keeps a copy of each current row" } else { "Stores each current row" };
+        let eviction = self.keep_ms.map(|keep| format!("Evicts a row after {}.", duration(keep)));
+        [format!("{what} of the view.")].into_iter().chain(eviction).collect()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.wait_ms() == Some(0)
+    }
+
+    fn wait_ms(&self) -> Option<u64> {
+        let due = self.rows.oldest()?.saturating_add(self.keep_ms?);
+        Some(due.saturating_sub(self.now).try_into().unwrap_or(0))
+    }
+
+    fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        self.rows.restore(key, state)
+    }
+
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        self.rows.part(part, each);
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.rows.held_bytes()
+    }
+
+    fn memory_advice(&self) -> String {
+        let option = if self.rows.oldest().is_some() { "KEEP" } else { "TTL" };
+        format!("remove old rows sooner using WITH ({option} = …), or select fewer rows or columns")
+    }
+
+    fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
+        let mut columns = if self.has_all { self.other_fields() } else { Vec::new() };
+        columns.extend(self.columns.iter().map(String::as_str));
+        Some(Box::new(CurrentRows { columns, has_all: self.has_all, rows: &self.rows }))
+    }
+
+    fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
+        for (id, row) in self.rows.rows_in(part) {
+            outcome
+                .rows
+                .push(Some(id), Origin::at(time_ms), row.key, |out| out.extend_from_slice(row.fields));
+        }
+        Ok(())
+    }
+}
+
+struct CurrentRows<'a> {
+    columns: Vec<&'a str>,
+    has_all: bool,
+    rows: &'a StoredRows,
+}
+
+impl Source for CurrentRows<'_> {
+    fn columns(&self) -> Vec<&str> {
+        self.columns.clone()
+    }
+
+    fn has_any_column(&self) -> bool {
+        self.has_all
+    }
+
+    fn scan(
+        &self,
+        needed: &[bool],
+        _: &[Option<&Value<'static>>],
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        let columns = self.columns.iter().copied().zip(0..).zip(needed);
+        let wanted: HashMap<&str, usize> =
+            columns.filter_map(|(column, needed)| needed.then_some(column)).collect();
+        let mut values = Vec::new();
+        for row in self.rows.rows() {
+            values.clear();
+            values.resize(needed.len(), Value::Null);
+            for (name, value) in struct_codec::members(row.fields).flatten() {
+                if let Some(index) = wanted.get(name) {
+                    values[*index] = read_member(name, value).map_err(|why| refused(&why))?;
+                }
+            }
+            if each(&values).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! The interface of the operators in a pipeline.
+
+use crate::operators::flow::{Input, Output};
+use crate::operators::results::Results;
+use crate::operators::view_rows::Source;
+use crate::state::changes::Changes;
+use crate::state::watermark::Watermark;
+use hstream_query::engine::{ShardProgress, SqlError};
+
+/// An operator stops producing rows at about this size, and continues in the next step.
+pub(crate) const MAX_OUTPUT_BYTES: usize = if cfg!(test) { 4 << 10 } else { 16 << 20 };
+
+/// How long a query runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// It runs until it is terminated, and journals its state.
+    Continuous,
+    /// Its inputs end. It stores no state changes, no row is late, and every flow is append-only.
+    Finite,
+}
+
+/// Everything that a step of an operator produces.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) rows: Output,
+    /// The keys are the operator's own. The pipeline adds a prefix.
+    pub(crate) changes: Changes,
+    /// Only its row errors are used.
+    pub(crate) errors: Results,
+}
+
+/// One operator. It is deterministic, and a restored operator continues with the same rows as the original.
+pub(crate) trait Node: Send {
+    /// Processes a step, and returns the watermark of the output.
+    ///
+    /// The pipeline calls this in every step, also without rows and also while the operator is busy. After the output has the
+    /// watermark [`END`](crate::operators::flow::END), it has no more rows.
+    ///
+    /// # Errors
+    /// The query cannot continue.
+    fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError>;
+
+    /// Describes the operator for `EXPLAIN` in a few sentences, including what bounds its state.
+    fn describe(&self) -> Vec<String>;
+
+    /// See [`Operator::restore`](hstream_query::engine::Operator::restore).
+    ///
+    /// # Errors
+    /// The entry cannot be decoded.
+    fn restore(&mut self, _key: &[u8], _state: &[u8]) -> Result<bool, SqlError> {
+        Ok(false)
+    }
+
+    /// See [`Operator::part`](hstream_query::engine::Operator::part).
+    fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
+
+    /// Whether the last step left work, such as rows beyond [`MAX_OUTPUT_BYTES`]. That work must be part of the stored state.
+    /// The pipeline takes no new records from its sources meanwhile, and always runs one step without rows after a restore.
+    fn is_busy(&self) -> bool {
+        false
+    }
+
+    /// By how many milliseconds the lowest input watermark must advance until the operator has work without new rows.
+    fn wait_ms(&self) -> Option<u64> {
+        None
+    }
+
+    /// Receives the progress of the source shards that feed this operator, before each step.
+    fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
+
+    /// The operator's event-time watermark, if it has one.
+    fn event_watermark(&mut self) -> Option<&mut Watermark> {
+        None
+    }
+
+    /// A lower bound for the event times of the stored rows that the operator may still emit without a match. The pipeline
+    /// [holds](Watermark::hold) the watermarks of later operators there.
+    fn withheld_event_time(&self) -> Option<i64> {
+        None
+    }
+
+    /// Notes that a later join holds results until this operator's watermark reaches `time`.
+    fn await_watermark(&mut self, _time: i64) {}
+
+    /// The largest number of source records for the next step.
+    fn max_step_rows(&self) -> usize {
+        usize::MAX
+    }
+
+    /// The memory of the state. It must be cheap to compute. The pipeline limits the sum over all operators.
+    fn held_bytes(&self) -> usize {
+        0
+    }
+
+    /// What a user can change if this operator takes too much memory, such as "shorten the interval of the join".
+    fn memory_advice(&self) -> String {
+        "select fewer rows or columns".to_owned()
+    }
+
+    /// The current rows, if this is the last operator of a view.
+    fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
+        None
+    }
+
+    /// Emits the current rows of a view whose state keys belong to one [part](hstream_query::part_of), as an updating flow.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    fn emit_current(&self, _part: u32, _time_ms: i64, _outcome: &mut Outcome) -> Result<(), SqlError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,116 @@
+//! Collects the result records and row errors of a step.
+
+use crate::values::Value;
+use crate::values::record::{self, RecordPosition};
+use crate::values::struct_codec;
+use bytes::Bytes;
+use hstream_query::engine::{Output, RowError, SqlError, Step};
+
+/// Maximum size of a result: the server's default record limit, minus room for the batch overhead.
+const MAX_RESULT_BYTES: usize = (1 << 20) - 1024;
+/// Maximum total size of one step's results.
+const MAX_STEP_BYTES: usize = 256 << 20;
+
+/// Reasons under which rows are counted.
+pub(crate) const NO_ROW: &str = "no JSON object";
+pub(crate) const NO_VALUE: &str = "NULL for a value that failed";
+const NO_RECORD: &str = "result too large for a record";
+
+/// The reason and the detailed message for a dropped result.
+pub(crate) type Refusal = (&'static str, String);
+
+/// The results and row errors of one step.
+#[derive(Debug, Default)]
+pub(crate) struct Results {
+    /// The concatenated records.
+    out: Vec<u8>,
+    /// Key and end offset of each record.
+    ends: Vec<(String, usize)>,
+    dropped: Vec<RowError>,
+}
+
+impl Results {
+    /// Reserves capacity for `bytes` bytes of results.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.out.reserve(bytes);
+    }
+
+    /// Adds a record. `write` adds its fields.
+    ///
+    /// # Errors
+    /// `write` failed, or the record is too large. Nothing is added in either case.
+    pub(crate) fn add(
+        &mut self,
+        key: String,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let start = self.out.len();
+        let written = record::write(&mut self.out, &key, write).and_then(|()| match self.out.len() - start {
+            ..=MAX_RESULT_BYTES => Ok(()),
+            bytes => Err((NO_RECORD, format!("it would have {bytes} bytes"))),
+        });
+        match written {
+            Ok(()) => self.ends.push((key, self.out.len())),
+            Err(_) => self.out.truncate(start),
+        }
+        written
+    }
+
+    /// Records an error for a row.
+    pub(crate) fn leave_out(&mut self, reason: &'static str, row: RecordPosition, why: String) {
+        self.dropped.push(RowError { reason, place: Some(row), why });
+    }
+
+    /// Records an error for a group.
+    pub(crate) fn leave_out_group(&mut self, reason: &'static str, why: String) {
+        self.dropped.push(RowError { reason, place: None, why });
+    }
+
+    /// # Errors
+    /// There are too many results for one step.
+    pub(crate) fn check(&self) -> Result<(), SqlError> {
+        check_step_bytes(self.out.len())
+    }
+
+    /// Total size of the records.
+    pub(crate) fn bytes(&self) -> usize {
+        self.out.len()
+    }
+
+    pub(crate) fn into_step(self, changes: Vec<(Bytes, Option<Bytes>)>) -> Step {
+        let (out, mut start) = (Bytes::from(self.out), 0);
+        let records = self.ends.into_iter().map(|(key, end)| {
+            let record = out.slice(start..end);
+            start = end;
+            Output { key, record }
+        });
+        Step { results: records.collect(), changes, dropped: self.dropped }
+    }
+}
+
+/// # Errors
+/// Results of this size are too many for one step.
+pub(crate) fn check_step_bytes(bytes: usize) -> Result<(), SqlError> {
+    match bytes {
+        ..=MAX_STEP_BYTES => Ok(()),
+        _ => Err(refused("the results of one step take too much memory: select fewer columns")),
+    }
+}
+
+/// Writes one field of a result.
+///
+/// # Errors
+/// The value is nested too deep.
+pub(crate) fn write_field(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<(), Refusal> {
+    struct_codec::write_field(out, name, value).map_err(|error| (NO_RECORD, format!("{name}: {error}")))
+}
+
+/// Creates the error for a query that cannot start or continue.
+pub(crate) fn refused(text: &str) -> SqlError {
+    SqlError { class: "Codegen", at: None, text: text.to_owned() }
+}
+
+/// Creates the error for a state entry that cannot be decoded.
+pub(crate) fn unreadable_state() -> SqlError {
+    refused("a stored state of this query cannot be read: perhaps a later release has written it")
+}

@@ -1,0 +1,96 @@
+//! Filters a query's input rows and evaluates its expressions, one chunk at a time.
+
+use crate::expressions::Expression;
+use crate::expressions::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
+use crate::operators::results::{NO_ROW, NO_VALUE, Results, refused};
+use crate::values::record::{Column, Columns, Records};
+use crate::values::struct_codec::FieldOrder;
+use hstream_query::engine::SqlError;
+use std::ops::Range;
+
+/// In a smaller chunk, learning the order of the fields costs more than it saves.
+const MIN_PREDICTED_ROWS: usize = 8;
+
+/// The input stage of an operator.
+#[derive(Debug)]
+pub(crate) struct Scan {
+    /// Number of columns that the query references.
+    columns: usize,
+    /// The columns that the condition and the expressions need.
+    needed: Columns,
+    named: Columns,
+    evaluator: Evaluator,
+}
+
+impl Scan {
+    /// Creates the scan for a query that references these columns.
+    pub(crate) fn new(columns: &[Column], filter: Option<Expression>, expressions: Vec<Expression>) -> Scan {
+        let mut needed = vec![false; columns.len()];
+        filter.iter().chain(&expressions).for_each(|expression| expression.mark(&mut needed));
+        Scan {
+            columns: columns.len(),
+            needed: Columns::new(columns, &needed),
+            named: Columns::new(columns, &vec![true; columns.len()]),
+            evaluator: Evaluator::new(filter, expressions),
+        }
+    }
+
+    /// Sets `NOW()` to the current time.
+    pub(crate) fn refresh_now(&mut self) {
+        self.evaluator.refresh_now();
+    }
+
+    /// The columns that the query names.
+    pub(crate) fn named(&self) -> &Columns {
+        &self.named
+    }
+
+    /// Calls `take` with each chunk of rows that satisfy the condition, and with the values of the expressions.
+    ///
+    /// # Errors
+    /// `take` failed, or the values use too much memory.
+    pub(crate) fn read(
+        &self,
+        records: &Records<'_>,
+        results: &mut Results,
+        mut take: impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let (mut first, mut bytes, chunk_rows) = (0, 0, self.evaluator.chunk_rows(self.columns));
+        for row in 0..records.len() {
+            bytes += records.bytes(row);
+            if row > first && (bytes >= MAX_CHUNK_BYTES || row - first == chunk_rows) {
+                self.read_chunk(records, first..row, results, &mut take)?;
+                (first, bytes) = (row, records.bytes(row));
+            }
+        }
+        self.read_chunk(records, first..records.len(), results, &mut take)
+    }
+
+    fn read_chunk(
+        &self,
+        records: &Records<'_>,
+        rows: Range<usize>,
+        results: &mut Results,
+        take: &mut impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let mut chunk = Chunk::prefilled(self.columns, rows.len());
+        let mut whole = Vec::with_capacity(rows.len());
+        let order = match rows.len() {
+            MIN_PREDICTED_ROWS.. => records.field_order(rows.start, &self.needed),
+            _ => FieldOrder::default(),
+        };
+        for row in rows {
+            match chunk.push_with(|values| records.fill_in_order(row, (&self.needed, &order), values)) {
+                Ok(()) => whole.push(row),
+                Err(why) => results.leave_out(NO_ROW, records.place(row), why),
+            }
+        }
+        let evaluated = self.evaluator.evaluate(&chunk, |failure| {
+            let reason = if failure.is_filter { "WHERE failed" } else { NO_VALUE };
+            results.leave_out(reason, records.place(whole[failure.row]), failure.why);
+        });
+        let mut evaluated = evaluated.map_err(|error| refused(&error))?;
+        evaluated.rows.iter_mut().for_each(|row| *row = whole[*row]);
+        take(&evaluated, results)
+    }
+}

@@ -1,0 +1,161 @@
+//! Collects the stages of a pipeline, and gives each stateful one its state prefix.
+//!
+//! Stored state depends on the order in which the planner adds stateful stages. That order must never change.
+
+use super::edge::{Edge, WindowField, selected_windows};
+use crate::binding::MAX_SOURCES;
+use crate::expressions::Expression;
+use crate::logical::operator_plans::{ProjectionPlan, TimeOptions};
+use crate::logical::query::Block;
+use crate::logical::select::Item;
+use crate::operators::node::{Mode, Node};
+use crate::operators::pipeline::{Clocks, Operation, Schedule, SourceScan, Stage};
+use crate::operators::projection;
+use crate::operators::results::refused;
+use crate::state::watermark::GRACE_MS;
+use crate::values::record::Column;
+use chrono::{DateTime, Utc};
+use hstream_query::engine::{Context, SqlError};
+use hstream_query::state_prefix;
+use std::collections::HashMap;
+
+/// Maximum number of stages, counting those of copied views.
+const MAX_STAGES: usize = 1024;
+
+/// A condition that applies directly to the records of a source.
+#[derive(Debug)]
+pub(crate) struct SourceFilter {
+    pub(crate) source: usize,
+    pub(crate) columns: Vec<Column>,
+    /// `None` if this use of the source needs all records.
+    pub(crate) condition: Option<Expression>,
+}
+
+/// The pipeline under construction.
+pub(super) struct Graph {
+    pub(super) mode: Mode,
+    /// The value of `NOW()` in a finite query.
+    pub(super) now: DateTime<Utc>,
+    pub(super) stages: Vec<Stage>,
+    pub(super) schedule: Schedule,
+    /// One entry for each use of a source.
+    pub(super) filters: Vec<SourceFilter>,
+    /// The sources of the operators that rely on append time to bound their state.
+    pub(super) ordered: Vec<usize>,
+}
+
+/// Plans one query, or one copied view, into a graph.
+pub(super) struct Builder<'a> {
+    pub(super) graph: &'a mut Graph,
+    pub(super) context: &'a Context,
+    pub(super) names: Vec<String>,
+    /// The options of the outermost `SELECT`.
+    pub(super) options: TimeOptions,
+    /// The subqueries that are not planned yet.
+    pub(super) subqueries: Vec<Option<Block>>,
+    pub(super) planned: HashMap<usize, Edge>,
+    /// The planned sources, by their index in the query.
+    pub(super) sources: HashMap<usize, Edge>,
+    /// Whether the query has groups or partitions. Otherwise a view of it would keep every record.
+    pub(super) has_keys: bool,
+    /// The start of all state keys. It is empty except in a copied view.
+    pub(super) prefix: Vec<u8>,
+    /// The slot of the next stateful stage. `None` if there is only one, whose keys have no prefix of their own.
+    pub(super) next_slot: Option<usize>,
+}
+
+impl Builder<'_> {
+    /// The slots below this one are those of copied views.
+    pub(super) const FIRST_SLOT: usize = MAX_SOURCES;
+
+    pub(super) fn prefix_of(&self, slot: usize) -> Result<Vec<u8>, SqlError> {
+        let slot = u8::try_from(slot).map_err(|_| too_large())?;
+        Ok([&self.prefix[..], &state_prefix(self.context.generation, slot)].concat())
+    }
+
+    fn push(&mut self, stage: Stage) -> Result<usize, SqlError> {
+        if self.graph.stages.len() == MAX_STAGES {
+            return Err(too_large());
+        }
+        self.graph.stages.push(stage);
+        Ok(self.graph.stages.len() - 1)
+    }
+
+    pub(super) fn add_scan(&mut self, scan: SourceScan) -> Result<Edge, SqlError> {
+        let sources: Vec<usize> = scan.source.into_iter().collect();
+        let clocks = Clocks { sources: sources.clone(), has_windows: false };
+        Ok(Edge { stage: self.push(Stage::Scan(scan))?, sources, clocks, ..Edge::default() })
+    }
+
+    /// Adds a stateful operator, whose event time follows `clocks`. The result has no window fields.
+    pub(super) fn add(
+        &mut self,
+        node: Box<dyn Node>,
+        inputs: &[&Edge],
+        clocks: Clocks,
+    ) -> Result<Edge, SqlError> {
+        let prefix = self.next_slot.map_or(Ok(self.prefix.clone()), |slot| self.prefix_of(slot))?;
+        self.next_slot = self.next_slot.map(|slot| slot + 1);
+        let stages = inputs.iter().map(|input| input.stage).collect();
+        let operation =
+            Operation { node, inputs: stages, prefix: Some(prefix), clocks, joins_windows: false };
+        Ok(Edge { stage: self.push(Stage::Operation(operation))?, ..Edge::merged(inputs) })
+    }
+
+    pub(super) fn project(&mut self, input: &Edge, plan: ProjectionPlan) -> Result<Edge, SqlError> {
+        self.note_filter(input, &plan.columns, plan.filter.as_ref());
+        let mut windows = selected_windows(&plan.items, |item| input.window(item, &plan.columns).cloned());
+        if plan.items.contains(&Item::All) {
+            let is_named =
+                |name: &str| plan.items.iter().any(|item| matches!(item, Item::Field(own, _) if own == name));
+            // After a join, a plain name may also belong to another table.
+            let copied = input.windows.iter().filter_map(|window| {
+                let name = match &plan.star.prefixes[..] {
+                    [] => format!("{}{}", plan.star.qualifier, window.name),
+                    [first, ..] => window.name.strip_prefix(first)?.to_owned(),
+                };
+                (!is_named(&name)).then(|| WindowField { name, ..window.clone() })
+            });
+            windows.extend(copied);
+        }
+        let operation = Operation {
+            node: projection::node(plan),
+            inputs: vec![input.stage],
+            prefix: None,
+            clocks: Clocks::default(),
+            joins_windows: false,
+        };
+        Ok(Edge { stage: self.push(Stage::Operation(operation))?, windows, ..input.clone() })
+    }
+
+    /// Notes the condition of an operator that reads a source directly.
+    pub(super) fn note_filter(
+        &mut self,
+        input: &Edge,
+        columns: &[Column],
+        filter: Option<&(Expression, String)>,
+    ) {
+        if let Stage::Scan(SourceScan { source: Some(source), .. }) = self.graph.stages[input.stage] {
+            let condition = filter.map(|(condition, _)| condition.clone());
+            self.graph.filters.push(SourceFilter { source, columns: columns.to_vec(), condition });
+        }
+    }
+
+    /// The options of a `SELECT`, completed with those of the outermost one. The grace period also covers the input's disorder.
+    pub(super) fn options_for(&self, own: TimeOptions, disorder_ms: i64) -> TimeOptions {
+        let grace = own.grace.or(self.options.grace);
+        TimeOptions {
+            grace: if disorder_ms == 0 {
+                grace
+            } else {
+                Some(grace.unwrap_or(GRACE_MS).saturating_add(disorder_ms))
+            },
+            idle_timeout: own.idle_timeout.or(self.options.idle_timeout),
+            ttl: own.ttl.or(self.options.ttl),
+        }
+    }
+}
+
+fn too_large() -> SqlError {
+    refused("this query has too many operators: split it into several queries")
+}

@@ -1,0 +1,135 @@
+//! Derives the columns that identify a row of a view.
+
+use super::top::{ColumnLimit, limit};
+use super::windowing::find_top;
+use crate::expressions::Expression;
+use crate::expressions::window::Shape;
+use crate::logical::operator_plans::OverFunction;
+use crate::logical::query::{Block, Blocks, FIRST_CALL, Rows, Table};
+use crate::logical::select::Item;
+use crate::values::record::Column;
+
+/// Returns the key columns of a result, or `None` if it has no key or does not select all of it.
+pub(crate) fn key_columns(blocks: &Blocks) -> Option<Vec<String>> {
+    of_block(blocks, &blocks.root, &[])
+}
+
+/// `limits` come from the query around the block.
+fn of_block(blocks: &Blocks, block: &Block, limits: &[ColumnLimit]) -> Option<Vec<String>> {
+    let own = || of_groups(block).or_else(|| of_ranking(block, limits));
+    own().or_else(|| of_subquery(blocks, block))
+}
+
+/// The `GROUP BY` values, and a bound of the window.
+fn of_groups(block: &Block) -> Option<Vec<String>> {
+    let grouping = block.select.grouping.as_ref()?;
+    let name = |column| name_of(block, &Expression::Column(column));
+    let values = grouping.by.len();
+    let mut key: Vec<String> = (0..values).map(name).collect::<Option<_>>()?;
+    if let Some(window) = &grouping.window {
+        // The end of a session moves with each update.
+        let has_fixed_end = !matches!(window.shape, Shape::Session { .. });
+        key.push(name(values).or_else(|| name(values + 1).filter(|_| has_fixed_end))?);
+    }
+    Some(key)
+}
+
+/// The partition of a `ROW_NUMBER`, and the number unless only the first row is kept.
+fn of_ranking(block: &Block, limits: &[ColumnLimit]) -> Option<Vec<String>> {
+    let index = block.calls.iter().position(|call| matches!(call.function, OverFunction::RowNumber))?;
+    let partition = block.calls.get(index)?.partition.iter();
+    let mut key: Vec<String> = partition.map(|value| name_of(block, value)).collect::<Option<_>>()?;
+    let top = find_top(&block.select, &block.calls, block.qualify.as_ref(), limits);
+    if !top.is_some_and(|(call, max, _)| call == index && max == 1) {
+        key.push(name_of(block, &Expression::Column(FIRST_CALL + index))?);
+    }
+    Some(key)
+}
+
+/// The key of a single subquery, if the block only filters and renames its rows.
+fn of_subquery(blocks: &Blocks, block: &Block) -> Option<Vec<String>> {
+    let [Table { rows: Rows::Blocks(members), join: None, .. }] = &block.tables[..] else { return None };
+    let ([member], None) = (&members[..], &block.select.grouping) else { return None };
+    let columns = &block.select.columns;
+    let conditions = block.select.filter.iter().flat_map(|(condition, _)| condition.clone().conjuncts());
+    let limits = conditions.filter_map(|condition| {
+        let (column, max, _) = limit(&condition)?;
+        Some(ColumnLimit { name: columns.get(column)?.name().to_owned(), max, is_used: false })
+    });
+    let inner = of_block(blocks, blocks.subqueries.get(*member)?, &limits.collect::<Vec<_>>())?;
+    let renamed =
+        |name: String| match columns.iter().position(|column| *column == Column::Field(name.clone())) {
+            Some(column) => name_of(block, &Expression::Column(column)),
+            None => is_starred(block, &name).then_some(name),
+        };
+    inner.into_iter().map(renamed).collect()
+}
+
+/// Returns the result column that has the value of an expression.
+fn name_of(block: &Block, value: &Expression) -> Option<String> {
+    let listed = block.select.items.iter().find_map(|item| match item {
+        Item::Field(name, expression) if expression == value => Some(name.clone()),
+        _ => None,
+    });
+    listed.or_else(|| {
+        let Expression::Column(column) = value else { return None };
+        let Column::Field(name) = block.select.columns.get(*column)? else { return None };
+        is_starred(block, name).then(|| name.clone())
+    })
+}
+
+/// Whether `*` passes a field of the source on under its own name.
+fn is_starred(block: &Block, field: &str) -> bool {
+    let items = &block.select.items;
+    items.contains(&Item::All)
+        && block.select.grouping.is_none()
+        && !block.is_joined()
+        && !items.iter().any(|item| matches!(item, Item::Field(name, _) if name == field))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Sql;
+    use hstream_query::Engine as _;
+    use hstream_query::engine::{Command, Context, Dialect, Statement};
+
+    fn key(select: &str) -> Option<String> {
+        let context = Context::new(Dialect::STANDARD);
+        let parsed = Sql.parse(&format!("CREATE VIEW v AS {select};"), &context).unwrap();
+        let Command::Statement(Statement::CreateView { query, .. }) = parsed else { panic!("{select}") };
+        Sql.key_columns(&query, &context).unwrap().map(|key| key.join(" "))
+    }
+
+    #[test]
+    fn the_key_of_a_view_is_its_group_or_its_rank() {
+        let rank = "ROW_NUMBER() OVER (PARTITION BY line ORDER BY delay DESC)";
+        for (select, expected) in [
+            ("SELECT COUNT(*) AS n, b AS x, a FROM s GROUP BY a, b".to_owned(), Some("a x")),
+            ("SELECT LOWER(a) AS low, COUNT(*) AS n FROM s GROUP BY LOWER(a)".into(), Some("low")),
+            (
+                "SELECT a, COUNT(*) AS n FROM TUMBLE(s, INTERVAL 1 HOUR) GROUP BY a".into(),
+                Some("a window_start"),
+            ),
+            ("SELECT window_end, COUNT(*) AS n FROM TUMBLE(s, INTERVAL 1 HOUR)".into(), Some("window_end")),
+            ("SELECT window_end, COUNT(*) AS n FROM SESSION(s, INTERVAL 1 HOUR)".into(), None),
+            ("SELECT COUNT(*) AS n FROM s".into(), Some("")),
+            ("SELECT a, COUNT(*) AS n FROM s GROUP BY a, b".into(), None),
+            ("SELECT a + 1 AS next, COUNT(*) AS n FROM s GROUP BY a".into(), None),
+            (format!("SELECT line, car, {rank} AS pos FROM s QUALIFY pos <= 3"), Some("line pos")),
+            (format!("SELECT * FROM s QUALIFY {rank} = 1"), Some("line")),
+            (format!("SELECT line, car FROM s QUALIFY {rank} <= 3"), None),
+            (
+                format!("SELECT line AS l, car FROM (SELECT line, car, {rank} AS pos FROM s) WHERE pos = 1"),
+                Some("l"),
+            ),
+            ("SELECT * FROM (SELECT a, COUNT(*) AS n FROM s GROUP BY a) WHERE n > 1".into(), Some("a")),
+            (
+                "SELECT line, RANK() OVER (PARTITION BY line ORDER BY delay) AS pos FROM s QUALIFY pos = 1"
+                    .into(),
+                None,
+            ),
+        ] {
+            assert_eq!(key(&select).as_deref(), expected, "{select}");
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Turns the [blocks](crate::logical::query) of a query into a [pipeline](crate::operators::pipeline).
+
+mod builder;
+mod edge;
+mod join_condition;
+mod joins;
+mod key;
+mod select;
+mod tables;
+mod top;
+mod windowing;
+
+pub(crate) use builder::SourceFilter;
+pub(crate) use key::key_columns;
+pub(crate) use tables::is_pipeline;
+
+use crate::binding::{self, Purpose};
+use crate::logical::operator_plans::Role;
+use crate::logical::query::{Blocks, names};
+use crate::operators::node::Mode;
+use crate::operators::pipeline::{Pipeline, Schedule};
+use builder::Graph;
+use hstream_query::engine::{Context, Query, SqlError};
+
+/// The plan of a `SELECT` that runs once.
+pub(crate) struct Finite {
+    pub(crate) pipeline: Pipeline,
+    /// The names that the select list gives. With `*`, the rows have further fields.
+    pub(crate) columns: Vec<String>,
+    pub(crate) has_all: bool,
+    /// One entry for each use of a source. A record is needed if it passes any of them.
+    pub(crate) filters: Vec<SourceFilter>,
+    /// The sources that should be read together, in order of append time.
+    pub(crate) ordered: Vec<usize>,
+}
+
+fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlError> {
+    let role = if blocks.root.select.query.is_view { Role::View } else { Role::Results };
+    let (stages, filters, ordered) = (Vec::new(), Vec::new(), Vec::new());
+    let mut graph =
+        Graph { mode, now: chrono::Utc::now(), stages, schedule: Schedule::default(), filters, ordered };
+    tables::plan(&mut graph, blocks, context, role, Vec::new())?;
+    for sources in [&mut graph.ordered, &mut graph.schedule.leading, &mut graph.schedule.probing] {
+        sources.sort_unstable();
+        sources.dedup();
+    }
+    Ok(graph)
+}
+
+/// Plans a continuous query, apart from its `LIMIT`.
+pub(crate) fn continuous(blocks: Blocks, context: &Context) -> Result<(Pipeline, Schedule), SqlError> {
+    build(blocks, context, Mode::Continuous).map(|graph| (Pipeline::new(graph.stages), graph.schedule))
+}
+
+/// Plans a `SELECT` that runs once. `NOW()` is a constant in it.
+pub(crate) fn finite(query: &Query, context: &Context) -> Result<Finite, SqlError> {
+    let blocks = binding::blocks(query, context, Purpose::Read)?;
+    let (columns, has_all) = (names(&blocks.root.select.items), blocks.root.columns().is_none());
+    let Graph { stages, filters, ordered, .. } = build(blocks, context, Mode::Finite)?;
+    Ok(Finite { pipeline: Pipeline::new(stages), columns, has_all, filters, ordered })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,284 @@
+//! Plans the clauses of a `SELECT` that follow `FROM`.
+
+use super::builder::Builder;
+use super::edge::{Edge, WindowField, selected_windows};
+use super::top::ColumnLimit;
+use super::windowing::{call_column, find_top};
+use crate::expressions::Expression;
+use crate::expressions::window::Shape;
+use crate::logical::operator_plans::{
+    Encoding, GroupSettings, JoinKind, ProjectionPlan, Role, SortPlan, Star, TimeOptions,
+};
+use crate::logical::query::{Block, FIRST_CALL, VIEW_NEEDS_GROUPS, WindowCall, names};
+use crate::logical::select::{Item, Select};
+use crate::operators::group_by::pipeline_node;
+use crate::operators::materialize;
+use crate::operators::node::{Mode, Node};
+use crate::operators::pipeline::{Clocks, ViewCopy};
+use crate::operators::results::refused;
+use crate::operators::sort;
+use crate::values::Value;
+use crate::values::record::{Column, hidden_field};
+use hstream_query::engine::SqlError;
+
+const MISPLACED_KEEP: &str = "KEEP is for a view of final results; TTL is for rows that can still change";
+const NO_APPEND_TIME: &str = "the rows of a view have no append time, so @time and windows by append time cannot read them: use a time column of the view";
+
+/// The meaning of `*` in a block.
+fn star_of(block: &Block) -> Star {
+    if !block.is_joined() {
+        return Star::default();
+    }
+    let mut starred = block.starred.clone();
+    starred.sort_unstable();
+    starred.dedup();
+    let is_foreign = |column: &usize| {
+        block.owners.get(*column).and_then(Option::as_ref).is_some_and(|(table, _)| starred != [*table])
+    };
+    let reserved = block.select.items.iter().filter_map(|item| match item {
+        Item::Field(name, Expression::Column(column)) if is_foreign(column) => Some(name.clone()),
+        _ => None,
+    });
+    Star {
+        reserved: reserved.collect(),
+        prefixes: starred.iter().map(|table| format!("{}.", block.tables[*table].alias)).collect(),
+        qualifies_later: block
+            .tables
+            .iter()
+            .flat_map(|table| &table.join)
+            .any(|join| matches!(join.kind, JoinKind::Right | JoinKind::Full)),
+        shared: block.shared.clone(),
+        qualifier: String::new(),
+    }
+}
+
+/// Moves the sort keys of a finite `SELECT` into hidden items, and returns the plan that applies its last clauses.
+fn take_sort(select: &mut Select) -> Result<Option<SortPlan>, SqlError> {
+    let (mut order, mut columns) = (std::mem::take(&mut select.order), Vec::new());
+    for (index, key) in order.iter_mut().enumerate() {
+        if let Expression::Constant(Value::Integer(position)) = key.expression {
+            return Err(refused(&format!(
+                "ORDER BY {position} needs a select list without *: name the column"
+            )));
+        }
+        let name = format!("ORDER BY {}", index + 1);
+        let value = std::mem::replace(&mut key.expression, Expression::Column(index));
+        select.items.push(Item::Field(hidden_field(&name), value));
+        columns.push(Column::Hidden(name));
+    }
+    let plan = SortPlan {
+        columns,
+        is_distinct: std::mem::take(&mut select.is_distinct),
+        order,
+        distinct_keys: std::mem::take(&mut select.distinct_keys),
+        offset: std::mem::take(&mut select.offset),
+        limit: select.limit.take(),
+    };
+    Ok((plan.is_distinct || !plan.order.is_empty() || plan.offset > 0 || plan.limit.is_some())
+        .then_some(plan))
+}
+
+fn for_role(node: Box<dyn Node>, role: Role) -> Box<dyn Node> {
+    if role == Role::ViewCopy { Box::new(ViewCopy::new(node)) } else { node }
+}
+
+impl Builder<'_> {
+    /// Plans a block over the rows of its `FROM`. `limits` come from the query around it.
+    pub(super) fn select(
+        &mut self,
+        mut block: Block,
+        input: Edge,
+        role: Role,
+        limits: &[ColumnLimit],
+    ) -> Result<Edge, SqlError> {
+        let grouping = block.select.grouping.as_ref();
+        let has_append_windows =
+            grouping.is_some_and(|grouping| grouping.window.is_some() && grouping.time.is_none());
+        if input.lacks_time && (has_append_windows || block.select.columns.contains(&Column::Time)) {
+            return Err(refused(NO_APPEND_TIME));
+        }
+        let (star, top) =
+            (star_of(&block), find_top(&block.select, &block.calls, block.qualify.as_ref(), limits));
+        let sort = if self.graph.mode == Mode::Finite { take_sort(&mut block.select)? } else { None };
+        let (listed, has_all) = (names(&block.select.items), block.select.items.contains(&Item::All));
+        let has_keys = sort.as_ref().is_some_and(|sort| !sort.order.is_empty());
+        // Labels are added after a sort, which may drop most rows.
+        let [encoding, sorted_encoding] = match (role, has_keys) {
+            (Role::Results, false) => [Encoding::Labelled; 2],
+            (Role::Results, true) => [Encoding::Complete, Encoding::Labelled],
+            _ => [Encoding::Complete; 2],
+        };
+        let is_grouped = block.select.grouping.is_some() && block.calls.is_empty();
+        let keep = block.keep;
+        let mut edge = if is_grouped {
+            if let (Some(grouping), Some(_)) = (&mut block.select.grouping, keep) {
+                grouping.keep = keep;
+            }
+            self.group(block.select, &input, role, block.options)?
+        } else if block.calls.is_empty() {
+            let Select { columns, filter, items, .. } = block.select;
+            self.project(&input, ProjectionPlan { columns, filter, items, star, encoding })?
+        } else {
+            let (calls, options) = (std::mem::take(&mut block.calls), block.options);
+            let (edge, columns, last) = self.before_calls(block, &input, &calls)?;
+            let edge = self.window_calls(edge, &columns, calls, top, options)?;
+            self.project(&edge, ProjectionPlan { star, encoding, ..last })?
+        };
+        if let Some(plan) = sort {
+            edge = self.add(sort::node(plan)?, &[&edge], Clocks::default())?;
+            if has_keys {
+                let (items, encoding) = (vec![Item::All], sorted_encoding);
+                edge =
+                    self.project(&edge, ProjectionPlan { items, encoding, ..ProjectionPlan::default() })?;
+            }
+        }
+        if matches!(role, Role::View | Role::ViewCopy) && !is_grouped {
+            if !edge.is_updating && !self.has_keys {
+                return Err(refused(VIEW_NEEDS_GROUPS));
+            }
+            let expires = !edge.is_updating && (edge.clocks.has_windows || keep.is_some());
+            let node = match expires {
+                true => materialize::expiring_view(listed, has_all, role, keep),
+                false if keep.is_some() => return Err(refused(MISPLACED_KEEP)),
+                false => materialize::view(listed, has_all, role),
+            };
+            let node = for_role(node, role);
+            edge = Edge { is_updating: true, ..self.add(node, &[&edge], Clocks::default())? };
+        }
+        Ok(edge)
+    }
+
+    fn group(
+        &mut self,
+        mut select: Select,
+        input: &Edge,
+        role: Role,
+        own: TimeOptions,
+    ) -> Result<Edge, SqlError> {
+        self.note_filter(input, &select.columns, select.filter.as_ref());
+        let Select { grouping: Some(grouping), columns, items, .. } = &mut select else {
+            return Ok(input.clone());
+        };
+        let own = TimeOptions {
+            grace: grouping.grace.or(own.grace),
+            idle_timeout: grouping.idle_timeout.or(own.idle_timeout),
+            ttl: grouping.ttl.or(own.ttl),
+        };
+        // A view without GRACE accepts any order.
+        let needs_order = grouping.time.is_some()
+            && (grouping.is_final || own.grace.is_some() || !matches!(role, Role::View | Role::ViewCopy));
+        let options = self.options_for(own, if needs_order { input.disorder_ms } else { 0 });
+        let keys: Vec<Option<WindowField>> =
+            grouping.by.iter().map(|key| input.window(&key.expression, columns).cloned()).collect();
+        let is_per_window = grouping.window.is_none() && keys.iter().any(Option::is_some);
+        if grouping.window.is_none() && !is_per_window && grouping.keep.is_some() {
+            return Err(refused(MISPLACED_KEEP));
+        }
+        let mut bounds = if is_per_window { keys } else { vec![None; keys.len()] };
+        match &grouping.window {
+            Some(window) => {
+                grouping.grace = options.grace;
+                grouping.idle_timeout = options.idle_timeout.filter(|_| grouping.time.is_some());
+                let field = |start_of| WindowField { name: String::new(), start_of };
+                let has_fixed_end = !matches!(window.shape, Shape::Session { .. });
+                bounds
+                    .extend([has_fixed_end.then(|| field(Some(window.shape.identity()))), Some(field(None))]);
+            }
+            None => grouping.ttl = options.ttl.filter(|_| !is_per_window),
+        }
+        let has_windows = is_per_window || (grouping.window.is_some() && role == Role::Subquery);
+        let bound = |item: &Expression| {
+            if let Expression::Column(column) = item { bounds.get(*column)?.clone() } else { None }
+        };
+        let windows = selected_windows(items, bound);
+
+        let lacks_time = input.lacks_time && grouping.window.is_none();
+        let settings = GroupSettings { role, has_updating_input: input.is_updating, is_per_window };
+        let (node, is_updating) = pipeline_node::node(select, settings, self.graph.mode)?;
+        let edge = self.add(for_role(node, role), &[input], input.clocks.clone())?;
+        Ok(match has_windows && !is_updating && self.graph.mode == Mode::Continuous {
+            true => Edge {
+                windows,
+                clocks: Clocks { sources: Vec::new(), has_windows },
+                disorder_ms: 0,
+                is_updating,
+                ..edge
+            },
+            false => Edge {
+                is_updating: is_updating || role == Role::ViewCopy,
+                is_view: self.graph.mode == Mode::Finite,
+                lacks_time,
+                ..edge
+            },
+        })
+    }
+
+    /// Plans the clauses before the calls with `OVER`. Returns their rows, the columns that the calls read, and the final projection.
+    fn before_calls(
+        &mut self,
+        Block { mut select, mut qualify, options, .. }: Block,
+        input: &Edge,
+        calls: &[WindowCall],
+    ) -> Result<(Edge, Vec<Column>, ProjectionPlan), SqlError> {
+        let mut items = std::mem::take(&mut select.items);
+        let (edge, columns, mut last) = match &select.grouping {
+            Some(grouping) => {
+                let count = grouping.first_aggregate() + grouping.aggregates.len();
+                let columns: Vec<Column> =
+                    (1..=count).map(|number| Column::Hidden(format!("group {number}"))).collect();
+                let member = |(index, column): (usize, &Column)| {
+                    Item::Field(hidden_field(column.name()), Expression::Column(index))
+                };
+                select.items = columns.iter().enumerate().map(member).collect();
+                (self.group(select, input, Role::Subquery, options)?, columns.clone(), columns)
+            }
+            None => {
+                // Later operators can change the time of a row, and keep no attributes.
+                let stored = |column: &Column| match column {
+                    Column::Time | Column::Attributes => Column::Hidden(column.name().to_owned()),
+                    other => other.clone(),
+                };
+                let last: Vec<Column> = select.columns.iter().map(stored).collect();
+                let mut used: Vec<usize> = items
+                    .iter_mut()
+                    .filter_map(Item::expression)
+                    .chain(&mut qualify)
+                    .flat_map(|value| value.columns())
+                    .collect();
+                let is_ordered_by_time = |column: usize| select.columns[column] == Column::Time;
+                used.extend(
+                    calls
+                        .iter()
+                        .flat_map(|call| call.columns())
+                        .filter(|column| !is_ordered_by_time(*column)),
+                );
+                let copies = last.iter().enumerate().filter(|(index, _)| used.contains(index));
+                let copies = copies.filter_map(|(index, column)| {
+                    Some(Item::Field(column.field()?, Expression::Column(index)))
+                });
+                let first = items.iter().filter(|item| **item == Item::All).cloned().chain(copies).collect();
+                let read = select
+                    .columns
+                    .iter()
+                    .map(|column| if *column == Column::Time { Column::Time } else { stored(column) })
+                    .collect();
+                let plan = ProjectionPlan {
+                    columns: select.columns,
+                    filter: select.filter,
+                    items: first,
+                    ..ProjectionPlan::default()
+                };
+                (self.project(input, plan)?, read, last)
+            }
+        };
+        let first_call = last.len();
+        last.extend((0..calls.len()).map(call_column));
+        for expression in items.iter_mut().filter_map(Item::expression).chain(&mut qualify) {
+            expression.substitute(&mut |column| {
+                Expression::Column(column.checked_sub(FIRST_CALL).map_or(column, |call| first_call + call))
+            });
+        }
+        let filter = qualify.map(|condition| (condition, "the condition of QUALIFY".to_owned()));
+        Ok((edge, columns, ProjectionPlan { columns: last, filter, items, ..ProjectionPlan::default() }))
+    }
+}

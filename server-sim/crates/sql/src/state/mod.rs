@@ -1,0 +1,6 @@
+//! The parts that all stateful code shares.
+
+pub(crate) mod changes;
+pub(crate) mod key_set;
+pub(crate) mod state_codec;
+pub(crate) mod watermark;

@@ -1,0 +1,393 @@
+//! SQL values. Typing is dynamic: values have types, and columns do not.
+
+mod compare;
+pub(crate) mod interval;
+pub(crate) mod json;
+pub(crate) mod number;
+pub(crate) mod record;
+pub(crate) mod struct_codec;
+#[cfg(test)]
+mod tests;
+pub(crate) mod time;
+mod time_text;
+mod types;
+
+pub(crate) use json::quoted;
+pub(crate) use time_text::{from_millis, midnight, plausible_millis};
+pub(crate) use types::{Type, Types};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
+use interval::Interval;
+use number::{finite, whole};
+use rust_decimal::Decimal;
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+/// One value of a row, or a constant.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Value<'a> {
+    Null,
+    Boolean(bool),
+    Integer(i64),
+    /// Finite, and not `-0.0`.
+    Float(f64),
+    /// An exact number with up to 28 digits. It keeps its scale, so `12.50` stays `12.50`.
+    Decimal(Decimal),
+    Text(Cow<'a, str>),
+    /// An object or an array as canonical JSON: sorted keys, no spaces, and whole numbers without a fraction.
+    Json(Cow<'a, str>),
+    Bytes(Cow<'a, [u8]>),
+    Date(NaiveDate),
+    /// Times have microsecond precision.
+    Time(NaiveTime),
+    Timestamp(DateTime<Utc>),
+    Interval(Interval),
+}
+
+impl<'a> Value<'a> {
+    /// Converts a JSON number: an integer if it is whole, and NULL if it is not finite.
+    pub(crate) fn of_number(number: f64) -> Value<'a> {
+        match whole(number) {
+            Some(integer) => Value::Integer(integer),
+            None if number.is_finite() => Value::Float(number),
+            None => Value::Null,
+        }
+    }
+
+    pub(crate) fn text(text: impl Into<Cow<'a, str>>) -> Value<'a> {
+        Value::Text(text.into())
+    }
+
+    /// Builds an array from JSON-encoded elements.
+    pub(crate) fn array<T: AsRef<str>>(elements: impl IntoIterator<Item = T>) -> Value<'a> {
+        let mut text = String::from("[");
+        for element in elements {
+            if text.len() > 1 {
+                text.push(',');
+            }
+            text.push_str(element.as_ref());
+        }
+        text.push(']');
+        Value::Json(text.into())
+    }
+
+    /// Builds an object from fields with canonical JSON values. The result is canonical if the fields are sorted.
+    pub(crate) fn object<'n>(fields: impl IntoIterator<Item = (&'n str, String)>) -> Value<'a> {
+        let fields = fields.into_iter().map(|(name, value)| format!("{}:{value}", quoted(name)));
+        Value::Json(format!("{{{}}}", fields.collect::<Vec<_>>().join(",")).into())
+    }
+
+    pub(crate) fn kind(&self) -> Type {
+        match self {
+            Value::Null => Type::Null,
+            Value::Boolean(_) => Type::Boolean,
+            Value::Integer(_) => Type::Integer,
+            Value::Float(_) => Type::Float,
+            Value::Decimal(_) => Type::Decimal,
+            Value::Text(_) => Type::Text,
+            Value::Json(_) => Type::Json,
+            Value::Bytes(_) => Type::Bytes,
+            Value::Date(_) => Type::Date,
+            Value::Time(_) => Type::Time,
+            Value::Timestamp(_) => Type::Timestamp,
+            Value::Interval(_) => Type::Interval,
+        }
+    }
+
+    /// Borrows the value without copying its text.
+    pub(crate) fn borrowed(&self) -> Value<'_> {
+        match self {
+            Value::Text(text) => Value::Text(Cow::Borrowed(text)),
+            Value::Json(text) => Value::Json(Cow::Borrowed(text)),
+            Value::Bytes(bytes) => Value::Bytes(Cow::Borrowed(bytes)),
+            Value::Null => Value::Null,
+            Value::Boolean(value) => Value::Boolean(*value),
+            Value::Integer(value) => Value::Integer(*value),
+            Value::Float(value) => Value::Float(*value),
+            Value::Decimal(value) => Value::Decimal(*value),
+            Value::Date(value) => Value::Date(*value),
+            Value::Time(value) => Value::Time(*value),
+            Value::Timestamp(value) => Value::Timestamp(*value),
+            Value::Interval(value) => Value::Interval(*value),
+        }
+    }
+
+    /// Converts the value into one that owns its text.
+    pub(crate) fn into_owned(self) -> Value<'static> {
+        match self {
+            Value::Text(text) => Value::Text(Cow::Owned(text.into_owned())),
+            Value::Json(text) => Value::Json(Cow::Owned(text.into_owned())),
+            Value::Bytes(bytes) => Value::Bytes(Cow::Owned(bytes.into_owned())),
+            Value::Null => Value::Null,
+            Value::Boolean(value) => Value::Boolean(value),
+            Value::Integer(value) => Value::Integer(value),
+            Value::Float(value) => Value::Float(value),
+            Value::Decimal(value) => Value::Decimal(value),
+            Value::Date(value) => Value::Date(value),
+            Value::Time(value) => Value::Time(value),
+            Value::Timestamp(value) => Value::Timestamp(value),
+            Value::Interval(value) => Value::Interval(value),
+        }
+    }
+
+    /// Bytes of its text.
+    pub(crate) fn text_bytes(&self) -> usize {
+        match self {
+            Value::Text(text) | Value::Json(text) => text.len(),
+            Value::Bytes(bytes) => bytes.len(),
+            _ => 0,
+        }
+    }
+
+    /// The value as an integer, if it is a whole number of any numeric type.
+    pub(crate) fn as_integer(&self) -> Option<i64> {
+        match self {
+            Value::Integer(value) => Some(*value),
+            Value::Float(value) => whole(*value),
+            Value::Decimal(value) if value.is_integer() => value.normalize().mantissa().try_into().ok(),
+            _ => None,
+        }
+    }
+
+    /// The value as a float, if it is a number.
+    pub(crate) fn to_float(&self) -> Option<f64> {
+        match self {
+            Value::Integer(value) => Some(*value as f64),
+            Value::Float(value) => Some(*value),
+            Value::Decimal(value) => Some(number::to_float(*value)),
+            _ => None,
+        }
+    }
+
+    /// The value as a decimal, if it is a number that a DECIMAL can hold.
+    pub(crate) fn to_decimal(&self) -> Option<Decimal> {
+        match self {
+            Value::Integer(value) => Some(Decimal::from(*value)),
+            Value::Float(value) => number::to_decimal(*value),
+            Value::Decimal(value) => Some(*value),
+            _ => None,
+        }
+    }
+
+    /// Creates a DECIMAL, and normalises -0 to 0.
+    pub(crate) fn of_decimal(number: Decimal) -> Value<'a> {
+        Value::Decimal(if number.is_zero() { number.abs() } else { number })
+    }
+
+    /// Creates an INTEGER, or a DECIMAL if the number is too large for one.
+    pub(crate) fn of_unsigned(number: u64) -> Value<'a> {
+        i64::try_from(number).map_or_else(|_| Value::Decimal(number.into()), Value::Integer)
+    }
+
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(self, Value::Null)
+    }
+
+    pub(crate) fn is_number(&self) -> bool {
+        matches!(self, Value::Integer(_) | Value::Float(_) | Value::Decimal(_))
+    }
+
+    /// Formats the value as `CAST(… AS STRING)` does. [`Value::of_label`] parses this format.
+    pub(crate) fn to_text(&self) -> Cow<'_, str> {
+        match self {
+            Value::Null => "NULL".into(),
+            Value::Boolean(true) => "TRUE".into(),
+            Value::Boolean(false) => "FALSE".into(),
+            Value::Integer(_) | Value::Float(_) => match (self.as_integer(), self) {
+                (None, Value::Float(value)) => format!("{value:?}").into(),
+                (integer, _) => integer.unwrap_or_default().to_string().into(),
+            },
+            Value::Decimal(value) => value.to_string().into(),
+            Value::Text(text) | Value::Json(text) => text.as_ref().into(),
+            Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
+            Value::Date(date) => date.to_string().into(),
+            Value::Time(time) => time.format("%H:%M:%S%.f").to_string().into(),
+            Value::Timestamp(time) => time.to_rfc3339_opts(SecondsFormat::AutoSi, true).into(),
+            Value::Interval(interval) => interval.to_string().into(),
+        }
+    }
+
+    /// The JSON type label, for types that plain JSON lacks.
+    pub(crate) fn label(&self) -> Option<&'static str> {
+        Some(match self {
+            Value::Integer(_) => "$numberLong",
+            Value::Float(_) => "$numberDouble",
+            Value::Decimal(_) => "$numberDecimal",
+            Value::Date(_) => "$date",
+            Value::Time(_) => "$time",
+            Value::Timestamp(_) => "$timestamp",
+            Value::Interval(_) => "$interval",
+            Value::Bytes(_) => "$binary",
+            Value::Null | Value::Boolean(_) | Value::Text(_) | Value::Json(_) => return None,
+        })
+    }
+
+    /// Decodes a labelled value of the form `{"label": "text"}`.
+    pub(crate) fn of_label(label: &str, text: &str) -> Option<Value<'static>> {
+        match label {
+            "$numberLong" => {
+                text.parse().map(Value::Integer).or_else(|_| text.parse().map(Value::of_unsigned)).ok()
+            }
+            "$numberDecimal" => number::parse_decimal(text).map(Value::of_decimal),
+            "$numberDouble" => text.parse().ok().and_then(finite).map(Value::Float),
+            "$date" => text.parse().ok().map(Value::Date),
+            "$time" => time_text::time(text).map(Value::Time),
+            "$timestamp" => time_text::timestamp(text).map(Value::Timestamp),
+            "$interval" => text.parse().ok().map(Value::Interval),
+            _ => None,
+        }
+    }
+
+    /// Writes canonical JSON. Integers and floats are plain, and other types that JSON lacks have a label.
+    pub(crate) fn write_json(&self, out: &mut String) {
+        // Writing to a `String` cannot fail.
+        let _ = match self {
+            Value::Null => out.write_str("null"),
+            Value::Boolean(value) => write!(out, "{value}"),
+            Value::Integer(_) | Value::Float(_) => out.write_str(&self.to_text()),
+            Value::Json(text) => out.write_str(text),
+            Value::Text(text) => return json::write_quoted(out, text),
+            // An unsigned 64-bit id is read back as a DECIMAL without a label.
+            Value::Decimal(value) if value.scale() == 0 && (1 << 63..1 << 64).contains(&value.mantissa()) => {
+                write!(out, "{value}")
+            }
+            Value::Bytes(_) => {
+                write!(out, r#"{{"$binary":{{"base64":"{}","subType":"00"}}}}"#, self.to_text())
+            }
+            Value::Decimal(_)
+            | Value::Date(_)
+            | Value::Time(_)
+            | Value::Timestamp(_)
+            | Value::Interval(_) => {
+                write!(out, r#"{{"{}":"{}"}}"#, self.label().unwrap_or_default(), self.to_text())
+            }
+        };
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        let mut text = String::new();
+        self.write_json(&mut text);
+        text
+    }
+
+    /// Parses canonical JSON.
+    pub(crate) fn of_json(text: &'a str) -> Option<Value<'a>> {
+        Some(match text.as_bytes().first()? {
+            b'n' => Value::Null,
+            b't' => Value::Boolean(true),
+            b'f' => Value::Boolean(false),
+            b'"' if text.contains('\\') => Value::Text(serde_json::from_str::<String>(text).ok()?.into()),
+            b'"' => Value::text(text.get(1..text.len() - 1)?),
+            b'{' if text.starts_with("{\"$") => of_labelled(text).unwrap_or(Value::Json(text.into())),
+            b'{' | b'[' => Value::Json(text.into()),
+            _ => match text.parse().map(Value::Integer).or_else(|_| text.parse().map(Value::of_unsigned)) {
+                Ok(integer) => integer,
+                Err(_) => Value::of_number(text.parse().ok()?),
+            },
+        })
+    }
+
+    /// Parses JSON that need not be canonical, and may have type labels.
+    pub(crate) fn of_any_json(text: &str) -> Option<Value<'static>> {
+        let mut canonical = String::with_capacity(text.len());
+        write_canonical(&mut canonical, &serde_json::from_str(text).ok()?, 0)?;
+        Value::of_json(&canonical).map(Value::into_owned)
+    }
+
+    /// The elements of an array, each as canonical JSON.
+    pub(crate) fn elements(&self) -> Result<Vec<&str>, String> {
+        match self {
+            Value::Json(text) if text.starts_with('[') => Ok(json::elements(text).collect()),
+            other => Err(other.type_error("an array")),
+        }
+    }
+
+    /// The fields of an object in the order of their names, each with its value as canonical JSON.
+    pub(crate) fn fields(&self) -> Result<impl Iterator<Item = (Cow<'_, str>, &str)>, String> {
+        match self {
+            Value::Json(text) if text.starts_with('{') => Ok(json::fields(text)),
+            other => Err(other.type_error("an object")),
+        }
+    }
+
+    /// The error message for a value that does not have the expected type.
+    pub(crate) fn type_error(&self, expected: &str) -> String {
+        let text = self.to_text();
+        let shown: String = text.chars().take(40).collect();
+        let dots = if shown.len() < text.len() { "…" } else { "" };
+        format!("{shown}{dots} ({}) is not {expected}", self.kind().name())
+    }
+}
+
+impl Type {
+    /// Parses a date, a time, a timestamp or an interval. A date or a time can also be part of a timestamp.
+    pub(crate) fn read(self, text: &str) -> Result<Value<'static>, String> {
+        let timestamp = || time_text::timestamp(text);
+        match self {
+            Type::Date => timestamp().map(|time| Value::Date(time.date_naive())),
+            Type::Time => time_text::time(text)
+                .or_else(|| timestamp().filter(|_| text.contains(':')).map(|time| time.time()))
+                .map(Value::Time),
+            Type::Timestamp => timestamp().map(Value::Timestamp),
+            Type::Interval => Interval::parse(text).map(Value::Interval),
+            _ => None,
+        }
+        .ok_or_else(|| match self {
+            Type::Interval => Value::text(text).type_error("an INTERVAL such as '90 minutes' or 'PT1H30M'"),
+            _ => Value::text(text).type_error(&format!("a {} in ISO 8601", self.name())),
+        })
+    }
+}
+
+fn of_labelled(text: &str) -> Option<Value<'static>> {
+    let mut fields = json::fields(text);
+    let (label, value) = fields.next().filter(|_| fields.next().is_none())?;
+    if label == "$binary" {
+        let base64 = json::unquoted(json::field(value, "base64")?)?;
+        return Some(Value::Bytes(BASE64_STANDARD.decode(base64.as_bytes()).ok()?.into()));
+    }
+    Value::of_label(&label, &json::unquoted(value)?)
+}
+
+/// Returns `None` if the JSON is nested deeper than a record can be.
+fn write_canonical(out: &mut String, json: &serde_json::Value, depth: usize) -> Option<()> {
+    use serde_json::Value as Json;
+    let inner = || Some(depth + 1).filter(|depth| *depth < hstreamdb_proto::structure::MAX_DEPTH);
+    let start = out.len();
+    match json {
+        Json::Null => out.push_str("null"),
+        Json::Bool(value) => Value::Boolean(*value).write_json(out),
+        Json::Number(number) => Value::of_json(&number.to_string())?.write_json(out),
+        Json::String(text) => json::write_quoted(out, text),
+        Json::Array(elements) => {
+            let depth = inner()?;
+            out.push('[');
+            for (index, element) in elements.iter().enumerate() {
+                out.push_str(if index == 0 { "" } else { "," });
+                write_canonical(out, element, depth)?;
+            }
+            out.push(']');
+        }
+        Json::Object(fields) => {
+            let depth = inner()?;
+            let mut fields: Vec<_> = fields.iter().collect();
+            fields.sort_by_key(|(name, _)| *name);
+            out.push('{');
+            for (index, (name, value)) in fields.into_iter().enumerate() {
+                out.push_str(if index == 0 { "" } else { "," });
+                json::write_quoted(out, name);
+                out.push(':');
+                write_canonical(out, value, depth)?;
+            }
+            out.push('}');
+            if let Some(value) =
+                out[start..].starts_with("{\"$").then(|| of_labelled(&out[start..])).flatten()
+            {
+                out.truncate(start);
+                value.write_json(out);
+            }
+        }
+    }
+    Some(())
+}

@@ -1,0 +1,413 @@
+//! Decodes stored records into rows, and encodes results as records.
+
+use crate::values::struct_codec::{self, Field, FieldIndex, FieldOrder, Name};
+use crate::values::{Value, quoted};
+use chrono::DateTime;
+use hstream_query::engine::{Output, Rows};
+use hstreamdb_proto::api::RecordId;
+use std::ops::Range;
+
+/// A column that an expression can reference. Unquoted field names cannot start with `@`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Column {
+    Field(String),
+    /// A field that one operator of a query adds for the next, and that `*` leaves out. See [`hidden_field`].
+    Hidden(String),
+    /// Whether the row has this field, even as NULL.
+    Presence(String),
+    /// `@key`: the partition key, as a string.
+    Key,
+    /// `@id`: the record id, as a string.
+    Id,
+    /// `@time`: when the record was appended.
+    Time,
+    /// `@attributes`: an object with string values.
+    Attributes,
+}
+
+impl Column {
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Column::Field(name) | Column::Hidden(name) | Column::Presence(name) => name,
+            Column::Key => "@key",
+            Column::Id => "@id",
+            Column::Time => "@time",
+            Column::Attributes => "@attributes",
+        }
+    }
+
+    /// The name of the field that holds the column. Metadata has none.
+    pub(crate) fn field(&self) -> Option<String> {
+        match self {
+            Column::Field(name) => Some(name.clone()),
+            Column::Hidden(name) => Some(hidden_field(name)),
+            Column::Presence(_) | Column::Key | Column::Id | Column::Time | Column::Attributes => None,
+        }
+    }
+}
+
+/// The first character of the name of a hidden field.
+pub(crate) const HIDDEN: char = '\0';
+
+/// The name of the field that holds a [`Column::Hidden`].
+pub(crate) fn hidden_field(name: &str) -> String {
+    format!("{HIDDEN}{name}")
+}
+
+/// Shard, batch and index of a record.
+pub(crate) type RecordPosition = (u64, u64, u32);
+
+const DAMAGED: &str = "the record is damaged";
+
+/// The records of a step that are JSON objects.
+#[derive(Debug)]
+pub(crate) struct Records<'a> {
+    rows: Vec<Row<'a>>,
+    /// Payloads converted from JSON text to the Struct encoding.
+    converted: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Row<'a> {
+    batch: &'a Rows<'a>,
+    index: u32,
+    header: &'a [u8],
+    members: Members<'a>,
+}
+
+#[derive(Debug)]
+enum Members<'a> {
+    Stored(&'a [u8]),
+    Converted(Range<usize>),
+}
+
+impl<'a> Records<'a> {
+    /// Extracts the rows from batches. Each row has at least the wanted fields, or all fields if none are specified. Records that
+    /// are not JSON objects are reported to `left_out`.
+    pub(crate) fn read(
+        batches: &'a [Rows<'a>],
+        wanted: Option<&Columns>,
+        mut left_out: impl FnMut(RecordPosition, String),
+    ) -> Records<'a> {
+        let rows = Vec::with_capacity(batches.iter().map(|batch| batch.records.len()).sum());
+        let mut records = Records { rows, converted: Vec::new() };
+        let is_wanted =
+            |name: &[u8]| wanted.is_none_or(|columns| columns.fields.find(Name::new(name)).is_some());
+        for batch in batches {
+            for (index, record) in (batch.first..).zip(batch.records) {
+                match members_of(record, &mut records.converted, &is_wanted) {
+                    Ok((header, members)) => records.rows.push(Row { batch, index, header, members }),
+                    Err(error) => left_out((batch.shard, batch.lsn, index), error),
+                }
+            }
+        }
+        records
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    #[inline]
+    pub(crate) fn place(&self, row: usize) -> RecordPosition {
+        let Row { batch, index, .. } = &self.rows[row];
+        (batch.shard, batch.lsn, *index)
+    }
+
+    /// When a row was appended, in milliseconds since 1970.
+    #[inline]
+    pub(crate) fn time_ms(&self, row: usize) -> u64 {
+        self.rows[row].batch.time_ms
+    }
+
+    /// Approximate size of a row in bytes.
+    #[inline]
+    pub(crate) fn bytes(&self, row: usize) -> usize {
+        self.fields(row).len()
+    }
+
+    /// The partition key of a row.
+    pub(crate) fn key(&self, row: usize) -> &'a str {
+        header_key(self.rows[row].header)
+    }
+
+    /// Iterates over a row's field names and encoded values. Yields `None` for corrupt data.
+    pub(crate) fn members(&self, row: usize) -> impl Iterator<Item = Option<(&str, &[u8])>> {
+        struct_codec::members(self.fields(row))
+    }
+
+    /// A row as a Struct. Two Structs with different field names merge by concatenation.
+    #[inline]
+    pub(crate) fn fields(&self, row: usize) -> &[u8] {
+        match &self.rows[row].members {
+            Members::Stored(members) => members,
+            Members::Converted(range) => &self.converted[range.clone()],
+        }
+    }
+
+    /// Reads the columns of a row that a query names, into `values`.
+    ///
+    /// # Errors
+    /// The row is corrupt.
+    pub(crate) fn columns<'v>(
+        &'v self,
+        row: usize,
+        columns: &Columns,
+        values: &mut Vec<Value<'v>>,
+    ) -> Result<(), String> {
+        values.clear();
+        values.resize_with(columns.count, || Value::Null);
+        self.fill_columns(row, columns, values)
+    }
+
+    /// Like [`Records::columns`], but fills a slice that is initialised with NULLs.
+    pub(crate) fn fill_columns<'v>(
+        &'v self,
+        row: usize,
+        columns: &Columns,
+        values: &mut [Value<'v>],
+    ) -> Result<(), String> {
+        self.fill_rest(row, self.fields(row), columns, values)
+    }
+
+    /// Learns the order of a row's fields, for [`Records::fill_in_order`].
+    pub(crate) fn field_order(&self, row: usize, columns: &Columns) -> FieldOrder<'_> {
+        FieldOrder::of(self.fields(row), &columns.fields)
+    }
+
+    /// Like [`Records::fill_columns`], but faster if the row has its fields in the given order.
+    #[inline(always)]
+    pub(crate) fn fill_in_order<'v>(
+        &'v self,
+        row: usize,
+        (columns, order): (&Columns, &FieldOrder<'_>),
+        values: &mut [Value<'v>],
+    ) -> Result<(), String> {
+        let rest =
+            order.read(self.fields(row), |index, value| struct_codec::read_into(value, &mut values[index]));
+        match rest.map_err(damaged)? {
+            [] if columns.others.is_empty() => Ok(()),
+            rest => self.fill_rest(row, rest, columns, values),
+        }
+    }
+
+    /// Reads the columns in `fields`, which are the last fields of the row, and the metadata columns.
+    fn fill_rest<'v>(
+        &'v self,
+        row: usize,
+        fields: &'v [u8],
+        columns: &Columns,
+        values: &mut [Value<'v>],
+    ) -> Result<(), String> {
+        for member in struct_codec::entries(fields) {
+            let (name, value) = member.ok_or(DAMAGED)?;
+            let name = Name::new(name);
+            match columns.fields.find(name) {
+                Some(index) => struct_codec::read_into(value, &mut values[index])
+                    .ok_or_else(|| damaged(&name.to_text()))?,
+                None if name.is_text() => {}
+                None => return Err(DAMAGED.into()),
+            }
+        }
+        for (column, place) in &columns.others {
+            values[*place] = self.other(row, column);
+        }
+        Ok(())
+    }
+
+    /// The value of a metadata column, such as `@key`.
+    fn other(&self, row: usize, column: &Column) -> Value<'_> {
+        let Row { batch, index, header, .. } = &self.rows[row];
+        match column {
+            Column::Presence(field) => {
+                let mut fields = struct_codec::entries(self.fields(row)).map_while(|entry| entry);
+                Value::Boolean(fields.any(|(name, _)| name == field.as_bytes()))
+            }
+            Column::Key => Value::text(self.key(row)),
+            Column::Id => {
+                let id = RecordId { shard_id: batch.shard, batch_id: batch.lsn, batch_index: *index };
+                Value::text(id.to_string())
+            }
+            Column::Time => i64::try_from(batch.time_ms)
+                .ok()
+                .and_then(DateTime::from_timestamp_millis)
+                .map_or(Value::Null, Value::Timestamp),
+            Column::Attributes => {
+                let entries = header_fields(header).filter(|(number, _)| *number == 2);
+                let mut attributes: Vec<_> =
+                    entries.filter_map(|(_, entry)| struct_codec::member(entry)).collect();
+                attributes.sort_unstable();
+                Value::object(
+                    attributes.iter().map(|(name, text)| (*name, quoted(&String::from_utf8_lossy(text)))),
+                )
+            }
+            Column::Field(_) | Column::Hidden(_) => Value::Null,
+        }
+    }
+}
+
+/// The columns that a query names, for [`Records::columns`].
+#[derive(Debug)]
+pub(crate) struct Columns {
+    fields: FieldIndex,
+    others: Vec<(Column, usize)>,
+    count: usize,
+}
+
+impl Columns {
+    /// Selects the wanted columns.
+    pub(crate) fn new(columns: &[Column], wanted: &[bool]) -> Columns {
+        let (mut fields, mut others) = (Vec::new(), Vec::new());
+        for (index, column) in columns.iter().enumerate().filter(|(index, _)| wanted[*index]) {
+            match column.field() {
+                Some(name) => fields.push((name, index)),
+                None => others.push((column.clone(), index)),
+            }
+        }
+        Columns { fields: FieldIndex::new(fields), others, count: columns.len() }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.fields.is_empty() && self.others.is_empty()
+    }
+}
+
+/// Decodes the value of a field.
+#[inline(always)]
+pub(crate) fn read_member<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
+    struct_codec::read(value).ok_or_else(|| damaged(name))
+}
+
+#[cold]
+fn damaged(field: &str) -> String {
+    format!("{field} is damaged")
+}
+
+/// Returns a record's header, and its fields if it is an object. Converts the wanted fields of a JSON text payload.
+#[inline(always)]
+fn members_of<'a>(
+    record: &'a [u8],
+    converted: &mut Vec<u8>,
+    is_wanted: &impl Fn(&[u8]) -> bool,
+) -> Result<(&'a [u8], Members<'a>), String> {
+    let (header, payload) = take_apart(record).ok_or(DAMAGED)?;
+    // A Struct begins with this byte. Some clients write text under the JSON flag.
+    if is_json(header) && payload.first().is_none_or(|first| *first == 0x0a) {
+        return Ok((header, Members::Stored(payload)));
+    }
+    let start = converted.len();
+    struct_codec::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
+    Ok((header, Members::Converted(start..converted.len())))
+}
+
+/// The key and the fields of a record that [`write`] has written.
+pub(crate) fn key_and_fields(record: &[u8]) -> (&str, &[u8]) {
+    let (header, fields) = take_apart(record).unwrap_or_default();
+    (header_key(header), fields)
+}
+
+/// Like [`key_and_fields`], without the key.
+pub(crate) fn fields_of(record: &[u8]) -> &[u8] {
+    take_apart(record).unwrap_or_default().1
+}
+
+fn header_key(header: &[u8]) -> &str {
+    let any_key = || header_fields(header).filter(|(number, _)| *number == 3).last().map(|(_, key)| key);
+    only_key(header).or_else(any_key).and_then(|key| std::str::from_utf8(key).ok()).unwrap_or_default()
+}
+
+/// Fast path for a header that has nothing but a short key.
+#[inline(always)]
+fn only_key(header: &[u8]) -> Option<&[u8]> {
+    match header {
+        [0x1a, length @ ..=0x7f, key @ ..] if key.len() == usize::from(*length) => Some(key),
+        _ => None,
+    }
+}
+
+/// Header and payload of a record.
+#[inline(always)]
+fn take_apart(record: &[u8]) -> Option<(&[u8], &[u8])> {
+    // A record has the same fields as an entry of a map.
+    struct_codec::entry(record)
+}
+
+#[inline(always)]
+fn is_json(mut header: &[u8]) -> bool {
+    if only_key(header).is_some() {
+        return true;
+    }
+    let mut is_json = true;
+    while let Some((number, field)) = struct_codec::field(&mut header) {
+        if let (1, Field::Number(flag)) = (number, field) {
+            is_json = flag == 0;
+        }
+    }
+    is_json
+}
+
+/// Attributes and key of a header.
+fn header_fields(mut header: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
+    std::iter::from_fn(move || {
+        while let Some((number, field)) = struct_codec::field(&mut header) {
+            if let Field::Bytes(bytes) = field {
+                return Some((number, bytes));
+            }
+        }
+        None
+    })
+}
+
+/// A value as the key of a record.
+pub(crate) fn key_of(value: &Value<'_>) -> String {
+    match value {
+        Value::Null => String::new(),
+        value => value.to_text().into_owned(),
+    }
+}
+
+/// Writes a record with the JSON flag. `write` adds the fields.
+pub(crate) fn write<R>(out: &mut Vec<u8>, key: &str, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
+    struct_codec::nested(out, 1, |out| {
+        if !key.is_empty() {
+            struct_codec::text(out, 3, key);
+        }
+    });
+    struct_codec::nested(out, 2, write)
+}
+
+/// Builds a record with the JSON flag from fields.
+///
+/// # Errors
+/// A value is nested too deep.
+pub(crate) fn of_members(key: &str, members: &[(String, Value<'_>)]) -> Result<Output, serde_json::Error> {
+    let mut record = Vec::new();
+    write(&mut record, key, |out| {
+        members.iter().try_for_each(|(name, value)| struct_codec::write_field(out, name, value))
+    })?;
+    Ok(Output { key: key.to_owned(), record: record.into() })
+}
+
+/// Builds a record with the JSON flag from a JSON object.
+///
+/// # Errors
+/// It is nested too deep.
+pub(crate) fn of_object(json: &str) -> Result<Output, serde_json::Error> {
+    let mut record = Vec::new();
+    write(&mut record, "", |out| struct_codec::write_object_of_text(out, json.as_bytes()))?;
+    Ok(Output { key: String::new(), record: record.into() })
+}
+
+/// The encoded Struct payload of a record with the JSON flag.
+#[cfg(test)]
+pub(crate) fn payload(record: &bytes::Bytes) -> bytes::Bytes {
+    take_apart(record).map(|(_, payload)| record.slice_ref(payload)).unwrap_or_default()
+}
+
+/// Builds a record with the RAW flag.
+pub(crate) fn raw(payload: &[u8]) -> Output {
+    let mut record = Vec::new();
+    struct_codec::nested(&mut record, 1, |out| out.extend_from_slice(&[1 << 3, 1]));
+    struct_codec::nested(&mut record, 2, |out| out.extend_from_slice(payload));
+    Output { key: String::new(), record: record.into() }
+}

@@ -1,0 +1,127 @@
+//! Decodes the values of a Struct.
+
+use super::encode::integer_front;
+use super::wire::{Field, field, member, members};
+use crate::values::number::whole;
+use crate::values::{Value, json};
+use hstreamdb_proto::structure::MAX_DEPTH;
+
+/// Reads a `google.protobuf.Value`.
+#[inline(always)]
+pub(crate) fn read(value: &[u8]) -> Option<Value<'_>> {
+    let mut read = Value::Null;
+    read_into(value, &mut read).map(|()| read)
+}
+
+/// Like [`read`], but writes the value in place. Moving it through an `Option` takes a sixth of a simple query's time.
+#[inline(always)]
+pub(crate) fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()> {
+    if let [0x11, number @ ..] = value
+        && let Ok(number) = number.try_into().map(f64::from_le_bytes)
+    {
+        match whole(number) {
+            Some(integer) => *slot = Value::Integer(integer),
+            None if number.is_finite() => *slot = Value::Float(number),
+            None => *slot = Value::Null,
+        }
+    } else if let [0x1a, length @ ..=0x7f, text @ ..] = value
+        && text.len() == usize::from(*length)
+    {
+        *slot = Value::text(std::str::from_utf8(text).ok()?);
+    } else if let Some(integer) = short_integer(value) {
+        *slot = Value::Integer(integer);
+    } else {
+        *slot = read_within(value, 0)?;
+    }
+    Some(())
+}
+
+/// Fast path for `{"$numberLong": "7"}` with up to 18 digits, the most common value in results.
+#[inline(always)]
+fn short_integer(value: &[u8]) -> Option<i64> {
+    let (front, text) = value.split_first_chunk()?;
+    if !(1..=18).contains(&text.len()) || *front != integer_front(text.len()) {
+        return None;
+    }
+    let (sign, digits) = match text {
+        [b'-', digits @ ..] if !digits.is_empty() => (-1, digits),
+        digits => (1, digits),
+    };
+    let add = |sum: i64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0'));
+    Some(sign * digits.iter().try_fold(0, add)?)
+}
+
+pub(super) fn read_within(mut value: &[u8], depth: usize) -> Option<Value<'_>> {
+    let mut read = Value::Null;
+    while !value.is_empty() {
+        read = match field(&mut value)? {
+            (1, _) => Value::Null,
+            (2, Field::Double(number)) => Value::of_number(number),
+            (3, Field::Bytes(text)) => Value::text(std::str::from_utf8(text).ok()?),
+            (4, Field::Number(value)) => Value::Boolean(value != 0),
+            (5, Field::Bytes(object)) => match labelled(object) {
+                Some(value) => value,
+                None => {
+                    let mut text = String::new();
+                    write_object(object, depth, &mut text)?;
+                    if text.starts_with("{\"$") {
+                        Value::of_json(&text)?.into_owned()
+                    } else {
+                        Value::Json(text.into())
+                    }
+                }
+            },
+            (6, Field::Bytes(mut list)) => {
+                let mut text = String::from("[");
+                while !list.is_empty() {
+                    if let (1, Field::Bytes(element)) = field(&mut list)? {
+                        if text.len() > 1 {
+                            text.push(',');
+                        }
+                        write_json(element, depth, &mut text)?;
+                    }
+                }
+                text.push(']');
+                Value::Json(text.into())
+            }
+            _ => continue,
+        };
+    }
+    Some(read)
+}
+
+/// The value of an object such as `{"$numberLong": "7"}`.
+fn labelled(mut object: &[u8]) -> Option<Value<'static>> {
+    let (1, Field::Bytes(entry)) = field(&mut object)? else { return None };
+    let (label, mut value) = member(entry).filter(|(name, _)| object.is_empty() && name.starts_with('$'))?;
+    let (3, Field::Bytes(text)) = field(&mut value)? else { return None };
+    Value::of_label(label, std::str::from_utf8(text).ok()?)
+}
+
+/// Writes a value as canonical JSON.
+fn write_json(value: &[u8], depth: usize, text: &mut String) -> Option<()> {
+    // Allow one level more than clients write, for the type labels of numbers.
+    let depth = Some(depth + 1).filter(|depth| *depth <= MAX_DEPTH + 1)?;
+    read_within(value, depth)?.write_json(text);
+    Some(())
+}
+
+pub(super) fn write_object(object: &[u8], depth: usize, text: &mut String) -> Option<()> {
+    let mut sorted = members(object).collect::<Option<Vec<_>>>()?;
+    sorted.sort_by_key(|(name, _)| *name);
+    text.push('{');
+    for (index, (name, value)) in sorted.iter().enumerate() {
+        // If a name occurs twice, the last value wins.
+        if sorted.get(index + 1).is_some_and(|(next, _)| next == name) {
+            continue;
+        }
+        if !text.ends_with('{') {
+            text.push(',');
+        }
+        json::write_quoted(text, name);
+        text.push(':');
+        write_json(value, depth, text)?;
+    }
+    text.push('}');
+    Some(())
+}

@@ -1,0 +1,18 @@
+//! Reads and writes the wire format of `google.protobuf.Struct` directly, without building the message.
+
+mod decode;
+mod encode;
+mod field_index;
+mod field_order;
+mod json_scanner;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub(crate) use decode::{read, read_into};
+pub(crate) use encode::{write_field, write_object_of_text, write_wanted};
+pub(crate) use field_index::{FieldIndex, Name};
+pub(crate) use field_order::FieldOrder;
+pub(crate) use wire::{
+    Field, copy_member, entries, entry, field, member, members, nested, sized, text, varint, write_varint,
+};
