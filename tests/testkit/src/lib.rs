@@ -25,7 +25,7 @@ mod store;
 
 pub use faults::Fault;
 pub use link::{Ending, Flow, Link, LinkStats, Way};
-pub use poll::eventually;
+pub use poll::{Checked, eventually, eventually_blocking, eventually_mut};
 pub use port::{Port, free_port};
 pub use postgres::Postgres;
 pub use reaper::hold as end_with_this_process;

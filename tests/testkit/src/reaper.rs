@@ -74,7 +74,10 @@ fn send_line(line: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::{Duration, Instant};
+    use crate::eventually_blocking;
+    use std::time::Duration;
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     /// The helper test that the tests below run in a child process.
     const PART: &str = "reaper::tests::part_that_leaves_a_process_behind";
@@ -99,17 +102,6 @@ mod tests {
         Command::new("sleep").arg("600").stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap()
     }
 
-    fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-        let end = Instant::now() + Duration::from_secs(30);
-        loop {
-            if let Some(value) = check() {
-                return value;
-            }
-            assert!(Instant::now() < end, "{what} did not happen");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
     /// Runs the helper test, optionally kills it, and checks that it leaves nothing behind.
     fn nothing_is_left(killed: bool) {
         let dir = tempfile::tempdir().unwrap();
@@ -120,7 +112,7 @@ mod tests {
             command.env("WAIT", "yes");
         }
         let mut part = command.spawn().unwrap();
-        let pids = until("the part starts its processes", || {
+        let pids = eventually_blocking("the part starts its processes", TIMEOUT, || {
             let pids = std::fs::read_to_string(folder.with_extension("pids")).ok()?;
             let (gone, left) = pids.split_once(' ')?;
             Some((gone.parse::<u32>().ok()?, left.parse::<u32>().ok()?))
@@ -129,8 +121,8 @@ mod tests {
             part.kill().unwrap();
         }
         part.wait().unwrap();
-        until("the process left behind ends", || (!runs(pids.1)).then_some(()));
-        until("the folder is removed", || (!folder.exists()).then_some(()));
+        eventually_blocking("the process left behind ends", TIMEOUT, || !runs(pids.1));
+        eventually_blocking("the folder is removed", TIMEOUT, || !folder.exists());
         assert!(runs(pids.0), "a released process keeps running");
         Command::new("kill").args(["-KILL", &pids.0.to_string()]).status().unwrap();
     }

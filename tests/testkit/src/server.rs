@@ -276,10 +276,13 @@ mod tests {
     }
 
     #[test]
-    fn early_exit_of_the_server_is_an_error() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = ServerOptions { binary: "/bin/false".into(), ..ServerOptions::new(dir.path()) };
-        let error = ServerProcess::start(&options).unwrap_err();
-        assert!(error.to_string().contains("ended before it was ready"), "{error}");
+    fn early_exit_of_the_server_is_an_error_with_its_output() {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "echo opening the store >&2; echo the disk is full >&2; exit 1"]);
+        let error = ServerProcess::start_command(command).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the server ended before it was ready; it said:\nopening the store\nthe disk is full"
+        );
     }
 }

@@ -21,6 +21,8 @@ pub enum Ending {
     Reset,
     /// The server gets an RST and the client gets nothing, as when a host or a NAT entry on the path disappears.
     Silence,
+    /// Neither side gets anything, as behind a hung proxy. Both sockets stay open until the next cut.
+    Stall,
 }
 
 /// The conditions in one direction. The default is a healthy network.

@@ -31,27 +31,44 @@ const TICK: Duration = Duration::from_millis(20);
 /// A chunk and its arrival time.
 type DelayedChunk = (Instant, Bytes);
 
+/// A connection that the link has accepted.
+pub(super) struct Accepted {
+    pub(super) client: TcpStream,
+    /// Its position among the link's connections.
+    pub(super) number: u64,
+    /// The number of earlier cuts, which do not affect it.
+    pub(super) cuts: u64,
+    /// Seeds the jitter.
+    pub(super) seed: u64,
+}
+
 /// Forwards a connection until it ends.
 pub(super) async fn carry(
-    mut client: TcpStream,
-    mut conditions: watch::Receiver<Conditions>,
+    accepted: Accepted,
+    conditions: watch::Receiver<Conditions>,
     counters: Arc<Counters>,
-    seed: u64,
 ) {
-    let cuts = conditions.borrow().cuts;
+    count(&counters.open);
+    forward(accepted, conditions, &counters).await;
+    counters.open.fetch_sub(1, Ordering::Relaxed);
+}
+
+async fn forward(accepted: Accepted, mut conditions: watch::Receiver<Conditions>, counters: &Counters) {
+    let Accepted { mut client, number, cuts, seed } = accepted;
     let cut = cut(conditions.clone(), cuts);
     tokio::pin!(cut);
     let thaw = async { conditions.wait_for(|now| !now.frozen).await.map(|now| now.target) };
     let target = tokio::select! {
+        biased;
+        ending = &mut cut => Err(ending),
         // The connection is accepted but not forwarded until the link resumes.
-        Ok(target) = thaw => target,
-        ending = &mut cut => {
+        Ok(target) = thaw => Ok(target),
+    };
+    let target = match target {
+        Ok(target) => target,
+        Err(ending) => {
             count(&counters.broken);
-            if ending == Ending::Silence {
-                swallow(&mut client).await;
-            }
-            finish(&client, ending);
-            return;
+            return end(client, None, ending, conditions).await;
         }
     };
     let Ok(mut server) = TcpStream::connect(target).await else {
@@ -63,14 +80,11 @@ pub(super) async fn carry(
     let ending = {
         let (from_client, to_client) = client.split();
         let (from_server, to_server) = server.split();
-        let up = Pump {
-            way: Way::ToServer,
-            conditions: conditions.clone(),
-            arrived: &counters.to_server,
-            broken: &counters.broken,
-        };
-        let down = Pump { way: Way::ToClient, arrived: &counters.to_client, conditions, ..up.clone() };
+        let up = Pump { way: Way::ToServer, conditions: conditions.clone(), counters, connection: number };
+        let down = Pump { way: Way::ToClient, ..up.clone() };
         tokio::select! {
+            // Bytes that are sent after a cut must not arrive.
+            biased;
             ending = &mut cut => {
                 count(&counters.broken);
                 ending
@@ -83,8 +97,23 @@ pub(super) async fn carry(
             } => ended.err().unwrap_or(Ending::Close),
         }
     };
-    finish(&server, ending);
-    drop(server);
+    end(client, Some(server), ending, conditions).await;
+}
+
+/// Ends both sides of a connection.
+async fn end(
+    mut client: TcpStream,
+    server: Option<TcpStream>,
+    mut ending: Ending,
+    conditions: watch::Receiver<Conditions>,
+) {
+    while ending == Ending::Stall {
+        let cuts = conditions.borrow().cuts;
+        ending = cut(conditions.clone(), cuts).await;
+    }
+    if let Some(server) = server {
+        finish(&server, ending);
+    }
     if ending == Ending::Silence {
         swallow(&mut client).await;
     }
@@ -118,8 +147,8 @@ async fn cut(mut conditions: watch::Receiver<Conditions>, seen: u64) -> Ending {
 struct Pump<'a> {
     way: Way,
     conditions: watch::Receiver<Conditions>,
-    arrived: &'a AtomicU64,
-    broken: &'a AtomicU64,
+    counters: &'a Counters,
+    connection: u64,
 }
 
 impl Pump<'_> {
@@ -150,6 +179,9 @@ impl Pump<'_> {
             let Ok(permit) = sender.reserve().await else { return Ok(()) };
             let length = from.read(&mut buffer).await.map_err(|_| Ending::Reset)?;
             let Some(piece) = buffer.get(..length).filter(|piece| !piece.is_empty()) else { return Ok(()) };
+            if self.way == Way::ToServer {
+                self.counters.record(self.connection, piece);
+            }
             let flow = self.conditions.borrow().flow(self.way);
             let delay = flow.latency + flow.jitter.mul_f64(random.random::<f64>());
             // Jitter must not reorder bytes.
@@ -177,13 +209,16 @@ impl Pump<'_> {
                 changed = self.conditions.changed() => {
                     let flow = self.conditions.borrow_and_update().flow(self.way);
                     if changed.is_err() || (swallowed && !flow.swallow) {
-                        count(self.broken);
+                        count(&self.counters.broken);
                         return Err(Ending::Reset);
                     }
                     continue;
                 }
             };
-            sleep_until(due).await;
+            // A timer rounds up to the next millisecond, which a paused clock may never reach.
+            if due > Instant::now() {
+                sleep_until(due).await;
+            }
             loop {
                 let flow = self.thawed().await?;
                 if flow.swallow {
@@ -191,7 +226,7 @@ impl Pump<'_> {
                     break;
                 }
                 if swallowed {
-                    count(self.broken);
+                    count(&self.counters.broken);
                     return Err(Ending::Reset);
                 }
                 if piece.is_empty() {
@@ -204,7 +239,7 @@ impl Pump<'_> {
                 if let Some((after, ending)) = flow.ends_after {
                     let left = budget.left(after, ending);
                     if left == 0 {
-                        count(self.broken);
+                        count(&self.counters.broken);
                         return Err(ending);
                     }
                     length = length.min(left as usize);
@@ -217,7 +252,11 @@ impl Pump<'_> {
                 to.write_all(&piece[..length]).await.map_err(|_| Ending::Reset)?;
                 piece.advance(length);
                 budget.carried += length as u64;
-                self.arrived.fetch_add(length as u64, Ordering::Relaxed);
+                let arrived = match self.way {
+                    Way::ToServer => &self.counters.to_server,
+                    Way::ToClient => &self.counters.to_client,
+                };
+                arrived.fetch_add(length as u64, Ordering::Relaxed);
             }
         }
     }

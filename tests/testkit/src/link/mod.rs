@@ -26,12 +26,15 @@ mod stats;
 pub use conditions::{Ending, Flow, Way};
 pub use stats::LinkStats;
 
+use crate::eventually;
 use anyhow::Result;
 use conditions::Conditions;
+use connection::Accepted;
 use stats::Counters;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::{
     net::{TcpListener, TcpSocket},
     sync::watch,
@@ -40,6 +43,8 @@ use tokio::{
 
 /// The listen backlog.
 const BACKLOG: u32 = 128;
+/// Maximum wait for the listener to close or open.
+const LISTENER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running link. Dropping it closes its connections. It buffers at most about 1 MiB per connection.
 #[derive(Debug)]
@@ -58,6 +63,18 @@ impl Link {
     /// # Errors
     /// When no port can be opened.
     pub async fn start(target_port: u16, seed: u64) -> Result<Link> {
+        Link::open(local(target_port), seed)
+    }
+
+    /// Starts a link from a free loopback port to `target`.
+    ///
+    /// # Panics
+    /// When no port can be opened, or outside a runtime.
+    pub fn to(target: SocketAddr) -> Link {
+        Link::open(target, 0).expect("a free port for the link")
+    }
+
+    fn open(target: SocketAddr, seed: u64) -> Result<Link> {
         let keeper = bind(local(0))?;
         let address = keeper.local_addr()?;
         let listener = bind(address)?.listen(BACKLOG)?;
@@ -68,9 +85,9 @@ impl Link {
             refusing: false,
             cuts: 0,
             cut: Ending::Reset,
-            target: local(target_port),
+            target,
         });
-        let counters = Arc::<Counters>::default();
+        let counters = Arc::new(Counters { is_listening: true.into(), ..Counters::default() });
         let task = tokio::spawn(accept(address, listener, conditions.subscribe(), counters.clone(), seed));
         Ok(Link { address, conditions, counters, task, _keeper: keeper })
     }
@@ -116,7 +133,25 @@ impl Link {
         });
     }
 
-    /// Restores a healthy network. Stalled connections continue, and those that lost bytes are reset.
+    /// Closes the port and all connections, like a process that exits. The port refuses connections when this returns.
+    pub async fn go_down(&self) {
+        self.refuse();
+        self.wait_for_listener(false).await;
+        self.cut(Ending::Close);
+    }
+
+    /// Like [`Link::resume`], but the port accepts connections when this returns.
+    pub async fn come_back(&self) {
+        self.resume();
+        self.wait_for_listener(true).await;
+    }
+
+    async fn wait_for_listener(&self, is_open: bool) {
+        let is_done = async || self.counters.is_listening.load(Ordering::Acquire) == is_open;
+        eventually("the change of the link's port", LISTENER_TIMEOUT, is_done).await;
+    }
+
+    /// Restores a healthy network. Frozen connections continue, and those that lost bytes are reset.
     pub fn resume(&self) {
         self.conditions.send_modify(|now| {
             (now.to_server, now.to_client) = (Flow::default(), Flow::default());
@@ -129,11 +164,22 @@ impl Link {
         self.conditions.send_modify(|now| now.target = local(target_port));
     }
 
+    /// Keeps all bytes that clients send from now on, without a limit.
+    pub fn record(&self) {
+        self.counters.recording.lock().get_or_insert_default();
+    }
+
+    /// Returns the bytes that were sent on each connection since [`Link::record`], oldest connection first.
+    pub fn recorded(&self) -> Vec<Vec<u8>> {
+        self.counters.recording.lock().iter().flat_map(|recording| recording.values().cloned()).collect()
+    }
+
     /// Returns the link's counters.
     pub fn stats(&self) -> LinkStats {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         LinkStats {
             accepted: get(&self.counters.accepted),
+            open: get(&self.counters.open),
             broken: get(&self.counters.broken),
             to_server: get(&self.counters.to_server),
             to_client: get(&self.counters.to_client),
@@ -177,11 +223,13 @@ async fn accept(
         } else if listener.is_none() {
             listener = bind(address).and_then(|socket| socket.listen(BACKLOG)).ok();
         }
+        counters.is_listening.store(listener.is_some(), Ordering::Release);
         tokio::select! {
             Some(accepted) = incoming(&listener) => if let Ok((client, _)) = accepted {
                 let number = counters.accepted.fetch_add(1, Ordering::Relaxed);
                 let seed = seed.wrapping_add(number.wrapping_mul(2));
-                connections.spawn(connection::carry(client, conditions.clone(), counters.clone(), seed));
+                let accepted = Accepted { client, number, cuts: conditions.borrow().cuts, seed };
+                connections.spawn(connection::carry(accepted, conditions.clone(), counters.clone()));
             },
             changed = conditions.changed() => if changed.is_err() {
                 return;

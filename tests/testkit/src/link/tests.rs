@@ -1,7 +1,6 @@
 use super::*;
-use crate::{Port, eventually};
+use crate::Port;
 use std::io::{self, ErrorKind};
-use std::time::Duration;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -133,7 +132,7 @@ async fn cut_resets_or_closes_connections_as_requested() {
 #[tokio::test]
 async fn a_connection_ends_after_the_bytes_it_is_given() {
     let link = echo().await;
-    for ending in [Ending::Reset, Ending::Close, Ending::Silence] {
+    for ending in [Ending::Reset, Ending::Close, Ending::Silence, Ending::Stall] {
         let mut socket = connect(&link).await;
         say(&mut socket, b"not counted").await.unwrap();
         link.set(Way::ToClient, Flow { ends_after: Some((5, ending)), ..Flow::default() });
@@ -144,7 +143,7 @@ async fn a_connection_ends_after_the_bytes_it_is_given() {
         match ending {
             Ending::Reset => assert_eq!(end(&mut socket).await, Err(ErrorKind::ConnectionReset)),
             Ending::Close => assert_eq!(end(&mut socket).await, Ok(Vec::new())),
-            Ending::Silence => assert!(is_silent(&mut socket).await),
+            Ending::Silence | Ending::Stall => assert!(is_silent(&mut socket).await),
         }
         link.resume();
     }
@@ -271,4 +270,45 @@ async fn silent_cut_resets_only_the_server_side() {
     assert!(is_silent(&mut client).await, "it is for good");
     connect(&link).await;
     timeout(TIMEOUT, listener.accept()).await.expect("new ones work").unwrap();
+}
+
+#[tokio::test]
+async fn stalled_connection_keeps_both_sides_open_until_the_next_cut() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let link = Link::to(listener.local_addr().unwrap());
+    let mut client = connect(&link).await;
+    let (mut server, _) = listener.accept().await.unwrap();
+    link.cut(Ending::Stall);
+    client.write_all(b"lost").await.unwrap();
+    drop(client);
+    assert!(is_silent(&mut server).await);
+    link.cut(Ending::Close);
+    assert_eq!(end(&mut server).await, Ok(Vec::new()));
+}
+
+#[tokio::test]
+async fn going_down_and_coming_back_take_effect_before_they_return() {
+    let link = echo().await;
+    let mut old = connect(&link).await;
+    say(&mut old, b"a").await.unwrap();
+    link.go_down().await;
+    // Connecting would be unreliable: another test's child process has a copy of the listener until it calls `exec`.
+    assert!(!link.counters.is_listening.load(Ordering::Acquire));
+    assert_eq!(end(&mut old).await, Ok(Vec::new()));
+    link.come_back().await;
+    say(&mut connect(&link).await, b"back").await.unwrap();
+}
+
+#[tokio::test]
+async fn link_counts_open_connections_and_records_each_one() {
+    let link = echo().await;
+    link.record();
+    let (mut first, mut second) = (connect(&link).await, connect(&link).await);
+    say(&mut first, b"a").await.unwrap();
+    say(&mut second, b"b").await.unwrap();
+    say(&mut first, b"c").await.unwrap();
+    assert_eq!(link.recorded(), [&b"ac"[..], b"b"]);
+    assert_eq!(link.stats().open, 2);
+    drop(first);
+    eventually("the end of the first connection", TIMEOUT, async || link.stats().open == 1).await;
 }
