@@ -2,26 +2,13 @@
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use futures::{executor::block_on, future::try_join_all};
+use hstream_testkit::eventually_blocking;
 use hstreamdb::{Client, ConsumerState, Record, StartFrom, StreamOptions, SubscriptionOptions, WhenFull};
-use std::{
-    convert::Infallible,
-    sync::mpsc,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{convert::Infallible, sync::mpsc, thread, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 
 fn runtime() -> Runtime {
     Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
-}
-
-/// Waits without a runtime.
-fn until(what: &str, is_so: impl Fn() -> bool) {
-    let end = Instant::now() + WAIT_TIMEOUT;
-    while !is_so() {
-        assert!(Instant::now() < end, "{what}: not within {WAIT_TIMEOUT:?}");
-        thread::sleep(Duration::from_millis(5));
-    }
 }
 
 /// A runtime with a node, which keeps serving.
@@ -71,7 +58,9 @@ fn a_shared_client_outlives_the_runtime_that_it_was_made_in() {
         second.block_on(soon(calls)).unwrap().unwrap();
         let refreshes = || client.metrics().get("discovery_refreshes").unwrap();
         let before = refreshes();
-        until("the node list is refreshed in the background", || refreshes() > before + 2);
+        eventually_blocking("the node list is refreshed in the background", WAIT_TIMEOUT, || {
+            refreshes() > before + 2
+        });
     }
 }
 
@@ -80,7 +69,7 @@ fn every_call_works_outside_of_a_runtime() {
     let (_serving, node) = node();
     let url = format!("hstream://{}", node.address());
     let calls = thread::spawn(move || block_on(use_everything(&url)));
-    until("all calls end", || calls.is_finished());
+    eventually_blocking("all calls end", WAIT_TIMEOUT, || calls.is_finished());
     calls.join().unwrap();
 }
 

@@ -18,6 +18,7 @@ use hstream_server::stream::{NewStream, Streams};
 use hstream_server::subscription::{
     Caller, Claiming, Fetch, NewSubscription, NotServed, PolicyChange, Position, Subscriptions,
 };
+use hstream_testkit::eventually;
 use hstreamdb_proto::api::*;
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -139,14 +140,6 @@ impl Stack {
     }
 }
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let start = Instant::now();
-    while !holds().await {
-        assert!(start.elapsed() < DEADLINE, "{what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 #[tokio::test]
 async fn non_owner_refuses_a_consumer_and_names_the_owner() {
     let stack = Stack::fresh().await;
@@ -191,7 +184,10 @@ async fn owner_without_the_store_ends_its_consumers_and_another_takes_over() {
     let first = old.next_id().await;
     old.ack(vec![first]).await;
     let written = async || stack.one.subscriptions.checkpoints("sub").await.unwrap();
-    until("the checkpoint is written", async || written().await == [(stack.shard, first.batch_id)]).await;
+    eventually("the checkpoint is written", DEADLINE, async || {
+        written().await == [(stack.shard, first.batch_id)]
+    })
+    .await;
     stack.one.link.set_meta(false);
     let cut = Instant::now();
     let status = old.end().await.unwrap_err();
@@ -202,8 +198,10 @@ async fn owner_without_the_store_ends_its_consumers_and_another_takes_over() {
     assert_eq!(new.next_id().await.batch_id, first.batch_id + 1, "from the checkpoint");
     stack.one.link.set_meta(true);
     let refused = async || stack.one.attach(Claiming::Anyhow).await.err();
-    until("the old owner learns who is", async || refused().await == Some(NotServed::Elsewhere(NodeId(2))))
-        .await;
+    eventually("the old owner learns who is", DEADLINE, async || {
+        refused().await == Some(NotServed::Elsewhere(NodeId(2)))
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -216,7 +214,7 @@ async fn queued_batches_are_not_sent_after_a_pause_longer_than_the_lease() {
     consumer.next_id().await;
     // The other two batches are in the outbox.
     let delivered = async || stack.one.subscriptions.lag("sub").await.unwrap()[0].unacked_records;
-    until("all were delivered", async || delivered().await == 3).await;
+    eventually("all were delivered", DEADLINE, async || delivered().await == 3).await;
     // Block the whole thread until the lease expires. The next message is then polled before any other task runs.
     std::thread::sleep(LEASE + Duration::from_millis(200));
     let next = consumer.responses.next().now_or_never().expect("it says so at once").expect("with an error");
@@ -256,7 +254,7 @@ async fn drain_hands_over_consumers_with_all_their_acks() {
     old.ack(vec![last]).await;
     last = old.next_id().await;
     old.ack(vec![last]).await;
-    until("both were taken", async || {
+    eventually("both were taken", DEADLINE, async || {
         stack.one.subscriptions.lag("sub").await.unwrap()[0].committed == last.batch_id
     })
     .await;
@@ -314,11 +312,14 @@ async fn owner_ends_the_subscription_of_a_deleted_stream() {
         }
         let status = consumer.end().await.unwrap_err();
         assert_eq!(status.code(), Code::NotFound, "{status}");
-        until("nothing is left of the stream", async || stack.keys("archive/").await.is_empty()).await;
+        eventually("nothing is left of the stream", DEADLINE, async || {
+            stack.keys("archive/").await.is_empty()
+        })
+        .await;
         let left = if is_created_again { vec!["subscription/sub"] } else { vec![] };
         assert_eq!(stack.keys("subscription/").await, left);
         // The node removes the subscription's owner entry last.
-        until("it has no owner", async || stack.keys("owner/").await.is_empty()).await;
+        eventually("it has no owner", DEADLINE, async || stack.keys("owner/").await.is_empty()).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::support::{DEADLINE, cluster, wire};
 use hstream_server::local_cluster::TestCluster;
+use hstream_testkit::eventually_mut;
 use hstreamdb::{Client, Consumer, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};
 use hstreamdb_proto::api::*;
 use std::collections::BTreeSet;
@@ -49,7 +50,7 @@ impl Fixture {
 
     /// Waits until `node` reports an owner other than `old`.
     async fn moved_from(&self, old: u32, node: u32) -> u32 {
-        poll("the subscription moves", async || {
+        eventually_mut("the subscription moves", DEADLINE, async || {
             self.owner_seen_by(node).await.is_some_and(|owner| owner != old)
         })
         .await;
@@ -92,7 +93,7 @@ async fn failover_does_not_redeliver_committed_records() {
     scene.append(20).await;
     take(&consumer, 0..20).await;
     consumer.flush_acks().await.unwrap();
-    poll("the checkpoint is written", async || scene.checkpoint().await > 0).await;
+    eventually_mut("the checkpoint is written", DEADLINE, async || scene.checkpoint().await > 0).await;
     let (owner, before) = (scene.owner().await, scene.checkpoint().await);
     scene.cluster.kill(owner).await.unwrap();
     scene.append(20).await;
@@ -232,7 +233,7 @@ async fn cut_off_owner_stops_serving_within_its_lease_and_recovers() {
     scene.cluster.heal_store(owner).await.unwrap();
     scene.append(10).await;
     take(&consumer, 5..15).await;
-    poll("it serves again", async || scene.owner_seen_by(owner).await.is_some()).await;
+    eventually_mut("it serves again", DEADLINE, async || scene.owner_seen_by(owner).await.is_some()).await;
     scene.cluster.await_ready(DEADLINE).await.unwrap();
     scene.client.close(Duration::from_secs(10)).await.unwrap();
 }
@@ -263,15 +264,6 @@ pub fn texts(batch: &ReceivedBatch) -> Vec<String> {
     records.iter().map(|record| String::from_utf8_lossy(&record.payload).into_owned()).collect()
 }
 
-/// Polls until the condition holds.
-async fn poll(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "{what} within {DEADLINE:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 #[tokio::test]
 async fn redriven_records_reach_only_their_subscription_also_after_a_failover() {
     let mut scene = Fixture::new().await;
@@ -287,14 +279,16 @@ async fn redriven_records_reach_only_their_subscription_also_after_a_failover() 
         consumer.reject(batch.ids(), "not now").unwrap();
     }
     consumer.stop(DEADLINE).await.unwrap();
-    poll("the records are dead letters", async || lag("jobs").await == Some(0)).await;
+    eventually_mut("the records are dead letters", DEADLINE, async || lag("jobs").await == Some(0)).await;
     assert_eq!(client.redrive_subscription("jobs").await.unwrap(), 3);
 
     scene.cluster.kill(client.lookup_subscription("jobs").await.unwrap().id).await.unwrap();
     let consumer = client.consumer("jobs").start().await.unwrap();
     assert_eq!(take(&consumer, 0..3).await, [0, 1, 2]);
     assert_eq!(client.redrive_subscription("jobs").await.unwrap(), 0);
-    poll("only the originals are left", async || (lag("jobs").await, lag("sub").await) == (Some(0), Some(3)))
-        .await;
+    eventually_mut("only the originals are left", DEADLINE, async || {
+        (lag("jobs").await, lag("sub").await) == (Some(0), Some(3))
+    })
+    .await;
     client.close(Duration::from_secs(10)).await.unwrap();
 }

@@ -2,7 +2,7 @@
 
 use super::notes::{Notes, processes_below};
 use crate::support::*;
-use hstream_testkit::{ServerOptions, ServerProcess, Store};
+use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually};
 use hstreamdb_proto::api::*;
 use prost::Message as _;
 use serde_json::{Value, json, value::RawValue};
@@ -282,15 +282,11 @@ impl IoNode {
 
     /// Waits until a stream has at least `count` records and returns their ids.
     pub async fn until_ids(&self, stream: &str, count: usize) -> Vec<u64> {
-        let end = Instant::now() + TIMEOUT;
-        loop {
+        eventually(&format!("the arrival of {count} records in {stream}"), TIMEOUT, async || {
             let ids = self.ids(stream).await;
-            if ids.len() >= count {
-                return ids;
-            }
-            assert!(Instant::now() < end, "{stream} has {} records, not {count}", ids.len());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            if ids.len() >= count { Ok(ids) } else { Err(format!("it has {}", ids.len())) }
+        })
+        .await
     }
 
     /// Returns the records that the named destination has written, in order.
@@ -357,7 +353,7 @@ impl IoNode {
     }
 
     pub async fn until_no_process_is_left(&self) {
-        hstream_testkit::eventually("the end of all processes of connectors", TIMEOUT, || async {
+        eventually("the end of all processes of connectors", TIMEOUT, || async {
             self.processes().is_empty().then_some(())
         })
         .await;

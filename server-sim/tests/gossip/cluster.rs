@@ -5,8 +5,8 @@ use crate::namespaces::Namespaces;
 use crate::node::View;
 use crate::process::Process;
 use crate::relay::PathConditions;
+use hstream_testkit::eventually_blocking;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
 
 /// Seed for the relay's random generator.
 const SEED: u64 = 42;
@@ -56,11 +56,7 @@ impl Cluster {
 
     fn await_relay(&mut self) {
         let wanted = self.answered + 1;
-        poll(
-            "the relay does as it was told",
-            || (self.relay.said().len() >= wanted).then_some(()),
-            String::new,
-        );
+        eventually_blocking("the relay does as it was told", DEADLINE, || self.relay.said().len() >= wanted);
         self.answered = wanted;
     }
 
@@ -92,7 +88,7 @@ impl Cluster {
     pub fn terminate(&mut self, node: u32) {
         let mut process = self.nodes.remove(&node).unwrap();
         process.signal("TERM");
-        poll("the process ends", || process.has_ended().then_some(()), String::new);
+        eventually_blocking("the process ends", DEADLINE, || process.has_ended());
     }
 
     /// Sends SIGSTOP to a node.
@@ -123,8 +119,10 @@ impl Cluster {
 
     /// Waits until a node's view satisfies `wanted`.
     pub fn until(&self, node: u32, what: &str, wanted: impl Fn(&View) -> bool) {
-        let all = || format!("{:#?}", self.seen(node));
-        poll(&format!("node {node} sees {what}"), || wanted(&self.seen(node)).then_some(()), all);
+        eventually_blocking(&format!("node {node} sees {what}"), DEADLINE, || {
+            let view = self.seen(node);
+            if wanted(&view) { Ok(()) } else { Err(format!("{view:#?}")) }
+        });
     }
 
     fn running(&self) -> impl Iterator<Item = &u32> {
@@ -140,15 +138,7 @@ impl Cluster {
 
     /// Waits until any running node's view satisfies `wanted`.
     pub fn until_any(&self, what: &str, wanted: impl Fn(&View) -> bool) {
-        let any = || self.running().find(|node| wanted(&self.seen(**node))).map(|_| ());
-        poll(&format!("some node sees {what}"), any, String::new);
-    }
-}
-
-fn poll(what: &str, mut done: impl FnMut() -> Option<()>, else_show: impl Fn() -> String) {
-    let end = Instant::now() + DEADLINE;
-    while done().is_none() {
-        assert!(Instant::now() < end, "not in time: {what}\n{}", else_show());
-        std::thread::sleep(Duration::from_millis(5));
+        let any = || self.running().any(|node| wanted(&self.seen(*node)));
+        eventually_blocking(&format!("some node sees {what}"), DEADLINE, any);
     }
 }

@@ -3,7 +3,7 @@
 use crate::replicas::one_copy;
 use crate::support::*;
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually};
+use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, eventually_mut};
 use hstreamdb_proto::api::*;
 use std::path::Path;
 use std::time::Duration;
@@ -17,15 +17,15 @@ fn options(nats: &Nats, dir: &Path) -> ServerOptions {
 /// Retries an append until it succeeds and returns the number of failed attempts.
 async fn until_it_works(client: &mut Client, shard: u64, payload: &str) -> usize {
     let mut refused = 0;
-    let deadline = tokio::time::Instant::now() + DEADLINE * 3;
-    loop {
+    eventually_mut(&format!("the append of {payload:?}"), DEADLINE * 3, async || {
         let request = append_request(shard, batch(vec![record("", payload)]));
-        let Err(status) = client.append(request).await else { return refused };
-        assert_eq!(status.code(), Code::Unavailable, "{status}");
-        refused += 1;
-        assert!(tokio::time::Instant::now() < deadline, "{payload:?} is stored at last: {status}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        client.append(request).await.inspect_err(|status| {
+            assert_eq!(status.code(), Code::Unavailable, "{status}");
+            refused += 1;
+        })
+    })
+    .await;
+    refused
 }
 
 /// Returns whether the error says that the failed append may have been stored.

@@ -2,8 +2,8 @@
 
 pub use super::consumer::{Consumer, fetch_request};
 use super::{Client, DEADLINE};
+use hstream_testkit::eventually_mut;
 use hstreamdb_proto::api::*;
-use std::time::{Duration, Instant};
 use tonic::Status;
 
 /// A subscription from the beginning that redelivers after `ack_timeout_seconds`.
@@ -51,14 +51,10 @@ pub async fn consumers(client: &mut Client, id: &str) -> Vec<hstreamdb_proto::ap
 
 /// Waits until exactly these consumers are attached.
 pub async fn wait_for_consumers(client: &mut Client, id: &str, names: &[&str]) {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
+    eventually_mut(&format!("the attachment of exactly {names:?}"), DEADLINE, async || {
         let mut attached: Vec<String> = consumers(client, id).await.into_iter().map(|c| c.name).collect();
         attached.sort();
-        if attached == names {
-            return;
-        }
-        assert!(Instant::now() < deadline, "consumers become {names:?}, they are {attached:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+        if attached == names { Ok(()) } else { Err(format!("the consumers are {attached:?}")) }
+    })
+    .await;
 }

@@ -184,13 +184,9 @@ pub async fn read_all(client: &mut Client, shard: u64) -> Vec<ReceivedRecord> {
     received
 }
 
-/// Polls until the condition holds.
-pub async fn poll(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + DEADLINE;
-    while !holds().await {
-        assert!(tokio::time::Instant::now() < deadline, "{what} within {DEADLINE:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+/// Polls until the condition holds, for at most [`DEADLINE`].
+pub async fn poll(what: &str, holds: impl AsyncFnMut() -> bool) {
+    hstream_testkit::eventually_mut(what, DEADLINE, holds).await;
 }
 
 /// Returns a failed call's status, plus the error code, class and detail if it has a JSON body.

@@ -13,6 +13,7 @@ use hstream_streams::auth::{Principal, Tokens};
 use hstream_streams::error::{Class, ServerError};
 use hstream_streams::stream::{NewStream, Streams};
 use hstream_task::{Activity, CheckpointStore, DesiredState, Status, Tasks as _};
+use hstream_testkit::eventually;
 use hstreamdb_proto::api::{BatchHStreamRecords, BatchedRecord, HStreamRecord};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -108,15 +109,11 @@ async fn create(connectors: &Connectors, name: &str, target: &str) -> Result<Con
 }
 
 async fn until(connectors: &Connectors, name: &str, holds: impl Fn(&ConnectorInfo) -> bool) -> ConnectorInfo {
-    let deadline = tokio::time::Instant::now() + WITHIN;
-    loop {
+    eventually("the expected state of the connector", WITHIN, async || {
         let shown = connectors.get(name).await.unwrap();
-        if holds(&shown) {
-            return shown;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "{shown:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+        if holds(&shown) { Ok(shown) } else { Err(format!("{shown:?}")) }
+    })
+    .await
 }
 
 fn is(activity: Activity) -> impl Fn(&ConnectorInfo) -> bool {
@@ -360,15 +357,16 @@ async fn program_exits_after_ownership_loss_before_the_next_one_starts() {
     let connectors = harness.start_as(registry, ownership.clone()).await;
     create(&connectors, "people", "endless").await.unwrap();
     let begun = async |count: usize| {
-        let deadline = tokio::time::Instant::now() + WITHIN;
-        loop {
+        eventually(&format!("the start of {count} programs"), WITHIN, async || {
             let text = fs::read_to_string(&pids).unwrap_or_default();
-            if text.lines().count() == count && text.ends_with('\n') {
-                return text.lines().map(str::to_owned).collect::<Vec<_>>();
+            let started: Vec<_> = text.lines().map(str::to_owned).collect();
+            if started.len() == count && text.ends_with('\n') {
+                Ok(started)
+            } else {
+                Err(format!("{text:?}"))
             }
-            assert!(tokio::time::Instant::now() < deadline, "not {count} programs but {text:?}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        })
+        .await
     };
     begun(1).await;
     // The store names another owner. That node does not exist, so this one may claim the connector

@@ -5,6 +5,10 @@ use crate::FaultLink;
 use crate::disk::{Disk, FaultDisk};
 use crate::embedded::{EmbeddedOptions, EmbeddedStore};
 use crate::failpoints::{Call, FailpointStore, When};
+use hstream_testkit::eventually;
+
+/// A timeout that only a hang exceeds.
+const SOON: Duration = Duration::from_secs(30);
 
 type Plain = BTreeMap<String, Versioned>;
 
@@ -35,16 +39,6 @@ fn texts(follower: &MetaMirror<Plain>) -> Vec<String> {
 fn remembered<M: MirrorState>(follower: &MetaMirror<M>) -> usize {
     let state = follower.state.read();
     state.known.values().filter(|known| !known.present).count() + state.removed.len() + state.asked.len()
-}
-
-async fn until(what: &str, mut done: impl FnMut() -> bool) {
-    for _ in 0..10_000 {
-        if done() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    panic!("waited in vain until {what}");
 }
 
 #[tokio::test]
@@ -184,9 +178,9 @@ async fn missed_changes_are_recovered_by_a_listing() {
     link.cut();
     put(&direct, "k/4", "d").await;
     link.heal();
-    until("the copy has listed again", || texts(&follower).len() == 3).await;
+    eventually("the copy has listed again", SOON, async || texts(&follower).len() == 3).await;
     // One more listing may be in flight.
-    until("nothing is remembered", || remembered(&follower) == 0).await;
+    eventually("nothing is remembered", SOON, async || remembered(&follower) == 0).await;
 }
 
 #[tokio::test]
@@ -209,7 +203,7 @@ async fn a_list_that_fails_is_tried_again() {
     again.reached().await;
     link.heal();
     again.go();
-    until("the copy has listed again", || texts(&follower).len() == 2).await;
+    eventually("the copy has listed again", SOON, async || texts(&follower).len() == 2).await;
 }
 
 #[tokio::test]

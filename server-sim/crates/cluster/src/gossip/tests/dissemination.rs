@@ -2,6 +2,7 @@
 
 use super::super::Refusal;
 use super::*;
+use hstream_testkit::eventually_mut;
 
 #[tokio::test]
 async fn nodes_that_start_together_see_each_other() {
@@ -86,7 +87,7 @@ async fn a_restarted_node_is_known_as_its_new_run() {
     drop(old);
     let spec = Spec { bind, generation: 2000, ..Spec::new(2, &[nodes[0].address]) };
     let mut restarted = None;
-    poll("the port is free", || {
+    eventually_mut("the port is free", SOON, async || {
         let free = Net::new().listen_both(bind).is_ok();
         restarted = free.then(|| TestNode::start(&spec));
         free
@@ -116,7 +117,10 @@ async fn a_new_session_of_a_running_node_is_seen_by_all() {
     }
     // The node accepts packets for its new generation and still recognises the old one.
     let before = nodes[2].gossip.stats().swim.packets_received;
-    poll("packets to node 3", || nodes[2].gossip.stats().swim.packets_received >= before + 20).await;
+    eventually("packets to node 3", SOON, async || {
+        nodes[2].gossip.stats().swim.packets_received >= before + 20
+    })
+    .await;
     for node in &nodes {
         node.until_alive(3).await;
         let stats = node.gossip.stats();

@@ -3,15 +3,10 @@
 use super::super::envelope::{ClusterIdentity, EnvelopeCodec, Kind, Run};
 use super::super::{MAX_DATAGRAM, Refusal};
 use super::*;
+use hstream_testkit::Link;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
-
-/// A passive node of the same cluster, whose incoming packets can be inspected and replayed.
-struct Tapped {
-    socket: UdpSocket,
-    calls: TcpListener,
-}
 
 /// Datagrams that pass the tap before one is held back.
 const ARRIVED: usize = 20;
@@ -26,31 +21,27 @@ struct Recorded {
 /// Relays and records all packets sent to a node.
 async fn tap(nodes: &[TestNode], spec: &Spec) -> (TestNode, Recorded) {
     // A node that advertises the tap's address is reached through the tap.
-    let tap = loop {
-        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        if let Ok(calls) = TcpListener::bind(socket.local_addr().unwrap()).await {
-            break Tapped { socket, calls };
+    let (link, socket) = loop {
+        // The link gets its target when the node has a port.
+        let link = Link::start(0, 0).await.unwrap();
+        link.freeze();
+        if let Ok(socket) = UdpSocket::bind(link.address()).await {
+            break (link, socket);
         }
     };
-    let address = tap.socket.local_addr().unwrap();
-    let node = TestNode::start_at(spec, Some(address));
+    let node = TestNode::start_at(spec, Some(link.address()));
     let real = node.address;
+    link.point_at(real.port());
+    link.resume();
     let (sender, mut copies) = mpsc::unbounded_channel();
     tokio::spawn(async move {
-        loop {
-            let (mut ours, _) = tap.calls.accept().await.unwrap();
-            tokio::spawn(async move {
-                let mut theirs = TcpStream::connect(real).await.unwrap();
-                let _ = tokio::io::copy_bidirectional(&mut ours, &mut theirs).await;
-            });
-        }
-    });
-    tokio::spawn(async move {
+        // Connections are forwarded as long as datagrams are.
+        let _link = link;
         let mut buffer = [0; 2000];
         for number in 0.. {
-            let (length, _) = tap.socket.recv_from(&mut buffer).await.unwrap();
+            let (length, _) = socket.recv_from(&mut buffer).await.unwrap();
             if number != ARRIVED {
-                tap.socket.send_to(&buffer[..length], real).await.unwrap();
+                socket.send_to(&buffer[..length], real).await.unwrap();
             }
             let _ = sender.send(buffer[..length].to_vec());
         }
@@ -82,7 +73,7 @@ async fn replayed_packets_are_refused_by_every_node() {
     for packet in &recorded {
         attacker.send_to(packet, tapped.address).await.unwrap();
     }
-    poll("all are recognized", || {
+    eventually("all are recognized", SOON, async || {
         tapped.gossip.stats().refused(Refusal::Replayed) >= before + recorded.len() as u64
     })
     .await;
@@ -91,7 +82,7 @@ async fn replayed_packets_are_refused_by_every_node() {
     for packet in &recorded {
         attacker.send_to(packet, nodes[1].address).await.unwrap();
     }
-    poll("all are recognized", || {
+    eventually("all are recognized", SOON, async || {
         nodes[1].gossip.stats().refused(Refusal::NotForUs) >= before + recorded.len() as u64
     })
     .await;
@@ -100,7 +91,7 @@ async fn replayed_packets_are_refused_by_every_node() {
     for packet in &recorded {
         attacker.send_to(packet, restarted.address).await.unwrap();
     }
-    poll("all are recognized", || {
+    eventually("all are recognized", SOON, async || {
         restarted.gossip.stats().refused(Refusal::NotForUs) >= recorded.len() as u64
     })
     .await;
@@ -124,12 +115,12 @@ async fn forged_and_altered_datagrams_change_nothing() {
         sent += 2;
         if sent % 100 == 0 {
             // Wait, so that the socket buffer does not overflow.
-            poll("they are refused", || total_refused(&tapped) >= before + sent).await;
+            eventually("they are refused", SOON, async || total_refused(&tapped) >= before + sent).await;
         }
     }
     attacker.send_to(&[0; MAX_DATAGRAM + 1], tapped.address).await.unwrap();
     attacker.send_to(&[0xff; 9000], tapped.address).await.unwrap();
-    poll("they are refused", || total_refused(&tapped) >= before + sent + 2).await;
+    eventually("they are refused", SOON, async || total_refused(&tapped) >= before + sent + 2).await;
     assert_eq!(tapped.gossip.stats().refused(Refusal::TooLarge), 2);
     // Packets with only a wrong tag were rejected at the tag check.
     let [malformed, replayed] =
@@ -139,7 +130,10 @@ async fn forged_and_altered_datagrams_change_nothing() {
     // The genuine packet is still accepted.
     attacker.send_to(&packet, tapped.address).await.unwrap();
     attacker.send_to(&packet, tapped.address).await.unwrap();
-    poll("the second copy is recognized", || tapped.gossip.stats().refused(Refusal::Replayed) == 1).await;
+    eventually("the second copy is recognized", SOON, async || {
+        tapped.gossip.stats().refused(Refusal::Replayed) == 1
+    })
+    .await;
     tapped.until_alive(3).await;
     assert_eq!(tapped.gossip.stats().swim.false_downs, 0);
 }
@@ -190,7 +184,7 @@ async fn malformed_authenticated_packets_are_counted_and_ignored() {
     for content in [&b""[..], b"\xff\xff\xff", &[0; 1200]] {
         socket.send_to(&codec.close(Kind::Datagram, to, content), nodes[0].address).await.unwrap();
     }
-    poll("they are counted", || {
+    eventually("they are counted", SOON, async || {
         let stats = nodes[0].gossip.stats();
         stats.swim.malformed + stats.swim.misdirected + stats.swim.refused >= 3
     })

@@ -12,7 +12,7 @@ use crate::listener::{Address, Advertised};
 use crate::net::{Datagrams, Listener, Net};
 use crate::ownership::Session;
 use crate::{GossipSettings, Member, MemberState, Members, NodeId, Phase, Seed};
-use hstream_testkit::Port;
+use hstream_testkit::{Port, eventually};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -196,13 +196,4 @@ fn listen(net: &Net, bind: SocketAddr) -> (Listener, Datagrams) {
 /// Returns the loopback address of a port.
 fn at(port: &Port) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port.number()))
-}
-
-/// Waits until `done` returns true.
-async fn poll(what: &str, mut done: impl FnMut() -> bool) {
-    let end = tokio::time::Instant::now() + SOON;
-    while !done() {
-        assert!(tokio::time::Instant::now() < end, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }

@@ -19,10 +19,12 @@ use crate::{
     StoreError, StoredBatch,
 };
 use bytes::Bytes;
-use hstream_testkit::sample;
+use hstream_testkit::{eventually, sample};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A timeout that only a hang exceeds.
+const SOON: Duration = Duration::from_secs(30);
 const ALL: ReadLimits = ReadLimits { max_batches: 1000, max_bytes: 64 << 20 };
 
 fn options() -> EmbeddedOptions {
@@ -72,17 +74,6 @@ async fn read_all(log: &Arc<dyn LogStore>, shard: ShardId) -> (Vec<Gap>, Vec<Sto
 
 fn texts(batches: &[StoredBatch]) -> Vec<String> {
     batches.iter().map(|batch| String::from_utf8_lossy(&batch.bytes).into_owned()).collect()
-}
-
-/// Polls until `done`, for at most ten seconds.
-async fn until(what: &str, mut done: impl FnMut() -> bool) {
-    for _ in 0..10_000 {
-        if done() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    panic!("waited in vain until {what}");
 }
 
 fn newest_segment(disk: &FaultDisk) -> String {
