@@ -45,16 +45,15 @@ test('answers have the types that their declarations say', async () => {
   assert.match(await client.adminCommand('server stats stream_counter append_total'), /counted/)
 })
 
-test('statistics of an unreachable node yield an HStreamError', async () => {
+test('getStats rejects with an UnavailableError that names the unreachable node', async () => {
   const gone = await startServer()
   await gone.stop()
-  const { failures } = await client
-    .getStats(gone.url.slice('hstream://'.length), ['stream.append_in_records'], { timeoutMs: 2_000 })
-    .then(
-      ({ refusals }) => ({ failures: refusals }),
-      (error) => ({ failures: [{ error }] }),
-    )
-  assert.ok(failures[0].error instanceof HStreamError)
+  const node = gone.url.slice('hstream://'.length)
+  await assert.rejects(client.getStats(node, ['stream.append_in_records'], { timeoutMs: 2_000 }), (error) => {
+    assert.ok(error instanceof HStreamError)
+    assert.deepEqual([error.name, error.node, error.mayHaveBeenApplied], ['UnavailableError', node, false])
+    return true
+  })
 })
 
 test('arguments are refused with their names', async () => {

@@ -75,9 +75,16 @@ test('connecting can be aborted', async () => {
   silent.close()
 })
 
-test('an invalid url is an InvalidArgumentError', async () => {
-  await assert.rejects(connect('ftp://example'), { name: 'InvalidArgumentError' })
-  await assert.rejects(connect(''), { name: 'InvalidArgumentError' })
+test('an invalid url is an InvalidArgumentError that says how to correct it', async () => {
+  await assert.rejects(connect('ftp://example'), {
+    name: 'InvalidArgumentError',
+    message:
+      'parse url "ftp://example": invalid argument: "ftp" is not a known scheme; use hstream, hstreams, http or https',
+  })
+  await assert.rejects(connect(''), {
+    name: 'InvalidArgumentError',
+    message: 'parse url "": invalid argument: it has no scheme; write hstream://host:6570, or hstreams:// for TLS',
+  })
 })
 
 test('a process ends by itself with a client closed or just left', async () => {

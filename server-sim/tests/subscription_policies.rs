@@ -152,7 +152,6 @@ async fn consumer_gets_ack_confirmations_on_request() {
     published.silent().await;
 }
 
-/// Sends an admin command and returns the rows of the resulting table.
 #[tokio::test]
 async fn operators_see_the_lag_and_move_a_subscription() {
     let dir = tempfile::tempdir().unwrap();

@@ -252,12 +252,13 @@ mod tests {
     }
 
     #[test]
-    fn malformed_positions_are_invalid_arguments() {
-        for text in
-            ["7", "7:", "x:earliest", "7:t", "7:>5", "7:=5-1", "7:earliest,", "7:earliest,7:t1", ",", "7:>-1"]
-        {
+    fn malformed_positions_are_invalid_arguments_that_name_the_entry() {
+        let alone = ["7", "7:", "x:earliest", "7:t", "7:>5", "7:=5-1", "7:>-1"].map(|text| (text, text));
+        let in_lists = [("7:earliest,", ""), ("7:earliest,7:t1", "7:t1"), (",", ""), ("7:t,8:t1", "7:t")];
+        for (text, entry) in alone.into_iter().chain(in_lists) {
             let error = text.parse::<StreamPosition>().unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{text:?}");
+            assert!(error.to_string().contains(&format!(": {entry:?} is not a position; use ")), "{error}");
         }
     }
 
