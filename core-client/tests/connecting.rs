@@ -1,11 +1,11 @@
 //! Tests of connecting to a cluster, surviving node failures and closing the client.
 
 use crate::node_under_test::{TestNode, soon};
-use crate::relay::{Network, Relay};
 use hstream_server::{
     auth::Tokens,
     node::{Node, NodeConfig},
 };
+use hstream_testkit::Link;
 use hstreamdb::{Client, ClientEvent, ErrorKind, StreamOptions};
 use std::{
     net::SocketAddr,
@@ -107,16 +107,12 @@ async fn calls_work_again_after_the_node_came_back() {
 #[tokio::test]
 async fn on_silence_reads_fail_over_and_writes_have_an_unknown_outcome() {
     let node = TestNode::start().await;
-    let relay = Relay::to(node.address()).await;
-    let client = Client::builder()
-        .url(format!("hstream://{}", relay.address()))
-        .request_timeout(Duration::from_secs(3))
-        .unwrap()
-        .connect();
+    let link = Link::to(node.address());
+    let client = Client::builder().url(link.url()).request_timeout(Duration::from_secs(3)).unwrap().connect();
     let client = soon(client).await.unwrap();
     let mut events = client.events();
     client.create_stream("before", StreamOptions::new()).await.unwrap();
-    relay.set(Network::Silent);
+    link.freeze();
 
     // The create call must not be retried, because its outcome is unknown.
     let error = soon(client.create_stream("lost", StreamOptions::new())).await.unwrap_err();
@@ -134,15 +130,15 @@ async fn on_silence_reads_fail_over_and_writes_have_an_unknown_outcome() {
             }
         }
     });
-    assert_eq!(suspect.await.to_string(), relay.address().to_string());
+    assert_eq!(suspect.await.to_string(), link.address().to_string());
 }
 
 #[tokio::test]
 async fn close_fails_in_flight_and_later_calls() {
     let node = TestNode::start().await;
-    let relay = Relay::to(node.address()).await;
-    let client = Client::connect(&format!("hstream://{}", relay.address())).await.unwrap();
-    relay.set(Network::Silent);
+    let link = Link::to(node.address());
+    let client = Client::connect(&link.url()).await.unwrap();
+    link.freeze();
     let waiting = tokio::spawn({
         let client = client.clone();
         async move { client.list_streams().await }
@@ -163,15 +159,15 @@ async fn close_fails_in_flight_and_later_calls() {
 #[tokio::test]
 async fn host_mapping_applies_to_discovered_nodes() {
     let node = TestNode::start().await;
-    let relay = Relay::to(node.address()).await;
-    let mapping = vec![(node.address().to_string(), relay.address().to_string())];
+    let link = Link::to(node.address());
+    let mapping = vec![(node.address().to_string(), link.address().to_string())];
     let client = Client::builder()
         .url(format!("hstream://{}", node.address()))
         .set("host_mapping", mapping)
         .unwrap()
         .connect();
     let client = soon(client).await.unwrap();
-    assert_eq!(client.nodes()[0].address.to_string(), relay.address().to_string());
+    assert_eq!(client.nodes()[0].address.to_string(), link.address().to_string());
 }
 
 #[tokio::test]

@@ -3,10 +3,8 @@
 //! The tests form one binary, because each binary links the client and the whole server. `cluster` and
 //! `histories` are separate: the first runs one cluster at a time, and the second starts itself as a server.
 
-mod lossy_proxy;
 mod members;
 mod node_under_test;
-mod relay;
 mod wire_peer;
 
 mod acceptance;

@@ -2,10 +2,9 @@
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 
-use crate::lossy_proxy::LossyProxy;
 use crate::wire_peer::{Reply, WirePeer};
 use hstream_server::node::{Node, NodeConfig};
-use hstream_testkit::free_port;
+use hstream_testkit::{Ending, Flow, Link, Way, free_port};
 use hstreamdb::{
     Client, Compression, ErrorKind, Offset, PayloadKind, Producer, Record, RecordBatch, RecordId,
     StreamOptions, bindings::AppendOptions,
@@ -144,10 +143,10 @@ async fn records_come_back_as_they_were_appended_under_every_compression() {
 async fn nothing_is_lost_or_doubled_when_connections_break_before_the_answer() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(&directory).await;
-    let proxy = LossyProxy::start(node.address()).await;
-    let mapping = vec![(node.address().to_string(), proxy.address().to_string())];
+    let link = Link::to(node.address());
+    let mapping = vec![(node.address().to_string(), link.address().to_string())];
     let client = Client::builder()
-        .url(format!("hstream://{}", proxy.address()))
+        .url(link.url())
         .set("host_mapping", mapping)
         .unwrap()
         .set("retry_base_ms", 5)
@@ -161,7 +160,8 @@ async fn nothing_is_lost_or_doubled_when_connections_break_before_the_answer() {
     let producer = client.producer("s").batch_max_records(3).batch_max_age(Duration::from_millis(1));
     let producer = producer.build().await.unwrap();
     let mut ids = Vec::new();
-    proxy.lose_answers(true);
+    // Each connection breaks within a response, after the node has stored the batch. The limit exceeds any one response.
+    link.set(Way::ToClient, Flow { ends_after: Some((4096, Ending::Close)), ..Flow::default() });
     // Continue until the responses to several stored batches have been lost.
     for _ in 0..100 {
         ids.extend(append_numbered(&producer, ids.len(), 60).await);
@@ -169,7 +169,7 @@ async fn nothing_is_lost_or_doubled_when_connections_break_before_the_answer() {
             break;
         }
     }
-    proxy.lose_answers(false);
+    link.resume();
     assert!(client.metrics().get("append_repeats").unwrap() >= 5, "{:?}", client.metrics());
     let direct = connect(&node).await;
     check(&stored(&direct, "s").await, &ids);

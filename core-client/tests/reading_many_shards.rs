@@ -4,6 +4,7 @@ use crate::{
     members::{Member, Script},
     node_under_test::soon,
 };
+use hstream_testkit::Ending;
 use hstreamdb::{Client, DeleteStreamOptions, ErrorKind, Reader, RecordBatch, StreamOptions};
 use std::collections::HashSet;
 
@@ -48,7 +49,7 @@ async fn reader_resumes_all_shards_after_a_lost_connection() {
     let calls = member.calls("ReadShards");
     assert!((1..100).contains(&calls), "{calls} calls for {SHARDS} shards");
     for round in 1..4 {
-        member.relay.cut();
+        member.link.cut(Ending::Close);
         append(&client, round).await;
         check(&reader, round).await;
     }

@@ -4,15 +4,7 @@ use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::{Fault, Flow, Link, RpcProxy, Way, eventually};
 use hstreamdb::{Client, ErrorKind, Offset, PolledReader, Reader, RecordId, StreamPosition};
 use hstreamdb_proto::api;
-use std::{
-    net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
-use tokio::net::{TcpListener, TcpStream};
+use std::time::Duration;
 
 async fn client_of(url: String) -> Client {
     Client::builder().url(url).set("retry_max_ms", 300).unwrap().connect().await.unwrap()
@@ -198,49 +190,24 @@ async fn p21_another_client_resumes_from_a_position_inside_a_batch() {
     assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
 }
 
-/// Starts a proxy that counts open connections.
-async fn counting(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let open = Arc::new(AtomicUsize::new(0));
-    let counter = open.clone();
-    tokio::spawn(async move {
-        while let Ok((mut near, _)) = listener.accept().await {
-            let counter = counter.clone();
-            tokio::spawn(async move {
-                counter.fetch_add(1, Ordering::SeqCst);
-                if let Ok(mut far) = TcpStream::connect(target).await {
-                    let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
-                }
-                counter.fetch_sub(1, Ordering::SeqCst);
-            });
-        }
-    });
-    (address, open)
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p21_a_reader_that_is_closed_or_dropped_ends_its_call_on_the_wire() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
     node.append_batches("s", shards[0], 3, 1).await;
-    let (address, open) = counting(node.address()).await;
+    let link = Link::to(node.address());
     let client = Client::builder()
-        .url(format!("hstream://{address}"))
-        .set("host_mapping", vec![(node.address().to_string(), address.to_string())])
+        .url(link.url())
+        .set("host_mapping", vec![(node.address().to_string(), link.address().to_string())])
         .unwrap()
         .connect()
         .await
         .unwrap();
-    eventually("the client is connected", Duration::from_secs(10), || {
-        let one = open.load(Ordering::SeqCst) == 1;
-        async move { one.then_some(()) }
-    })
-    .await;
+    eventually("the client is connected", Duration::from_secs(10), async || link.stats().open == 1).await;
     for closed in [true, false] {
         let reader = client.stream_reader("s").open().await.unwrap();
         take(&reader, 3).await;
-        assert_eq!(open.load(Ordering::SeqCst), 2, "a reader has a connection of its own");
+        assert_eq!(link.stats().open, 2, "a reader has a connection of its own");
         if closed {
             reader.close();
             reader.close();
@@ -248,11 +215,8 @@ async fn p21_a_reader_that_is_closed_or_dropped_ends_its_call_on_the_wire() {
         } else {
             drop(reader);
         }
-        eventually("the reader's connection ends", Duration::from_secs(10), || {
-            let one = open.load(Ordering::SeqCst) == 1;
-            async move { one.then_some(()) }
-        })
-        .await;
+        eventually("the reader's connection ends", Duration::from_secs(10), async || link.stats().open == 1)
+            .await;
     }
 }
 

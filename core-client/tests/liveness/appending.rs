@@ -117,7 +117,7 @@ async fn dead_connection_is_replaced_when_its_node_is_alive() {
     soon(world.client.refresh_nodes()).await.unwrap();
     let producer = producer(&world).await;
     // Simulate a proxy that lost its backend: existing connections stay open but dead, and new ones work.
-    world.members[0].relay.bury();
+    world.stall_connections();
     for receipt in begin(&producer, 0..5).await {
         soon(receipt).await.unwrap();
     }
@@ -149,7 +149,7 @@ async fn silent_cluster_error_shows_whether_the_batch_was_sent() {
             soon(begin(&producer, 0..1).await.remove(0)).await.unwrap();
         }
         for member in &world.members {
-            member.relay.set(crate::relay::Network::Silent);
+            member.link.freeze();
         }
         let error = soon(begin(&producer, 1..2).await.remove(0)).await.unwrap_err();
         assert_eq!((error.kind(), error.may_have_been_applied()), (kind, knows_the_owner), "{error}");

@@ -59,7 +59,7 @@ async fn consumer_reattaches_under_its_name_after_a_dead_connection() {
     assert_eq!(next(&consumer).await, "one");
     soon(consumer.flush_acks()).await.unwrap();
     let name = consumer.name();
-    world.members[0].relay.bury();
+    world.stall_connections();
     append(&world, "lost").await;
     eventually("a new session", WAIT_TIMEOUT, || async {
         let attached = world.members[0].calls("StreamingFetch") >= 2;
@@ -82,7 +82,7 @@ async fn stop_flushes_acks_over_a_new_connection_if_the_old_is_dead() {
     let consumer = soon(builder.start()).await.unwrap();
     append(&world, "one").await;
     assert_eq!(next(&consumer).await, "one");
-    world.members[0].relay.bury();
+    world.stall_connections();
     let report = soon(consumer.stop(hour)).await.unwrap();
     assert_eq!((report.clean, report.unsent_acks), (true, 0));
     append(&world, "two").await;

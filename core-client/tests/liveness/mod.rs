@@ -9,7 +9,7 @@ mod reading;
 
 use crate::members::{Member, Script};
 use crate::node_under_test::soon;
-use crate::relay::Network;
+use hstream_testkit::Ending;
 use hstreamdb::{Client, ClientBuilder, Offset, StreamOptions};
 use std::time::Duration;
 
@@ -56,16 +56,22 @@ impl World {
 
     /// Makes the client's node unresponsive.
     fn silence(&self) {
-        self.members[0].relay.set(Network::Silent);
+        self.members[0].link.freeze();
     }
 
     /// Like `silence`, but permanent: the server side sees its connections close.
     fn kill(&self) {
-        self.members[0].relay.set(Network::Dead);
+        self.silence();
+        self.members[0].link.cut(Ending::Silence);
+    }
+
+    /// Stops forwarding on the open connections to the client's node without closing them. New connections work.
+    fn stall_connections(&self) {
+        self.members[0].link.cut(Ending::Stall);
     }
 
     fn resume(&self) {
-        self.members[0].relay.set(Network::Well);
+        self.members[0].link.resume();
     }
 
     fn count(&self, metric: &str) -> u64 {

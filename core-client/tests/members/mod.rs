@@ -1,16 +1,16 @@
 //! A simulated cluster of standalone real nodes.
 //!
 //! A gateway in front of each node scripts the membership and ownership responses, and forwards all other
-//! calls. A relay in front of the gateway simulates the network.
+//! calls. A link in front of the gateway simulates the network.
 #![allow(dead_code)]
 
-use crate::relay::Relay;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use hstream_server::{
     auth::Tokens,
     node::{Node, NodeConfig},
 };
+use hstream_testkit::Link;
 use hstreamdb_proto::{
     api,
     metadata::{CAPABILITIES, CLUSTER_ID},
@@ -127,8 +127,8 @@ impl Script {
 /// One node with its gateway and its network.
 pub struct Member {
     id: u32,
-    /// The relay in front of the gateway.
-    pub relay: Relay,
+    /// The link in front of the gateway.
+    pub link: Link,
     calls: Arc<Mutex<HashMap<String, u64>>>,
     node: Arc<(Node, tempfile::TempDir)>,
 }
@@ -175,20 +175,20 @@ impl Member {
         let calls = Arc::<Mutex<HashMap<String, u64>>>::default();
         let gateway = Gateway { channel, script: script.clone(), calls: calls.clone() };
         let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let relay = Relay::to(incoming.local_addr().unwrap()).await;
+        let link = Link::to(incoming.local_addr().unwrap());
         let mut server = Server::builder();
         if let Some(tls) = tls {
             server = server.tls_config(tls).unwrap();
         }
         tokio::spawn(server.add_service(gateway).serve_with_incoming(incoming));
-        Member { id, relay, calls, node }
+        Member { id, link, calls, node }
     }
 
     pub fn address(&self) -> SocketAddr {
-        self.relay.address()
+        self.link.address()
     }
 
-    /// Returns the node's direct address, which bypasses the gateway and the relay.
+    /// Returns the node's direct address, which bypasses the gateway and the link.
     pub fn node_address(&self) -> SocketAddr {
         self.node.0.address()
     }

@@ -2,7 +2,7 @@
 
 use crate::moving::{embedded, numbered, numbers, on_nats, run, start};
 use crate::support::DEADLINE;
-use hstream_testkit::{Port, ServerOptions, ServerProcess, eventually};
+use hstream_testkit::{Flow, Link, Port, ServerOptions, ServerProcess, Way, eventually};
 use hstreamdb::{
     Client, Consumer, Error, ErrorKind, Offset, Producer, Reader, ReceivedBatch, RecordId, StartFrom,
     StreamOptions, SubscriptionOptions,
@@ -12,10 +12,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::timeout;
 
 fn numbers_in(batch: &ReceivedBatch) -> Vec<u64> {
     batch.records().unwrap().iter().map(|record| record.key.parse().unwrap()).collect()
@@ -338,34 +335,6 @@ async fn late_acks_do_not_discard_new_records_of_a_directly_started_copy() {
     }
 }
 
-/// Forwards connections to `port`, with a delay of 200 ms in each direction. Returns its own port.
-async fn distant(port: u16) -> u16 {
-    async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
-        let (sender, mut delayed) = tokio::sync::mpsc::unbounded_channel();
-        tokio::spawn(async move {
-            let mut buffer = vec![0; 1 << 16];
-            while let Ok(read @ 1..) = from.read(&mut buffer).await {
-                let _ = sender.send((Instant::now() + Duration::from_millis(200), buffer[..read].to_vec()));
-            }
-        });
-        while let Some((due, bytes)) = delayed.recv().await {
-            sleep_until(due).await;
-            let _ = to.write_all(&bytes).await;
-        }
-    }
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let own = listener.local_addr().unwrap().port();
-    tokio::spawn(async move {
-        while let Ok((near, _)) = listener.accept().await {
-            let Ok(far) = TcpStream::connect(("127.0.0.1", port)).await else { continue };
-            let (near, far) = (near.into_split(), far.into_split());
-            tokio::spawn(pass(near.0, far.1));
-            tokio::spawn(pass(far.0, near.1));
-        }
-    });
-    own
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn high_latency_producer_continues_after_a_restore() {
     let (folder, port) = (tempfile::tempdir().unwrap(), Port::keep());
@@ -373,8 +342,13 @@ async fn high_latency_producer_continues_after_a_restore() {
     let options = ServerOptions { port, ..embedded(folder, "first") };
     let (server, near) = start(&options).await;
     near.create_stream("s", StreamOptions::new()).await.unwrap();
-    let (direct, proxy) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{}", distant(port).await));
-    let builder = Client::builder().url(format!("hstream://{proxy}")).host_mapping(direct, proxy);
+    let link = Link::start(port, 0).await.unwrap();
+    for way in [Way::ToServer, Way::ToClient] {
+        link.set(way, Flow { latency: Duration::from_millis(200), ..Flow::default() });
+    }
+    let builder = Client::builder()
+        .url(link.url())
+        .host_mapping(format!("127.0.0.1:{port}"), link.address().to_string());
     let client = builder.connect().await.unwrap();
     let producer = client.producer("s").batch_max_records(1).build().await.unwrap();
     let produce = async |number| producer.append(numbered(number)).await.unwrap();

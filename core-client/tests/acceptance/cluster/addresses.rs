@@ -1,9 +1,8 @@
 //! Point 12, node addresses: host names, IPv4 and IPv6, and host mapping.
 
 use crate::node_under_test::{WAIT_TIMEOUT, soon};
-use crate::relay::{Network, Relay};
 use hstream_server::node::{Node, NodeConfig};
-use hstream_testkit::eventually;
+use hstream_testkit::{Ending, Link, eventually};
 use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -112,26 +111,26 @@ async fn p12_ipv6_literals_work_in_the_url_among_the_nodes_and_in_the_mapping() 
     let producer = soon(client.producer("s").build()).await.unwrap();
     soon(soon(producer.append(Record::raw("x"))).await.unwrap()).await.unwrap();
 
-    let relay = Relay::to(node.address()).await;
+    let link = Link::to(node.address());
     let mapped = Client::builder()
         .url(format!("hstream://[::1]:{port}"))
-        .host_mapping(format!("[::1]:{port}"), relay.address().to_string())
+        .host_mapping(format!("[::1]:{port}"), link.address().to_string())
         .connect();
     let mapped = soon(mapped).await.unwrap();
-    assert_eq!(mapped.nodes()[0].address.to_string(), relay.address().to_string());
+    assert_eq!(mapped.nodes()[0].address.to_string(), link.address().to_string());
 }
 
 /// The node's advertised address is reachable only through the host mapping.
 #[tokio::test]
 async fn p12_host_mapping_applies_to_owners_and_to_consumers_and_readers() {
     let (node, _directory) = node_at(loopback(1), 0, "node-1.invalid").await;
-    let relay = Relay::to(node.address()).await;
+    let link = Link::to(node.address());
     let client = Client::builder()
         .url(format!("hstream://{}", node.address()))
-        .host_mapping("node-1.invalid", relay.address().to_string())
+        .host_mapping("node-1.invalid", link.address().to_string())
         .connect();
     let client = soon(client).await.unwrap();
-    assert_eq!(client.nodes()[0].address.to_string(), relay.address().to_string());
+    assert_eq!(client.nodes()[0].address.to_string(), link.address().to_string());
     soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
     soon(client.create_subscription("c", "s", options)).await.unwrap();
@@ -142,16 +141,16 @@ async fn p12_host_mapping_applies_to_owners_and_to_consumers_and_readers() {
     let reader = soon(client.stream_reader("s").from(Offset::Earliest).open()).await.unwrap();
     assert_eq!(soon(reader.next_batch()).await.unwrap().unwrap().len(), 1);
     assert_eq!(client.metrics().get("connect_failures"), Some(0));
-    assert!(relay.frames().connections.load(Ordering::SeqCst) >= 3, "calls, consumer, reader");
+    assert!(link.stats().accepted >= 3, "calls, consumer, reader");
 }
 
 #[tokio::test]
 async fn p12_several_connections_per_node_are_used_in_turn_and_replaced_when_they_break() {
     let (node, _directory) = node_at(loopback(1), 0, "127.0.0.1").await;
-    let relay = Relay::to(node.address()).await;
+    let link = Link::to(node.address());
     let client = Client::builder()
-        .url(format!("hstream://{}", relay.address()))
-        .host_mapping(node.address().to_string(), relay.address().to_string())
+        .url(link.url())
+        .host_mapping(node.address().to_string(), link.address().to_string())
         .channels_per_node(3)
         .unwrap();
     let client = soon(client.connect()).await.unwrap();
@@ -159,8 +158,8 @@ async fn p12_several_connections_per_node_are_used_in_turn_and_replaced_when_the
     for _ in 0..9 {
         soon(client.echo("x")).await.unwrap();
     }
-    assert_eq!(relay.frames().connections.load(Ordering::SeqCst), 3);
-    relay.cut();
+    assert_eq!(link.stats().accepted, 3);
+    link.cut(Ending::Close);
     let gone = soon(async {
         while let Some(event) = events.next().await {
             if let hstreamdb::ClientEvent::Disconnected { connections: 0, .. } = event {
@@ -175,9 +174,8 @@ async fn p12_several_connections_per_node_are_used_in_turn_and_replaced_when_the
         soon(client.echo("x")).await.unwrap();
     }
     assert_eq!(client.metrics().get("call_retries"), Some(0));
-    assert_eq!(relay.frames().connections.load(Ordering::SeqCst), 6);
+    assert_eq!(link.stats().accepted, 6);
     assert_eq!(client.metrics().get("node_suspects"), Some(0));
-    relay.set(Network::Well);
     eventually("the connections", WAIT_TIMEOUT, || async {
         (client.metrics().get("connects") == Some(6)).then_some(())
     })

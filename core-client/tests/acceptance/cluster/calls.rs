@@ -2,11 +2,10 @@
 
 use crate::{
     node_under_test::{TestNode, WAIT_TIMEOUT, soon},
-    relay::{Network, Relay},
     wire_peer::{Reply, WirePeer},
 };
 use futures::future::{BoxFuture, FutureExt as _, join_all};
-use hstream_testkit::eventually;
+use hstream_testkit::{Ending, Flow, Link, Way, eventually};
 use hstreamdb::{
     Client, ClientBuilder, ConnectorKind, DeleteStreamOptions, Error, ErrorKind, NodeAddress, Offset,
     RecordId, ResourceKind, Schema, Stat, StreamOptions, StreamRate, SubscriptionOptions,
@@ -159,11 +158,11 @@ fn check(name: &str, error: &Error, reported: &str) {
     assert!(error.node().is_some(), "{name}: {error:?}");
 }
 
-fn in_a_hurry(relay: &Relay) -> ClientBuilder {
+fn in_a_hurry(link: &Link) -> ClientBuilder {
     Client::builder()
-        .url(format!("hstream://{}", relay.address()))
+        .url(link.url())
         // The client also knows the node by its advertised address.
-        .host_mapping("127.0.0.1", relay.address().to_string())
+        .host_mapping("127.0.0.1", link.address().to_string())
         .request_timeout(Duration::from_millis(300))
         .unwrap()
         .connect_timeout(Duration::from_secs(5))
@@ -217,11 +216,15 @@ fn p07_every_call_lists_all_client_methods() {
 
 #[tokio::test]
 async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
-    for network in [Network::Silent, Network::HalfOpen] {
+    for requests_arrive in [false, true] {
         let node = TestNode::start().await;
-        let relay = Relay::to(node.address()).await;
-        let client = soon(in_a_hurry(&relay).connect()).await.unwrap();
-        relay.set(network);
+        let link = Link::to(node.address());
+        let client = soon(in_a_hurry(&link).connect()).await.unwrap();
+        if requests_arrive {
+            link.set(Way::ToClient, Flow { swallow: true, ..Flow::default() });
+        } else {
+            link.freeze();
+        }
         for (name, error) in run_all(&client).await {
             // These calls may be slow on the server, so only the total timeout limits them.
             let patient = name.ends_with("_connector") && name != "get_connector"
@@ -248,9 +251,10 @@ async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
 #[tokio::test]
 async fn p07_every_unary_call_ends_with_a_typed_error_when_the_peer_resets() {
     let node = TestNode::start().await;
-    let relay = Relay::to(node.address()).await;
-    let client = soon(in_a_hurry(&relay).connect()).await.unwrap();
-    relay.set(Network::Resetting);
+    let link = Link::to(node.address());
+    let client = soon(in_a_hurry(&link).connect()).await.unwrap();
+    // Each connection ends as soon as the client sends data.
+    link.set(Way::ToServer, Flow { ends_after: Some((0, Ending::Close)), ..Flow::default() });
     for (name, error) in run_all(&client).await {
         check(name, &error, ": ");
     }
@@ -259,8 +263,8 @@ async fn p07_every_unary_call_ends_with_a_typed_error_when_the_peer_resets() {
 #[tokio::test]
 async fn p07_all_tries_together_have_a_deadline() {
     let node = TestNode::start().await;
-    let relay = Relay::to(node.address()).await;
-    let client = in_a_hurry(&relay)
+    let link = Link::to(node.address());
+    let client = in_a_hurry(&link)
         .retry_max_attempts(1000)
         .unwrap()
         .retry_backoff(Duration::from_millis(5), Duration::from_millis(20))
@@ -268,12 +272,12 @@ async fn p07_all_tries_together_have_a_deadline() {
         .total_timeout(Duration::from_secs(2))
         .unwrap();
     let client = soon(client.connect()).await.unwrap();
-    relay.set(Network::Silent);
+    link.freeze();
     let error = soon(client.list_streams()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
     // The total timeout allows six full attempts of 300 ms and part of a seventh.
     assert!((2..=7).contains(&error.tries()), "{error}");
-    relay.go_down().await;
+    link.go_down().await;
     let error = soon(client.list_streams()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.tries() > 3 && error.tries() < 1000, "{error}");
@@ -318,10 +322,10 @@ async fn p07_caller_timeout_covers_all_steps_of_a_call() {
 #[tokio::test]
 async fn p07_node_refresh_honours_the_caller_timeout() {
     let node = TestNode::start().await;
-    let relay = Relay::to(node.address()).await;
-    let client = in_a_hurry(&relay).request_timeout(Duration::from_secs(20)).unwrap();
+    let link = Link::to(node.address());
+    let client = in_a_hurry(&link).request_timeout(Duration::from_secs(20)).unwrap();
     let client = soon(client.silence_timeout(Duration::ZERO).unwrap().connect()).await.unwrap();
-    relay.set(Network::Silent);
+    link.freeze();
     let started = Instant::now();
     let error = soon(client.call_within(Duration::from_millis(100), "refresh_nodes", [])).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");

@@ -2,9 +2,8 @@
 
 use crate::members::{Member, Script};
 use crate::node_under_test::{WAIT_TIMEOUT, soon};
-use crate::relay::Network;
 use futures::future::join_all;
-use hstream_testkit::{Port, eventually};
+use hstream_testkit::{Ending, Port, eventually};
 use hstreamdb::{Client, ClientBuilder, ClientEvent, ErrorKind, Events, NodeState};
 use hstreamdb_proto::api;
 use std::{net::SocketAddr, time::Duration};
@@ -54,7 +53,7 @@ async fn p12_bootstrap_addresses_are_kept_when_the_cluster_names_others() {
     let client = soon(quiet(url(&[known.address()])).connect()).await.unwrap();
     assert!(client.nodes().iter().all(|node| is_at(&node.address, &other)));
     // The discovered address is unreachable, but the configured one works.
-    other.relay.go_down().await;
+    other.link.go_down().await;
     for _ in 0..20 {
         soon(client.list_streams()).await.unwrap();
     }
@@ -62,11 +61,11 @@ async fn p12_bootstrap_addresses_are_kept_when_the_cluster_names_others() {
     assert_eq!(nodes.len(), 1);
     // The reverse: the configured address fails and the discovered one works. The configured one is used again once it
     // recovers.
-    other.relay.come_back().await;
-    known.relay.go_down().await;
+    other.link.come_back().await;
+    known.link.go_down().await;
     soon(client.list_streams()).await.unwrap();
-    other.relay.go_down().await;
-    known.relay.come_back().await;
+    other.link.go_down().await;
+    known.link.come_back().await;
     soon(client.list_streams()).await.unwrap();
 }
 
@@ -110,7 +109,7 @@ async fn p12_failover_skips_nodes_that_are_not_running() {
     // A client picks its next node at random, so use many clients.
     let clients = join_all((0..30).map(|_| quiet(url(&[members[0].address()])).connect()));
     let clients: Vec<Client> = soon(clients).await.into_iter().map(Result::unwrap).collect();
-    members[0].relay.go_down().await;
+    members[0].link.go_down().await;
     for answer in soon(join_all(clients.iter().map(|client| client.echo("x")))).await {
         answer.unwrap();
     }
@@ -160,10 +159,11 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
     script.running(&[&one, &two]);
     soon(client.refresh_nodes()).await.unwrap();
     let mut events = client.events();
-    for network in [Network::Well, Network::Silent] {
-        match network {
-            Network::Well => one.relay.go_down().await,
-            silent => one.relay.set(silent),
+    for is_silent in [false, true] {
+        if is_silent {
+            one.link.freeze();
+        } else {
+            one.link.go_down().await;
         }
         // The client fails over to the other node.
         soon(client.echo("x")).await.unwrap();
@@ -178,10 +178,7 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
             (client.metrics().get("node_probes") > probes).then_some(())
         })
         .await;
-        match network {
-            Network::Well => one.relay.come_back().await,
-            _ => one.relay.set(Network::Well),
-        }
+        one.link.come_back().await;
         let trusted = until(&mut events, |event| match event {
             ClientEvent::NodeTrusted { address } => Some(address.clone()),
             _ => None,
@@ -189,9 +186,9 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
         assert!(is_at(&trusted.await, &one));
         assert_eq!(client.metrics().get("calls"), calls, "no call found it out");
         // Move the client back to the first node for the second round.
-        two.relay.go_down().await;
+        two.link.go_down().await;
         soon(client.echo("x")).await.unwrap();
-        two.relay.come_back().await;
+        two.link.come_back().await;
         until(&mut events, |event| match event {
             ClientEvent::NodeTrusted { address } => is_at(address, &two).then_some(()),
             _ => None,
@@ -207,7 +204,7 @@ async fn p12_probing_ends_when_the_cluster_declares_the_node_dead() {
     script.running(&[&two, &one]);
     let client = soon(quiet(url(&[two.address()])).connect()).await.unwrap();
     let mut events = client.events();
-    one.relay.go_down().await;
+    one.link.go_down().await;
     let address = client.nodes().into_iter().find(|node| is_at(&node.address, &one)).unwrap().address;
     soon(client.admin_command_at(&address, "server status")).await.unwrap_err();
     until(&mut events, |event| match event {
@@ -223,7 +220,7 @@ async fn p12_probing_ends_when_the_cluster_declares_the_node_dead() {
     })
     .await;
     // The client follows the node state that the cluster reports, so it has no suspicion to clear when the node returns.
-    one.relay.come_back().await;
+    one.link.come_back().await;
     script.running(&[&two, &one]);
     soon(client.refresh_nodes()).await.unwrap();
     soon(client.admin_command_at(&address, "server status")).await.unwrap();
@@ -300,7 +297,7 @@ async fn p12_a_client_stays_where_it_connected_when_the_named_nodes_cannot_be_re
         [Member::start(1, &script).await, Member::start(2, &script).await, Member::start(3, &script).await];
     script.running(&[&members[1], &members[2]]);
     for unreachable in &members[1..] {
-        unreachable.relay.go_down().await;
+        unreachable.link.go_down().await;
     }
     let client = soon(quiet(url(&[members[0].address()])).connect()).await.unwrap();
     let mut events = client.events();
@@ -326,13 +323,13 @@ async fn p12_connects_and_disconnects_emit_events() {
         }
         _ => None,
     };
-    node.relay.cut();
+    node.link.cut(Ending::Close);
     assert_eq!(until(&mut events, &mut connection).await, (false, true, 0));
     soon(client.echo("x")).await.unwrap();
     assert_eq!(until(&mut events, &mut connection).await, (true, true, 1));
     // The node does not respond, so there is no connection to report.
-    node.relay.set(Network::Silent);
-    node.relay.cut();
+    node.link.freeze();
+    node.link.cut(Ending::Close);
     assert_eq!(until(&mut events, &mut connection).await, (false, true, 0));
     soon(client.echo("x")).await.unwrap_err();
     soon(client.close(Duration::from_secs(5))).await.unwrap();

@@ -3,13 +3,12 @@
 
 use crate::members::{Member, MemberOptions, Script};
 use crate::node_under_test::soon;
-use crate::relay::Network;
 use futures::future::join_all;
 use hstream_server::{
     node::{Node, NodeConfig},
     tls::TlsFiles,
 };
-use hstream_testkit::Port;
+use hstream_testkit::{Ending, Port};
 use hstreamdb::{
     AuthToken, Client, ClientBuilder, ClientEvent, Error, ErrorKind, Offset, Record, StartFrom,
     StreamOptions, SubscriptionOptions,
@@ -254,8 +253,8 @@ async fn p12_calls_waiting_for_a_hung_handshake_fail_together() {
         .unwrap();
     let client = soon(client.connect()).await.unwrap();
     let mut events = client.events();
-    member.relay.set(Network::Silent);
-    member.relay.cut();
+    member.link.freeze();
+    member.link.cut(Ending::Close);
     soon(async { while !matches!(events.next().await, Some(ClientEvent::Disconnected { .. })) {} }).await;
     // Run sequentially, these calls would exceed the timeout.
     for result in soon(join_all((0..20).map(|_| client.echo("x")))).await {

@@ -2,52 +2,8 @@
 
 use super::*;
 use futures::StreamExt as _;
+use hstream_testkit::Link;
 use hstreamdb::{Error, ReceivedBatch, bindings::ConsumerSink};
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
-
-/// A proxy that counts the bytes that the server sends.
-struct Meter {
-    address: SocketAddr,
-    received: Arc<AtomicU64>,
-    accepting: tokio::task::JoinHandle<()>,
-}
-
-impl Meter {
-    async fn start(target: SocketAddr) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let received = Arc::new(AtomicU64::new(0));
-        let count = received.clone();
-        let accepting = tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                let count = count.clone();
-                tokio::spawn(async move {
-                    let server = TcpStream::connect(target).await.unwrap();
-                    let (mut from_client, mut to_client) = client.into_split();
-                    let (mut from_server, mut to_server) = server.into_split();
-                    tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
-                    let mut buffer = vec![0; 64 * 1024];
-                    while let Ok(length @ 1..) = from_server.read(&mut buffer).await {
-                        count.fetch_add(length as u64, Ordering::SeqCst);
-                        if to_client.write_all(&buffer[..length]).await.is_err() {
-                            return;
-                        }
-                    }
-                });
-            }
-        });
-        Meter { address, received, accepting }
-    }
-}
-
-impl Drop for Meter {
-    fn drop(&mut self) {
-        self.accepting.abort();
-    }
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p18_slow_application_applies_backpressure_to_the_server() {
@@ -62,9 +18,9 @@ async fn p18_slow_application_applies_backpressure_to_the_server() {
     // The bound is the prefetch size, one batch and the HTTP/2 window. The window is the prefetch size clamped to between 64
     // KiB and 2 MiB.
     for (prefetch, window) in [(1 << 20, 1 << 20), (4 << 20, 2 << 20), (1, 64 << 10)] {
-        let meter = Meter::start(node.address()).await;
-        let mapped = (node.address().to_string(), meter.address.to_string());
-        let builder = Client::builder().url(format!("hstream://{}", meter.address));
+        let link = Link::to(node.address());
+        let mapped = (node.address().to_string(), link.address().to_string());
+        let builder = Client::builder().url(link.url());
         let client = builder.set("host_mapping", vec![mapped]).unwrap().connect().await.unwrap();
         let id = format!("sub-{prefetch}");
         node.subscription(&id, "s").await;
@@ -78,7 +34,7 @@ async fn p18_slow_application_applies_backpressure_to_the_server() {
         })
         .await;
         let check = |taken: u64| {
-            let sent = meter.received.load(Ordering::SeqCst);
+            let sent = link.stats().to_client;
             assert!(
                 sent <= taken * (BATCH + 1000) + bound,
                 "{sent} sent, {taken} taken, prefetch {prefetch}"
