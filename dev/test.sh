@@ -117,6 +117,7 @@ sampled_language_suites() {
     install_python
     suite examples examples/test.sh
     suite published tests/compat/python/test.sh
+    suite protocol tests/protocol/test.sh
     suite packing python3 -B dev/release/test_packing.py
     suite sql-duckdb tests/sql/test.sh
     suite conformance target/debug/conformance --languages "$all_languages"
@@ -175,7 +176,7 @@ part_connectors() {
 }
 
 part_gossip() {
-    suite gossip dev/rust-tests.sh gossip -p hstream-cluster --lib --run-ignored only -E "test(/^swim::/) $(size '- test(/128_nodes/)' '')"
+    suite gossip dev/rust-tests.sh gossip -p hstream-cluster --lib --run-ignored only -E "test(/^swim::/) $(size '- test(/::full_size::/)' '')"
 }
 
 part_python() {

@@ -102,17 +102,21 @@ fn five_percent_loss_causes_no_false_deaths() {
     lose(some_or_all(&[3, 8], &[3, 8, 16]), 500);
 }
 
-#[test]
-#[ignore = "minutes; `make test-all` runs it"]
-fn detection_time_and_load_are_flat_up_to_128_nodes() {
-    hold_all(&[(3, 200), (5, 200), (8, 200), (16, 200), (32, 200), (64, 60), (128, 60)]);
-}
+mod full_size {
+    use super::*;
 
-#[test]
-#[ignore = "minutes; `make test-all` runs it"]
-fn loss_causes_no_false_deaths_up_to_128_nodes() {
-    lose(&[3, 5, 8, 16, 32, 64, 128], 500);
-    let bad = quiet(100, 500, 0.10, false, 1);
-    println!("\n100 nodes, 500 periods at 10 % loss: {bad:?}");
-    assert!(bad.agree, "a node is still considered dead");
+    #[test]
+    #[ignore = "minutes; `HSTREAM_TEST_FULL=1 make test-all` runs it"]
+    fn detection_time_and_load_are_flat_up_to_128_nodes() {
+        hold_all(&[(3, 200), (5, 200), (8, 200), (16, 200), (32, 200), (64, 60), (128, 60)]);
+    }
+
+    #[test]
+    #[ignore = "minutes; `HSTREAM_TEST_FULL=1 make test-all` runs it"]
+    fn loss_causes_no_false_deaths_up_to_128_nodes() {
+        lose(&[3, 5, 8, 16, 32, 64, 128], 500);
+        let bad = quiet(100, 500, 0.10, false, 1);
+        println!("\n100 nodes, 500 periods at 10 % loss: {bad:?}");
+        assert!(bad.agree, "a node is still considered dead");
+    }
 }

@@ -246,32 +246,6 @@ async fn stamps_are_known_after_snapshots_trims_and_restarts() {
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["on"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_shards_take_a_few_streams_and_little_memory() {
-    let world = World::on(Nats::shared().unwrap()).await;
-    let log = world.node().await;
-    let began = std::time::Instant::now();
-    log.create_shards(&(1..=10_000).map(spec).collect::<Vec<_>>()).await.unwrap();
-    let created = began.elapsed();
-    let ids: Vec<u64> = (1..=10_000).step_by(97).collect();
-    let answers = join_all(ids.iter().map(|id| log.append(*id, batch(id.to_string())))).await;
-    assert!(answers.iter().all(Result::is_ok));
-    let before = resident();
-    let began = std::time::Instant::now();
-    let second = world.node().await;
-    let opened = began.elapsed();
-    let each = resident().saturating_sub(before) / 10_000;
-    eprintln!("10,000 shards: created in {created:?}, opened in {opened:?}, {each} bytes of memory for each");
-    for id in ids {
-        assert_eq!(texts(&read_all(&*second, id).await.1), [id.to_string()]);
-    }
-    assert_eq!(second.shards().len(), 10_000);
-    let streams = names(&world).await;
-    let lanes = streams.iter().filter(|name| name.contains("_log_")).count();
-    assert_eq!((lanes, streams.len()), (8, 9), "{streams:?}");
-    assert!(each < 4096, "{each} bytes for an idle shard");
-}
-
 /// Names of the streams of a namespace.
 async fn names(world: &World) -> BTreeSet<String> {
     use futures::TryStreamExt as _;
@@ -481,4 +455,36 @@ async fn frame_sent_before_a_fence_is_never_stored() {
     one.delete_shards(&[1]).await.unwrap();
     let left = one.engine.jetstream.subjects(&stream).await.unwrap();
     assert!(left.iter().all(|subject| subject.ends_with("barrier")), "{left:?}");
+}
+
+mod alone {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn ten_thousand_shards_take_a_few_streams_and_little_memory() {
+        let world = World::on(Nats::shared().unwrap()).await;
+        let log = world.node().await;
+        let began = std::time::Instant::now();
+        log.create_shards(&(1..=10_000).map(spec).collect::<Vec<_>>()).await.unwrap();
+        let created = began.elapsed();
+        let ids: Vec<u64> = (1..=10_000).step_by(97).collect();
+        let answers = join_all(ids.iter().map(|id| log.append(*id, batch(id.to_string())))).await;
+        assert!(answers.iter().all(Result::is_ok));
+        let before = resident();
+        let began = std::time::Instant::now();
+        let second = world.node().await;
+        let opened = began.elapsed();
+        let each = resident().saturating_sub(before) / 10_000;
+        eprintln!(
+            "10,000 shards: created in {created:?}, opened in {opened:?}, {each} bytes of memory for each"
+        );
+        for id in ids {
+            assert_eq!(texts(&read_all(&*second, id).await.1), [id.to_string()]);
+        }
+        assert_eq!(second.shards().len(), 10_000);
+        let streams = names(&world).await;
+        let lanes = streams.iter().filter(|name| name.contains("_log_")).count();
+        assert_eq!((lanes, streams.len()), (8, 9), "{streams:?}");
+        assert!(each < 4096, "{each} bytes for an idle shard");
+    }
 }
