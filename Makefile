@@ -51,6 +51,7 @@ lint:
 bench: setup
 	cargo bench -p hstream-server --bench store --bench subscription_window --bench stats --bench cluster
 	cargo bench -p hstream-jetstream --bench engines --bench order
+	cargo bench -p hstream-connectors --bench throughput
 	cargo bench -p hstreamdb --bench routing --bench append
 
 compare: setup

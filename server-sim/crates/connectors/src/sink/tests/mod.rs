@@ -3,7 +3,6 @@
 mod delivery;
 mod schemas;
 mod termination;
-mod throughput;
 
 use crate::process::{Launcher, TaskFolder};
 use crate::run::{End, Failure, Run};

@@ -1,7 +1,6 @@
 //! End-to-end tests of source runs, with a small script and a real store.
 
 mod harness;
-mod throughput;
 
 use super::*;
 use crate::settings::Cursor;
