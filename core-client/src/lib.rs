@@ -26,7 +26,6 @@ mod retry;
 mod routing;
 mod runtime;
 mod spelling;
-mod sql_text;
 mod stall;
 mod telemetry;
 pub mod testing;

@@ -1,8 +1,8 @@
 //! Tab completion for the SQL shell.
 
 use super::names::CachedNames;
-use super::token::{Kind, Token, tokens, written};
 use super::words::{KEYWORDS, NEXT_KEYWORDS, STATEMENT_KEYWORDS, WINDOWS};
+use hstreamdb_proto::parse::sql::{Token, TokenKind, quote_name, tokens};
 
 /// Maximum number of candidates, which limits scrolling.
 const MAX_CANDIDATES: usize = 1000;
@@ -12,14 +12,15 @@ const MAX_CANDIDATES: usize = 1000;
 pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usize, Vec<String>) {
     let pieces: Vec<Token<'_>> = tokens(text).collect();
     let typed = pieces.last().filter(|last| match last.kind {
-        Kind::Word => true,
-        Kind::Quoted(_) => last.is_open,
+        TokenKind::Word => true,
+        TokenKind::Quoted(_) => last.is_open,
         _ => false,
     });
     // Do not complete inside a string or a comment.
     let is_inside = match pieces.last() {
         Some(last) => {
-            last.kind == Kind::LineComment || (last.is_open && !matches!(last.kind, Kind::Quoted(_)))
+            last.kind == TokenKind::LineComment
+                || (last.is_open && !matches!(last.kind, TokenKind::Quoted(_)))
         }
         None => false,
     };
@@ -28,7 +29,7 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usiz
     }
     let start = typed.map_or(text.len(), |typed| typed.start);
     let beginning = typed.and_then(Token::name).unwrap_or_default();
-    let is_quoted = typed.is_some_and(|typed| matches!(typed.kind, Kind::Quoted(_)));
+    let is_quoted = typed.is_some_and(|typed| matches!(typed.kind, TokenKind::Quoted(_)));
     let before: Vec<&Token<'_>> =
         pieces.iter().filter(|token| !token.kind.is_idle() && token.start < start).collect();
     let names = names_after(&before);
@@ -54,7 +55,7 @@ pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usiz
         });
         // Never offer names that contain control characters.
         let names = names.filter(|name| name.starts_with(&beginning) && !name.contains(char::is_control));
-        proposals.extend(names.map(|name| written(name)));
+        proposals.extend(names.map(|name| quote_name(name)));
     }
     proposals.sort_unstable();
     proposals.dedup();

@@ -17,7 +17,6 @@ mod rows;
 mod session;
 mod shell;
 mod statement;
-mod token;
 mod warnings;
 mod words;
 

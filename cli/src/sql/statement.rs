@@ -1,6 +1,6 @@
 //! Splits input into statements and inspects them.
 
-use super::token::{Kind, Token, code};
+use hstreamdb_proto::parse::sql::{StatementKind, Token, TokenKind, code};
 use std::sync::Arc;
 
 /// Maximum size of a statement. The servers' limit is lower.
@@ -33,9 +33,7 @@ impl Statement {
     }
 
     pub fn is_select(&self) -> bool {
-        code(&self.text)
-            .next()
-            .is_some_and(|first| first.is("SELECT") || first.is("WITH") || first.text == "(")
+        StatementKind::of(&self.text).is_query()
     }
 
     /// The stream or view that it creates or writes into.
@@ -107,7 +105,7 @@ pub(super) struct Splitter {
     /// Its starting line and column.
     position: (usize, usize),
     /// The token that continues from an earlier line, and where it starts.
-    open: Option<(Kind, usize)>,
+    open: Option<(TokenKind, usize)>,
     /// Number of lines read.
     lines: usize,
 }
@@ -130,7 +128,7 @@ impl Splitter {
             let (kind, sign, begun) = match self.open.take() {
                 Some((kind, begun)) => (kind, 0, begun),
                 None => {
-                    let (kind, sign) = Kind::of(rest);
+                    let (kind, sign) = TokenKind::of(rest);
                     (kind, sign, self.lines)
                 }
             };
@@ -140,7 +138,7 @@ impl Splitter {
             }
             let end = end.map_or(rest.len(), |end| sign + end);
             let (piece, behind) = rest.split_at_checked(end).unwrap_or((rest, ""));
-            if piece == ";" && kind == Kind::Symbol {
+            if piece == ";" && kind == TokenKind::Symbol {
                 statements.extend(self.take());
             } else {
                 self.add(kind, piece, column);
@@ -157,7 +155,7 @@ impl Splitter {
         Ok(statements)
     }
 
-    fn add(&mut self, kind: Kind, piece: &str, column: usize) {
+    fn add(&mut self, kind: TokenKind, piece: &str, column: usize) {
         if self.text.is_empty() {
             if kind.is_idle() {
                 return;
@@ -189,10 +187,10 @@ impl Splitter {
     /// A quote or a comment is not closed. It may hide statements that were meant to run.
     pub fn finish(mut self) -> Result<Option<Statement>, String> {
         let sign = match self.open {
-            Some((Kind::Text | Kind::EscapedText, line)) => Some(("'".to_owned(), line)),
-            Some((Kind::DollarText, line)) => Some(("$$".to_owned(), line)),
-            Some((Kind::Quoted(quote), line)) => Some((quote.to_string(), line)),
-            Some((Kind::BlockComment, line)) => {
+            Some((TokenKind::Text | TokenKind::EscapedText, line)) => Some(("'".to_owned(), line)),
+            Some((TokenKind::DollarText, line)) => Some(("$$".to_owned(), line)),
+            Some((TokenKind::Quoted(quote), line)) => Some((quote.to_string(), line)),
+            Some((TokenKind::BlockComment, line)) => {
                 return Err(
                     self.error_message(&format!("the comment that begins in line {line} is not closed"))
                 );

@@ -9,10 +9,10 @@ use crate::{
     cluster::{Target, unary},
     error::Result,
     retry::Operation,
-    sql_text,
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
+use hstreamdb_proto::parse::sql::{StatementKind, is_read};
 
 /// The state of a query, or of the query that maintains a view.
 #[non_exhaustive]
@@ -285,8 +285,8 @@ impl Client {
     /// `SHOW`, `DESCRIBE` or `EXPLAIN` has no side effects, so the client retries it instead.
     pub async fn execute_query(&self, sql: &str) -> Result<Vec<Row>> {
         let request = api::CommandQuery { stmt_text: sql.to_owned() };
-        let operation = if sql_text::is_read(sql) { Operation::sql_read } else { Operation::once };
-        if sql_text::is_insert(sql) {
+        let operation = if is_read(sql) { Operation::sql_read } else { Operation::once };
+        if StatementKind::of(sql) == StatementKind::Insert {
             self.cluster.write_barriers().pass().await;
         }
         // Statements may contain secrets, so they are left out of errors and spans.

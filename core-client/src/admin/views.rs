@@ -10,10 +10,10 @@ use crate::{
     cluster::{Resource, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
-    sql_text,
     value::described,
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
+use hstreamdb_proto::parse::sql::StatementKind;
 use prost_types::Struct;
 
 /// The error class of `ParseSql` for a valid statement that reads no view.
@@ -154,7 +154,7 @@ impl Client {
             Ok(ParsedSql::Unknown) => Err(Error::new(ErrorKind::InvalidArgument, operation.name)
                 .with_message("the statement is not a SELECT from a view")),
             // Any node evaluates a `SELECT` without a view, or refuses it.
-            Err(error) if error.message() == NO_VIEW && sql_text::is_select(sql) => Ok(None),
+            Err(error) if error.message() == NO_VIEW && StatementKind::of(sql).is_query() => Ok(None),
             Err(error) => Err(error.with_operation(operation.name)),
         }
     }

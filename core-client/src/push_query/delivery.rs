@@ -8,9 +8,8 @@ use crate::{
     lock::Mutex,
     reader::QueryWarning,
     record::{PayloadKind, ReceivedBatch},
-    sql_text::without_comments,
 };
-use hstreamdb_proto::label::PlainRow;
+use hstreamdb_proto::{label::PlainRow, parse::sql::code};
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -93,11 +92,10 @@ impl QueryDelivery {
 
 /// Whether the outermost `SELECT` has a `LIMIT`.
 fn has_limit(sql: &str) -> bool {
-    let (text, tokens) = without_comments(sql);
     let mut depth = 0;
-    tokens.into_iter().filter_map(|token| text.get(token)).any(|word| {
-        depth += i32::from(word == "(") - i32::from(word == ")");
-        depth == 0 && word.eq_ignore_ascii_case("LIMIT")
+    code(sql).any(|token| {
+        depth += i32::from(token.is("(")) - i32::from(token.is(")"));
+        depth == 0 && token.is("LIMIT")
     })
 }
 

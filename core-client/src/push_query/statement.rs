@@ -3,8 +3,8 @@
 use crate::{
     error::{Error, ErrorKind, Result},
     spelling,
-    sql_text::without_comments,
 };
+use hstreamdb_proto::parse::sql::{StatementKind, Token, code, without_comments};
 
 /// The prefix of a server's error position in the first line.
 const FIRST_LINE: &str = "<line 1, column ";
@@ -24,30 +24,31 @@ impl Statement {
     /// # Errors
     /// `InvalidArgument` if the text is empty or another kind of statement.
     pub fn read(sql: &str) -> Result<Self> {
-        let (mut select, tokens) = without_comments(sql);
-        let words: Vec<&str> = tokens.iter().filter_map(|token| select.get(token.clone())).collect();
-        let is = |word: Option<&&str>, keyword| word.is_some_and(|word| word.eq_ignore_ascii_case(keyword));
-        // The server refuses the forms of `SELECT` that it lacks by name.
-        if !["SELECT", "WITH", "("].into_iter().any(|first| is(words.first(), first)) {
-            return Err(no_select(words.first().copied()));
+        let text = without_comments(sql);
+        let tokens: Vec<Token<'_>> = code(&text).collect();
+        if !StatementKind::of(&text).is_query() {
+            return Err(no_select(tokens.first().map(|first| first.text)));
         }
+        let is = |token: Option<&Token<'_>>, keyword| token.is_some_and(|token| token.is(keyword));
         // Only a limit, options and the semicolon can follow `EMIT CHANGES`.
-        let emit = words.windows(2).rposition(|pair| is(pair.first(), "EMIT") && is(pair.last(), "CHANGES"));
+        let emit = tokens.windows(2).rposition(|pair| is(pair.first(), "EMIT") && is(pair.last(), "CHANGES"));
         let emit = emit.filter(|emit| {
-            let next = words.get(emit + 2);
+            let next = tokens.get(emit + 2);
             next.is_none() || is(next, ";") || is(next, "WITH") || is(next, "LIMIT")
         });
-        let has_end = words.last() == Some(&";");
+        let has_end = is(tokens.last(), ";");
         // Servers with `LIMIT` need `EMIT CHANGES` beside it. Other servers refuse the statement anyway.
         let is_count =
             |word: &str| word.starts_with(|first: char| first.is_ascii_digit() || "$?:".contains(first));
-        let has_limit = words
+        let has_limit = tokens
             .windows(2)
-            .any(|pair| is(pair.first(), "LIMIT") && pair.last().is_some_and(|word| is_count(word)));
+            .any(|pair| is(pair.first(), "LIMIT") && pair.last().is_some_and(|count| is_count(count.text)));
+        let mut select = text.clone();
         if let Some(emit) = emit.filter(|_| !has_limit)
             && let (Some(first), Some(last)) = (tokens.get(emit), tokens.get(emit + 1))
         {
-            select.replace_range(first.start..last.end, &" ".repeat(last.end - first.start));
+            let clause = first.start..last.start + last.text.len();
+            select.replace_range(clause.clone(), &" ".repeat(clause.len()));
         }
         if !has_end {
             select.truncate(select.trim_end().len());

@@ -5,6 +5,7 @@ use crate::node_under_test::soon;
 use hstreamdb::{ErrorKind, Parameters, TaskState, bindings::plain_row};
 use hstreamdb_proto::api::ResourceType;
 use serde_json::json;
+use std::time::Duration;
 
 const SQL: &str = "CREATE VIEW totals AS SELECT city, COUNT(*) AS n FROM weather GROUP BY city";
 
@@ -113,4 +114,53 @@ async fn only_a_statement_that_reads_is_repeated_after_a_lost_response() {
     published.state().lost.insert("ExecuteQuery".into(), 100);
     assert!(!soon(client.execute_query("EXPLAIN SELECT 1")).await.unwrap_err().may_have_been_applied());
     assert!(soon(client.execute_query("DROP STREAM s")).await.unwrap_err().may_have_been_applied());
+}
+
+const READS: [&str; 6] = [
+    "SELECT 1",
+    "WITH t AS (SELECT 1 AS a) SELECT * FROM t",
+    "(SELECT 1) UNION (SELECT 2)",
+    "-- DROP\n/* INSERT */ with t (a) AS (VALUES (1)), u AS (SELECT 2) SELECT * FROM t",
+    "// DROP\n(SELECT 1)",
+    "LIST STREAMS",
+];
+const WRITES: [&str; 5] = [
+    "INSERT INTO s WITH t AS (SELECT * FROM u) SELECT * FROM t",
+    "WITH t AS (SELECT * FROM u) INSERT INTO s SELECT * FROM t",
+    "CREATE STREAM s AS (SELECT * FROM u)",
+    "-- SELECT\n/* WITH */ DROP STREAM s",
+    "(DROP STREAM s)",
+];
+
+#[tokio::test]
+async fn every_form_of_a_read_is_retried_and_writes_are_sent_once() {
+    let published = Published::start(1).await;
+    let client = published.client().await;
+    for sql in READS.into_iter().chain(WRITES) {
+        published.state().calls.clear();
+        published.state().lost.insert("ExecuteQuery".into(), 1);
+        let error = soon(client.execute_query(sql)).await.unwrap_err();
+        // The second attempt gets the refusal of an upstream server.
+        let expected = if READS.contains(&sql) { (2, false) } else { (1, true) };
+        assert_eq!(
+            (published.nodes_of("ExecuteQuery").len(), error.may_have_been_applied()),
+            expected,
+            "{sql}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn reads_outlast_the_request_timeout_and_writes_do_not() {
+    let published = Published::start(1).await;
+    let client = published.builder().set("request_timeout_ms", 1000).unwrap().connect().await.unwrap();
+    published.state().delays.insert("ExecuteQuery".into(), Duration::from_secs(3));
+    let client = &client;
+    let calls = READS.into_iter().chain(WRITES).map(|sql| async move {
+        let error = client.execute_query(sql).await.unwrap_err();
+        // The refusal of an upstream server is `Internal`.
+        let expected = if READS.contains(&sql) { ErrorKind::Internal } else { ErrorKind::OutcomeUnknown };
+        assert_eq!(error.kind(), expected, "{sql}: {error}");
+    });
+    soon(futures::future::join_all(calls)).await;
 }

@@ -10,6 +10,8 @@ pub mod lines;
 pub mod name;
 pub mod number;
 pub mod size;
+#[doc(hidden)]
+pub mod sql;
 pub mod time;
 
 /// Quotes and escapes user input for an error message, truncated to 80 characters.
