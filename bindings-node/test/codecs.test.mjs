@@ -1,6 +1,7 @@
 // Tests typed records with real validators and protobufjs, and records for unit tests.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
+import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 
 import protobuf from 'protobufjs'
@@ -85,6 +86,25 @@ test('labels give the values of native rows, also in unusual forms', async () =>
   await queue('labels', [{ labels }])
   const [record] = await firstRecords('labels', 1, { codec: anything })
   assert.deepEqual(record.value, record.row({ native: true }))
+})
+
+test('labels match the shared vectors', async () => {
+  const { cases } = JSON.parse(readFileSync(new URL('../../tests/conformance/vectors/labels.json', import.meta.url)))
+  const integer = (digits) => (Number.isSafeInteger(Number(digits)) ? Number(digits) : BigInt(digits))
+  const makers = {
+    INTEGER: ({ plain }) => integer(plain),
+    FLOAT: ({ plain }) => Number(JSON.parse(plain)),
+    DECIMAL: ({ stored }) => new Decimal(stored.$numberDecimal),
+    DATE: ({ plain }) => new Date(JSON.parse(plain)),
+    TIMESTAMP: ({ plain }) => new Date(JSON.parse(plain)),
+    BYTEA: ({ plain }) => Buffer.from(JSON.parse(plain), 'base64'),
+  }
+  const stored = cases.map((vector) => vector.stored)
+  await queue('vectors', [{ stored }])
+  const [{ value }] = await firstRecords('vectors', 1, { codec: anything })
+  for (const [index, vector] of cases.entries()) {
+    assert.deepEqual(value.stored[index], makers[vector.type]?.(vector) ?? JSON.parse(vector.plain))
+  }
 })
 
 test('class instances, maps, sets and distant dates are stored', async () => {

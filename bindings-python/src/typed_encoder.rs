@@ -3,7 +3,7 @@
 use crate::{parameters, row_values::decimal_class, utf8};
 use hstreamdb::{
     SqlValue,
-    bindings::{FieldPath, StructEncoder},
+    bindings::{FieldPath, StructEncoder, label::MAX_PLAIN_INTEGER},
 };
 use pyo3::{
     exceptions::PyException,
@@ -17,8 +17,6 @@ use pyo3::{
 };
 use serde_json::{Map, Value as Json};
 
-/// Larger integers are written with a label.
-const MAX_PLAIN_INTEGER: u64 = (1 << 53) - 1;
 /// Limits the zeros that a decimal's exponent expands to.
 const MAX_DECIMAL_EXPONENT: u64 = 1000;
 /// Limits consecutive calls of `simplify`, such as for an enum whose value is a UUID.

@@ -4,6 +4,8 @@
 
 #[doc(hidden)]
 pub use crate::deprecated::*;
+#[doc(hidden)]
+pub use crate::record::split_label;
 pub use crate::{
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
     cancel_safe::{CancelSafe, PendingDelivery},

@@ -6,7 +6,9 @@ use hstreamdb_proto::{
     batch::split_records,
     compression::decompress,
     error_body::ErrorBody,
+    label::{self, PlainRow, SqlValue},
     partition::{even_range, key_hash},
+    structure,
 };
 use prost::Message as _;
 use serde_json::Value;
@@ -83,5 +85,20 @@ fn error_bodies_parse_as_published() {
         let body = ErrorBody::parse(case["message"].as_str().unwrap());
         assert_eq!(body.as_ref().map(|body| i64::from(body.error)), case["code"].as_i64());
         assert_eq!(body.map(|body| body.extra.to_string()).as_deref(), case["extra"].as_str());
+    }
+}
+
+#[test]
+fn labels_have_their_type_and_plain_value() {
+    for case in vectors("labels")["cases"].as_array().unwrap() {
+        let (stored, plain) = (&case["stored"], case["plain"].as_str().unwrap());
+        let encoded = structure::parse(&format!(r#"{{"a":{stored}}}"#)).unwrap().encode_to_vec();
+        assert_eq!(label::plain(stored.clone()).to_string(), plain);
+        assert_eq!(label::json_row(&encoded).unwrap()["a"].to_string(), plain);
+        assert_eq!(serde_json::to_string(&PlainRow(&encoded)).unwrap(), format!(r#"{{"a":{plain}}}"#));
+        for value in [SqlValue::from_json(stored), label::typed_row(&encoded).unwrap().remove(0).1] {
+            assert_eq!(value.type_name(), case["type"], "{stored}");
+            assert_eq!(value.to_plain().to_string(), plain);
+        }
     }
 }

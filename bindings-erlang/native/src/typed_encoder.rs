@@ -8,7 +8,7 @@ use crate::{
 };
 use hstreamdb::{
     SqlValue,
-    bindings::{FieldPath, StructEncoder},
+    bindings::{FieldPath, StructEncoder, label::MAX_PLAIN_INTEGER},
 };
 use rustler::{Atom, Binary, MapIterator, Term, TermType};
 use serde_json::Value as Json;
@@ -17,9 +17,6 @@ use std::cell::RefCell;
 mod atoms {
     rustler::atoms! { struct_name = "__struct__" }
 }
-
-/// Larger integers get a label.
-const MAX_PLAIN_INTEGER: u64 = (1 << 53) - 1;
 
 thread_local! {
     static ENCODER: RefCell<(StructEncoder, AtomTexts)> = RefCell::new((StructEncoder::default(), AtomTexts::new()));

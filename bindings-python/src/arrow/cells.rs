@@ -1,7 +1,6 @@
 //! [`Cells`]: writes the cells of an Arrow array into structured records.
 
 use super::{
-    labels,
     mismatch::Mismatch,
     scalar::{self, Scalar, ScalarReader},
 };
@@ -12,7 +11,7 @@ use arrow_array::{
 };
 use arrow_buffer::NullBuffer;
 use arrow_schema::{DataType, Field, Fields};
-use hstreamdb::bindings::StructEncoder;
+use hstreamdb::bindings::{StructEncoder, label};
 use std::ops::Range;
 
 /// The encoder of a record, and the buffer for the text of a cell.
@@ -43,9 +42,9 @@ impl Output {
             }
             Scalar::Binary => {
                 self.begin(StructEncoder::begin_object)?;
-                self.encoder.name(labels::BINARY);
-                self.begin_label(labels::BASE64)?;
-                self.encoder.name("subType");
+                self.encoder.name(label::name::BINARY);
+                self.begin_label(label::name::BASE64)?;
+                self.encoder.name(label::name::SUBTYPE);
                 self.encoder.text("00");
                 self.encoder.end();
                 self.encoder.end();

@@ -1,9 +1,9 @@
 //! Builds Arrow arrays from the values of records.
 
 use super::{
+    extensions,
     field_index::FieldIndex,
     fixed_width::{self, MALFORMED, Refusal},
-    labels,
     mismatch::Mismatch,
     value::{Cursor, Value},
 };
@@ -166,12 +166,12 @@ impl Column {
         let content = match field.data_type() {
             DataType::Null => Content::Null,
             DataType::Boolean => Content::Boolean(BooleanBufferBuilder::new(0)),
-            text if text.is_string() && extension == Some(labels::JSON_EXTENSION) => bytes(Format::Json),
+            text if text.is_string() && extension == Some(extensions::JSON) => bytes(Format::Json),
             text if text.is_string() => bytes(Format::Text),
             DataType::Binary | DataType::LargeBinary | DataType::BinaryView => bytes(Format::Binary),
             DataType::FixedSizeBinary(width) => Content::FixedBinary {
                 values: FixedValues::new(size(*width)?),
-                is_uuid: extension == Some(labels::UUID_EXTENSION),
+                is_uuid: extension == Some(extensions::UUID),
             },
             DataType::Dictionary(key, text) if key.is_integer() && text.is_string() => Content::Dictionary {
                 keys: FixedValues::new(fixed_width::width(key).ok_or_else(unsupported)?),
@@ -229,6 +229,11 @@ impl Column {
             (Content::Bytes { ends, bytes, format }, _) => {
                 match (*format, value) {
                     (Format::Text, Value::Text(text)) => bytes.extend_from_slice(text.as_bytes()),
+                    (Format::Text, _) => {
+                        let text =
+                            fixed_width::invalid_label_text(value).ok_or_else(|| refuse(Refusal::Type))?;
+                        bytes.extend_from_slice(text.as_bytes());
+                    }
                     (Format::Json, _) => cursor.write_json(value, bytes).map_err(|_| refuse(MALFORMED))?,
                     (Format::Binary, Value::Binary(text)) => push_base64(text, bytes).map_err(refuse)?,
                     _ => return Err(refuse(Refusal::Type)),

@@ -2,6 +2,7 @@
 
 use super::value::{Value, significant_fraction_digits};
 use arrow_schema::{DataType, IntervalUnit, TimeUnit};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb::{
     Interval,
     bindings::chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Timelike as _, Utc},
@@ -11,7 +12,7 @@ const SECOND_NANOS: i128 = 1_000_000_000;
 const DAY_NANOS: i128 = 86_400 * SECOND_NANOS;
 
 /// The reason why a column does not take a value.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
     /// The value has another type.
     Type,
@@ -162,6 +163,19 @@ pub fn nanos_per(unit: TimeUnit) -> i128 {
 fn in_unit(nanos: i128, unit: TimeUnit) -> Result<i128, Refusal> {
     let count = nanos / nanos_per(unit);
     (count * nanos_per(unit) == nanos && i64::try_from(count).is_ok()).then_some(count).ok_or(INEXACT)
+}
+
+/// Returns the text of a label that is not valid for its type, such as `{"$date": "soon"}`. As in a typed row, it is a string.
+pub fn invalid_label_text(value: Value<'_>) -> Option<&str> {
+    let (text, refusal) = match value {
+        Value::Date(text) => (text, date(value).err()),
+        Value::Time(text) => (text, time(value).err()),
+        Value::Timestamp(text) => (text, timestamp(value, true).err()),
+        Value::Interval(text) => (text, interval(value).err()),
+        Value::Binary(text) => (text, BASE64_STANDARD.decode(text).err().map(|_| MALFORMED)),
+        _ => return None,
+    };
+    (refusal == Some(MALFORMED)).then_some(text)
 }
 
 /// Returns the days since 1970.

@@ -2,6 +2,7 @@
 
 use super::{
     field_index::FieldIndex,
+    fixed_width::invalid_label_text,
     mismatch::Mismatch,
     value::{Cursor, Value, fraction_digits, significant_fraction_digits},
 };
@@ -91,6 +92,7 @@ impl ObjectShape {
 impl Shape {
     fn add(&mut self, cursor: &mut Cursor<'_>, field_count: &mut usize) -> Result<(), Mismatch> {
         let value = cursor.value();
+        let value = invalid_label_text(value).map_or(value, Value::Text);
         if matches!(self, Shape::Null) {
             *self = match value {
                 Value::Null => Shape::Null,

@@ -2,7 +2,7 @@
 
 use super::{
     cells::{Cells, Output, decoded_type},
-    labels,
+    extensions,
     mismatch::Mismatch,
     scalar::Scalar,
 };
@@ -84,7 +84,7 @@ impl<'a> RowEncoder<'a> {
 fn is_key(field: &Field) -> bool {
     match decoded_type(field.data_type()) {
         DataType::Null | DataType::Date32 | DataType::Date64 => true,
-        DataType::FixedSizeBinary(16) => field.extension_type_name() == Some(labels::UUID_EXTENSION),
+        DataType::FixedSizeBinary(16) => field.extension_type_name() == Some(extensions::UUID),
         other => other.is_string() || other.is_numeric(),
     }
 }

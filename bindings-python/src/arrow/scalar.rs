@@ -1,6 +1,6 @@
 //! Reads the cells of an Arrow array of scalars in the form in which records store them.
 
-use super::{fixed_width::nanos_per, labels};
+use super::{extensions, fixed_width::nanos_per};
 use arrow_array::{
     Array, ArrowPrimitiveType,
     cast::AsArray as _,
@@ -16,11 +16,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb::{
     Interval,
     bindings::chrono::{DateTime, NaiveDateTime},
+    bindings::label::{self, MAX_PLAIN_INTEGER},
 };
 use std::fmt::{Arguments, Display, Write as _};
 
 /// A record stores integers up to this magnitude as plain numbers.
-const MAX_PLAIN_INTEGER: u64 = (1 << 53) - 1;
 const DAY_SECONDS: i64 = 86_400;
 
 /// The stored form of a cell. The last three have their text in the caller's buffer.
@@ -75,7 +75,7 @@ pub fn reader<'a>(array: &'a dyn Array, extension: Option<&str>) -> Option<Scala
         DataType::Binary => cells!(array.as_binary::<i32>(), binary),
         DataType::LargeBinary => cells!(array.as_binary::<i64>(), binary),
         DataType::BinaryView => cells!(array.as_binary_view(), binary),
-        DataType::FixedSizeBinary(16) if extension == Some(labels::UUID_EXTENSION) => {
+        DataType::FixedSizeBinary(16) if extension == Some(extensions::UUID) => {
             cells!(array.as_fixed_size_binary(), uuid)
         }
         DataType::FixedSizeBinary(_) => cells!(array.as_fixed_size_binary(), binary),
@@ -88,7 +88,11 @@ pub fn reader<'a>(array: &'a dyn Array, extension: Option<&str>) -> Option<Scala
             write(text, format_args!("{:?}", date_time(count, unit)?), Scalar::Formatted)
         }),
         DataType::Timestamp(unit, Some(_)) => counts(array, move |count, text| {
-            write(text, format_args!("{:?}Z", date_time(count, unit)?), Scalar::Labelled(labels::TIMESTAMP))
+            write(
+                text,
+                format_args!("{:?}Z", date_time(count, unit)?),
+                Scalar::Labelled(label::name::TIMESTAMP),
+            )
         }),
         DataType::Duration(unit) => {
             counts(array, move |count, text| interval(0, 0, i128::from(count) * nanos_per(unit), text))
@@ -148,8 +152,8 @@ fn integer<'a>(number: impl Into<i128>, text: &mut String) -> Cell<'a> {
     let number = number.into();
     match i64::try_from(number) {
         Ok(number) if number.unsigned_abs() <= MAX_PLAIN_INTEGER => Ok(Scalar::Integer(number)),
-        Ok(_) => write(text, format_args!("{number}"), Scalar::Labelled(labels::INTEGER)),
-        Err(_) => write(text, format_args!("{number}"), Scalar::Labelled(labels::DECIMAL)),
+        Ok(_) => write(text, format_args!("{number}"), Scalar::Labelled(label::name::INTEGER)),
+        Err(_) => write(text, format_args!("{number}"), Scalar::Labelled(label::name::DECIMAL)),
     }
 }
 
@@ -161,7 +165,7 @@ fn float<'a>(number: f64) -> Cell<'a> {
 fn decimals<T: ArrowPrimitiveType<Native: Display>>(array: &dyn Array, scale: i8) -> ScalarReader<'_> {
     let digits = usize::from(scale.unsigned_abs());
     primitives::<T>(array, move |units, text| {
-        let scalar = write(text, format_args!("{units}"), Scalar::Labelled(labels::DECIMAL))?;
+        let scalar = write(text, format_args!("{units}"), Scalar::Labelled(label::name::DECIMAL))?;
         let sign = usize::from(text.starts_with('-'));
         if scale > 0 {
             while text.len() - sign <= digits {
@@ -204,7 +208,7 @@ fn date<'a>(count: i64, unit: TimeUnit, text: &mut String) -> Cell<'a> {
     if time.time() != DateTime::UNIX_EPOCH.time() {
         return Err("the date has a time of day; cast the column to a timestamp");
     }
-    write(text, format_args!("{:?}", time.date()), Scalar::Labelled(labels::DATE))
+    write(text, format_args!("{:?}", time.date()), Scalar::Labelled(label::name::DATE))
 }
 
 fn time<'a>(count: i64, unit: TimeUnit, text: &mut String) -> Cell<'a> {
@@ -212,7 +216,7 @@ fn time<'a>(count: i64, unit: TimeUnit, text: &mut String) -> Cell<'a> {
     if time.date() != DateTime::UNIX_EPOCH.date_naive() {
         return Err(OUT_OF_RANGE);
     }
-    write(text, format_args!("{:?}", time.time()), Scalar::Labelled(labels::TIME))
+    write(text, format_args!("{:?}", time.time()), Scalar::Labelled(label::name::TIME))
 }
 
 fn interval<'a>(months: i32, days: i32, nanos: i128, text: &mut String) -> Cell<'a> {
@@ -220,5 +224,5 @@ fn interval<'a>(months: i32, days: i32, nanos: i128, text: &mut String) -> Cell<
         return Err("a record stores a duration in whole microseconds; round it, or cast it to an integer");
     }
     let interval = Interval { months, days, micros: (nanos / 1000).try_into().map_err(|_| OUT_OF_RANGE)? };
-    write(text, format_args!("{interval}"), Scalar::Labelled(labels::INTERVAL))
+    write(text, format_args!("{interval}"), Scalar::Labelled(label::name::INTERVAL))
 }

@@ -1,6 +1,7 @@
 //! Decodes a structured record, or a raw record with a JSON object, into one list of tokens.
 
-use super::{labels, mismatch::Mismatch};
+use super::mismatch::Mismatch;
+use hstreamdb::bindings::label;
 use hstreamdb::{
     PayloadKind,
     bindings::{StructDecoder, Token},
@@ -108,7 +109,7 @@ impl<'a> JsonTokens<'a> {
         if may_overflow && !text.parse().is_ok_and(f64::is_finite) {
             return Err(self.refuse("the JSON text has a number beyond the range of a float"));
         }
-        let label = if is_float { labels::FLOAT } else { labels::DECIMAL };
+        let label = if is_float { label::name::FLOAT } else { label::name::DECIMAL };
         self.tokens.extend([Token::Object(1), Token::Name(label), Token::Text(text)]);
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! Reads the tokens of a record as values, and resolves type labels.
 
-use super::labels;
-use hstreamdb::bindings::Token;
+use hstreamdb::bindings::{Token, label::Label, split_label};
 
 /// A value of a record. The fields of an object and the items of a list follow it.
 #[derive(Debug, Clone, Copy)]
@@ -100,18 +99,16 @@ impl<'a> Cursor<'a> {
 
     /// Reads the only field of an object if it is a type label.
     fn label(&mut self) -> Option<Value<'a>> {
-        let (value, rest) = match self.0 {
-            [Token::Name(name), Token::Text(text), rest @ ..] => (labelled(name, text)?, rest),
-            [Token::Name(labels::BINARY), Token::Object(count), fields @ ..] => {
-                let (mut inner, mut content) = (Cursor(fields), None);
-                for _ in 0..*count {
-                    if let (labels::BASE64, [Token::Text(text), ..]) = (inner.name(), inner.0) {
-                        content = Some(*text);
-                    }
-                    inner.skip();
-                }
-                (Value::Binary(content?), inner.0)
-            }
+        let (label, rest) = split_label(self.0)?;
+        let value = match label {
+            Label::Integer(number) => Value::Integer(number),
+            Label::Float(number, text) => Value::Float(number, Some(text)),
+            Label::Decimal(text) => Value::Decimal(text),
+            Label::Date(text) => Value::Date(text),
+            Label::Time(text) => Value::Time(text),
+            Label::Timestamp(text) => Value::Timestamp(text),
+            Label::Interval(text) => Value::Interval(text),
+            Label::Binary(text) => Value::Binary(text),
             _ => return None,
         };
         self.0 = rest;
@@ -158,25 +155,6 @@ impl<'a> Cursor<'a> {
             }
         }
     }
-}
-
-fn labelled<'a>(name: &str, text: &'a str) -> Option<Value<'a>> {
-    match name {
-        labels::INTEGER => text.parse().ok().map(Value::Integer),
-        labels::FLOAT => text.parse().ok().map(|number| Value::Float(number, Some(text))),
-        labels::DECIMAL => is_decimal(text).then_some(Value::Decimal(text)),
-        labels::DATE => Some(Value::Date(text)),
-        labels::TIME => Some(Value::Time(text)),
-        labels::TIMESTAMP => Some(Value::Timestamp(text)),
-        labels::INTERVAL => Some(Value::Interval(text)),
-        _ => None,
-    }
-}
-
-fn is_decimal(text: &str) -> bool {
-    let unsigned = text.strip_prefix('-').unwrap_or(text);
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
-    [whole, fraction].iter().all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 /// Returns the number of digits after the point in a decimal, a time or an interval.

@@ -5,7 +5,10 @@ use crate::{
     error::{Error, ErrorKind, Result},
     field_path::FieldPath,
 };
-use hstreamdb_proto::label::SqlValue;
+use hstreamdb_proto::label::{
+    SqlValue,
+    name::{DECIMAL, INTEGER},
+};
 
 /// Maximum nesting of arrays and objects in a parameter. Bindings enforce it, which also ends a cycle.
 pub const MAX_PARAMETER_DEPTH: usize = 30;
@@ -93,7 +96,7 @@ fn check(value: &SqlValue) -> Result<(), (FieldPath, String)> {
 
 fn is_label(fields: &[(String, SqlValue)]) -> bool {
     match fields {
-        [(name, SqlValue::Text(_))] if name == "$numberLong" || name == "$numberDecimal" => true,
+        [(name, SqlValue::Text(_))] if name == INTEGER || name == DECIMAL => true,
         [(name, value)] if name.starts_with('$') => {
             SqlValue::from_label(&[(name.clone(), value.to_labelled())].into_iter().collect()).is_some()
         }

@@ -21,7 +21,7 @@ pub use offset::Offset;
 pub(crate) use received::DecodeWatch;
 pub use received::{ReceivedBatch, ReceivedRecord};
 pub use row::{plain_payload, typed_payload};
-pub use structured::{StructDecoder, StructEncoder, Token};
+pub use structured::{StructDecoder, StructEncoder, Token, split_label};
 
 use crate::error::Result;
 use bytes::Bytes;

@@ -116,6 +116,32 @@ fn results_of_queries_and_untyped_records_are_converted_to_the_type_of_the_field
 }
 
 #[test]
+fn labels_match_the_shared_vectors() {
+    let vectors: Json = parse(include_str!("../../../tests/conformance/vectors/labels.json"));
+    for case in vectors["cases"].as_array().unwrap() {
+        let (stored, plain) = (&case["stored"], parse::<Json>(case["plain"].as_str().unwrap()));
+        let value = read::<Json>(stored.clone()).unwrap();
+        match case["except"].get("serde").unwrap_or(&case["type"]).as_str().unwrap() {
+            "OBJECT" => assert_eq!(value, plain),
+            "DECIMAL" => assert_eq!(value, stored["$numberDecimal"]),
+            "BYTEA" => assert_eq!(value, json!([0, 1])),
+            // A `serde_json::Value` has no NaN.
+            "FLOAT" if plain.is_string() => assert_eq!(value, Json::Null),
+            _ => assert_eq!(value, plain, "{stored}"),
+        }
+    }
+}
+
+#[test]
+fn the_type_of_a_field_decides_about_unusual_labels() {
+    assert_eq!(read(json!({"$numberDecimal": "1.5E+3"})), Ok(1500.0));
+    assert_eq!(read(json!({"$numberDecimal": "1.5e3"})), Ok(parse::<Decimal>("1500")));
+    assert_eq!(read(json!({"$numberDecimal": "Infinity"})), Ok(f64::INFINITY));
+    assert_eq!(read(json!({"$numberDecimal": "ten"})), Ok("ten".to_owned()));
+    assert!(read::<Bytes>(json!({"$binary": {"base64": "no!"}})).is_err());
+}
+
+#[test]
 fn a_mismatch_names_the_field() {
     let error = read::<Vec<One<u8>>>(json!([{"v": 1}, {"v": 256}])).unwrap_err();
     assert_eq!(error, r#"field "v[1].v": invalid value: integer `256`, expected u8"#);

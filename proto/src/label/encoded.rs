@@ -1,9 +1,12 @@
 //! Reads an encoded `google.protobuf.Struct` in place. Unlike the generated decoder, it keeps the order of the fields.
 
-use prost::encoding::{WireType, decode_key, decode_varint};
+use crate::structure::wire::number::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use crate::structure::wire::{self, Field};
 
 /// Maximum nesting of objects and arrays. It bounds the recursion, and is above the limit of the generated decoder.
 const MAX_DEPTH: usize = 64;
+/// The largest field number that protobuf allows.
+const MAX_FIELD_NUMBER: u64 = (1 << 29) - 1;
 
 /// The error for bytes that are not an encoded `Struct`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -37,48 +40,27 @@ struct Message<'a> {
     depth: usize,
 }
 
-/// The content of one protobuf field.
-enum Content<'a> {
-    Varint(u64),
-    Double(f64),
-    Bytes(&'a [u8]),
-    Other,
-}
-
 impl<'a> Message<'a> {
     /// Reads the next field, with its number.
-    fn field(&mut self) -> Result<Option<(u32, Content<'a>)>, Malformed> {
+    #[inline(always)]
+    fn field(&mut self) -> Result<Option<(u64, Field<'a>)>, Malformed> {
         if self.rest.is_empty() {
             return Ok(None);
         }
         // After an error the message is empty, so that an iterator ends.
         let mut rest = std::mem::take(&mut self.rest);
-        let (number, wire_type) = decode_key(&mut rest).map_err(|_| Malformed)?;
-        let (content, rest) = match wire_type {
-            WireType::Varint => (Content::Varint(decode_varint(&mut rest).map_err(|_| Malformed)?), rest),
-            WireType::SixtyFourBit => {
-                let (bytes, rest) = rest.split_first_chunk().ok_or(Malformed)?;
-                (Content::Double(f64::from_le_bytes(*bytes)), rest)
-            }
-            WireType::LengthDelimited => {
-                let length = decode_varint(&mut rest).ok().and_then(|length| usize::try_from(length).ok());
-                let (bytes, rest) =
-                    length.and_then(|length| rest.split_at_checked(length)).ok_or(Malformed)?;
-                (Content::Bytes(bytes), rest)
-            }
-            WireType::ThirtyTwoBit => (Content::Other, rest.get(4..).ok_or(Malformed)?),
-            WireType::StartGroup | WireType::EndGroup => return Err(Malformed),
-        };
+        let field = wire::field(&mut rest).filter(|(number, _)| (1..=MAX_FIELD_NUMBER).contains(number));
+        let field = field.ok_or(Malformed)?;
         self.rest = rest;
-        Ok(Some((number, content)))
+        Ok(Some(field))
     }
 
     /// Reads the next message in the repeated field 1.
     fn item(&mut self) -> Result<Option<Message<'a>>, Malformed> {
         while let Some(field) = self.field()? {
             match field {
-                (1, Content::Bytes(rest)) => return Ok(Some(Message { rest, depth: self.depth })),
-                (1, _) => return Err(Malformed),
+                (FIRST_FIELD, Field::Bytes(rest)) => return Ok(Some(Message { rest, depth: self.depth })),
+                (FIRST_FIELD, _) => return Err(Malformed),
                 _ => {}
             }
         }
@@ -90,9 +72,9 @@ impl<'a> Message<'a> {
         let (mut name, mut value) = ("", Node::Null);
         while let Some(field) = self.field()? {
             match field {
-                (1, Content::Bytes(bytes)) => name = text(bytes)?,
-                (2, Content::Bytes(rest)) => value = Message { rest, depth: self.depth }.value()?,
-                (1 | 2, _) => return Err(Malformed),
+                (FIRST_FIELD, Field::Bytes(bytes)) => name = text(bytes)?,
+                (ENTRY_VALUE, Field::Bytes(rest)) => value = Message { rest, depth: self.depth }.value()?,
+                (FIRST_FIELD | ENTRY_VALUE, _) => return Err(Malformed),
                 _ => {}
             }
         }
@@ -105,17 +87,17 @@ impl<'a> Message<'a> {
         let mut value = Node::Null;
         while let Some(field) = self.field()? {
             value = match field {
-                (1, Content::Varint(_)) => Node::Null,
-                (2, Content::Double(number)) => Node::Number(number),
-                (3, Content::Bytes(bytes)) => Node::Text(text(bytes)?),
-                (4, Content::Varint(truth)) => Node::Boolean(truth != 0),
-                (5, Content::Bytes(rest)) if depth <= MAX_DEPTH => {
+                (NULL, Field::Number(_)) => Node::Null,
+                (NUMBER, Field::Double(number)) => Node::Number(number),
+                (TEXT, Field::Bytes(bytes)) => Node::Text(text(bytes)?),
+                (BOOL, Field::Number(truth)) => Node::Boolean(truth != 0),
+                (OBJECT, Field::Bytes(rest)) if depth <= MAX_DEPTH => {
                     Node::Object(Fields(Message { rest, depth }))
                 }
-                (6, Content::Bytes(rest)) if depth <= MAX_DEPTH => {
+                (LIST, Field::Bytes(rest)) if depth <= MAX_DEPTH => {
                     Node::Array(Elements(Message { rest, depth }))
                 }
-                (1..=6, _) => return Err(Malformed),
+                (NULL..=LIST, _) => return Err(Malformed),
                 _ => value,
             };
         }

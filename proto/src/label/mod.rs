@@ -12,9 +12,12 @@
 //! | `$binary` | Base64 string | [`SqlValue::Bytes`] |
 //!
 //! An object that only resembles a label, such as `{"$numberLong": 7}`, stays an object.
+//! `tests/conformance/vectors/labels.json` has the cases that every reader is tested with.
 
 mod encoded;
 mod interval;
+#[doc(hidden)]
+pub mod name;
 mod parsed;
 mod plain;
 #[cfg(test)]
@@ -24,6 +27,8 @@ mod value;
 pub use chrono;
 pub use encoded::Malformed;
 pub use interval::{Interval, ParseIntervalError};
+#[doc(hidden)]
+pub use parsed::{Label, MAX_PLAIN_INTEGER};
 pub use plain::{PlainRow, PlainStruct, json_row, plain, plain_row};
 pub use value::{SqlValue, TypedRow, typed_row};
 

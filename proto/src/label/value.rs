@@ -2,7 +2,8 @@
 
 use super::encoded::{Fields, Malformed, Node};
 use super::interval::Interval;
-use super::parsed::{self, Label, non_finite, whole};
+use super::name;
+use super::parsed::{Label, non_finite, whole};
 use super::plain::Scalar;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
@@ -134,16 +135,16 @@ impl SqlValue {
     pub fn to_labelled(&self) -> Json {
         match self {
             SqlValue::Null | SqlValue::Boolean(_) | SqlValue::Text(_) => self.to_plain(),
-            SqlValue::Integer(number) => json!({parsed::INTEGER: number.to_string()}),
+            SqlValue::Integer(number) => json!({name::INTEGER: number.to_string()}),
             SqlValue::Float(number) => {
-                json!({parsed::FLOAT: non_finite(*number).map_or_else(|| format!("{number:?}"), str::to_owned)})
+                json!({name::FLOAT: non_finite(*number).map_or_else(|| format!("{number:?}"), str::to_owned)})
             }
-            SqlValue::Decimal(text) => json!({parsed::DECIMAL: text}),
-            SqlValue::Date(_) => json!({parsed::DATE: self.to_plain()}),
-            SqlValue::Time(_) => json!({parsed::TIME: self.to_plain()}),
-            SqlValue::Timestamp(_) => json!({parsed::TIMESTAMP: self.to_plain()}),
-            SqlValue::Interval(_) => json!({parsed::INTERVAL: self.to_plain()}),
-            SqlValue::Bytes(_) => json!({parsed::BINARY: {parsed::BASE64: self.to_plain(), "subType": "00"}}),
+            SqlValue::Decimal(text) => json!({name::DECIMAL: text}),
+            SqlValue::Date(_) => json!({name::DATE: self.to_plain()}),
+            SqlValue::Time(_) => json!({name::TIME: self.to_plain()}),
+            SqlValue::Timestamp(_) => json!({name::TIMESTAMP: self.to_plain()}),
+            SqlValue::Interval(_) => json!({name::INTERVAL: self.to_plain()}),
+            SqlValue::Bytes(_) => json!({name::BINARY: {name::BASE64: self.to_plain(), name::SUBTYPE: "00"}}),
             SqlValue::Array(values) => values.iter().map(SqlValue::to_labelled).collect(),
             SqlValue::Object(fields) => {
                 fields.iter().map(|(name, value)| (name, value.to_labelled())).collect()

@@ -3,9 +3,12 @@
 //! It reads the output of the encoder directly. Any other payload, such as one with unsorted or repeated fields, is
 //! first validated and rewritten.
 
-use super::tags::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
 use super::tree;
 use crate::{error::Result, record::id::RecordId};
+use hstreamdb_proto::structure::wire::tag::{
+    BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT,
+};
+use hstreamdb_proto::structure::wire::tagged;
 
 /// `prost` decides whether a payload with deeper nesting is valid.
 const MAX_DIRECT_DEPTH: usize = 30;
@@ -113,9 +116,9 @@ fn read_object<'a, const SORTED: bool>(
     let mut previous = "";
     tokens.push(Token::Object(0));
     while !bytes.is_empty() {
-        let mut entry = read_field(&mut bytes, FIRST_FIELD)?;
-        let name = text_of(read_field(&mut entry, FIRST_FIELD).unwrap_or_default())?;
-        let value = read_field(&mut entry, ENTRY_VALUE).unwrap_or_default();
+        let mut entry = tagged(&mut bytes, FIRST_FIELD)?;
+        let name = text_of(tagged(&mut entry, FIRST_FIELD).unwrap_or_default())?;
+        let value = tagged(&mut entry, ENTRY_VALUE).unwrap_or_default();
         if !entry.is_empty() || (SORTED && count > 0 && name.bytes().le(previous.bytes())) {
             return None;
         }
@@ -135,7 +138,7 @@ fn read_list<'a, const SORTED: bool>(
     let (levels, start, mut count) = (levels.checked_sub(1)?, tokens.len(), 0);
     tokens.push(Token::List(0));
     while !bytes.is_empty() {
-        read_value::<SORTED>(read_field(&mut bytes, FIRST_FIELD)?, levels, tokens)?;
+        read_value::<SORTED>(tagged(&mut bytes, FIRST_FIELD)?, levels, tokens)?;
         count += 1;
     }
     tokens[start] = Token::List(count);
@@ -150,7 +153,7 @@ fn read_value<'a, const SORTED: bool>(
 ) -> Option<()> {
     let content = |tag| {
         let mut rest = bytes;
-        read_field(&mut rest, tag).filter(|_| rest.is_empty())
+        tagged(&mut rest, tag).filter(|_| rest.is_empty())
     };
     let token = match bytes {
         [NUMBER, number @ ..] => number_token(f64::from_le_bytes(number.try_into().ok()?))?,
@@ -186,21 +189,4 @@ fn text_of(bytes: &[u8]) -> Option<&str> {
         return Some(unsafe { std::str::from_utf8_unchecked(bytes) });
     }
     std::str::from_utf8(bytes).ok()
-}
-
-/// Reads a length-delimited field with this tag. On failure, `bytes` is unchanged.
-#[inline]
-fn read_field<'a>(bytes: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
-    let (length, rest) = match *bytes {
-        [first, length @ 0..=0x7f, rest @ ..] if *first == tag => (usize::from(*length), rest),
-        [first, rest @ ..] if *first == tag => {
-            let (digits, rest) = rest.split_at(rest.iter().take(5).position(|byte| *byte < 0x80)? + 1);
-            let length = digits.iter().rfold(0, |length, byte| (length << 7) | u64::from(byte & 0x7f));
-            (usize::try_from(length).ok()?, rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    *bytes = rest;
-    Some(content)
 }

@@ -1,9 +1,10 @@
 //! Deserialises the application's types from the tokens of a payload.
 
 use super::decoder::Token;
-use super::labels::{self, Label};
+use super::labels::split_label;
 use super::refused::Refused;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hstreamdb_proto::label::{Label, name};
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor,
     value::{MapAccessDeserializer, SeqDeserializer, StrDeserializer},
@@ -68,7 +69,10 @@ impl<'a, const LABELS: bool> Values<'a, LABELS> {
     /// Visits the next value, and converts a label to the form that the type has asked for.
     #[inline]
     fn value<'de, V: Visitor<'de>>(&mut self, wanted: Wanted, visitor: V) -> Read<V::Value> {
-        if LABELS && let Some((label, rest)) = labels::split_label(self.tokens) {
+        if LABELS
+            && let [Token::Object(1), field @ ..] = self.tokens
+            && let Some((label, rest)) = split_wanted_label(field, wanted)
+        {
             self.tokens = rest;
             return visit_label(label, wanted, visitor);
         }
@@ -86,29 +90,40 @@ enum Wanted {
     Bytes,
 }
 
+/// Like [`split_label`], but also accepts a decimal that is not plain digits, such as MongoDB's `1.5E+3`. Text that is not
+/// a number stays an object, unless the type asks for a scalar.
+#[inline]
+fn split_wanted_label<'a>(field: &'a [Token<'a>], wanted: Wanted) -> Option<(Label<'a>, &'a [Token<'a>])> {
+    let [Token::Name(name::DECIMAL), Token::Text(text), rest @ ..] = field else { return split_label(field) };
+    let is_number =
+        || Label::of_text(name::DECIMAL, text).is_some() || text.parse().is_ok_and(f64::is_finite);
+    (!matches!(wanted, Wanted::Any) || is_number()).then_some((Label::Decimal(text), rest))
+}
+
 fn visit_label<'de, V: Visitor<'de>>(label: Label<'_>, wanted: Wanted, visitor: V) -> Read<V::Value> {
     match (label, wanted) {
         (Label::Integer(number), _) => visit_signed(number, visitor),
-        (Label::Float(number), Wanted::Integer) if number.fract() == 0.0 => {
+        (Label::Float(number, _), Wanted::Integer) if number.fract() == 0.0 => {
             visit_digits(&number.to_string(), visitor)
         }
-        (Label::Float(number), _) => visitor.visit_f64(number),
+        (Label::Float(number, _), _) => visitor.visit_f64(number),
         (Label::Decimal(text), Wanted::Integer) => visit_digits(text, visitor),
         (Label::Decimal(text), Wanted::Float) => visitor.visit_f64(text.parse().map_err(Refused::new)?),
         // Flattened structs and tagged enums do not say what they expect. Large `u64`s have this label.
         (Label::Decimal(text), Wanted::Any) if text.parse::<u64>().is_ok_and(|number| number >= 1 << 63) => {
             visit_digits(text, visitor)
         }
-        (Label::Decimal(text) | Label::Time(text), _) | (Label::Binary(text), Wanted::Text) => {
-            visitor.visit_str(text)
-        }
-        (Label::Binary(text), _) => {
-            let bytes = BASE64_STANDARD.decode(text).map_err(Refused::new)?;
-            match wanted {
-                Wanted::Bytes => visitor.visit_byte_buf(bytes),
-                _ => de::Deserializer::deserialize_any(SeqDeserializer::new(bytes.into_iter()), visitor),
+        (Label::Binary(text), Wanted::Text) => visitor.visit_str(text),
+        (Label::Binary(text), _) => match (BASE64_STANDARD.decode(text), wanted) {
+            (Ok(bytes), Wanted::Bytes) => visitor.visit_byte_buf(bytes),
+            (Ok(bytes), _) => {
+                de::Deserializer::deserialize_any(SeqDeserializer::new(bytes.into_iter()), visitor)
             }
-        }
+            // As in a typed row, a label that is not valid for its type is a string.
+            (Err(_), Wanted::Any) => visitor.visit_str(text),
+            (Err(error), _) => Err(Refused::new(error)),
+        },
+        (other, _) => visitor.visit_str(other.text().unwrap_or_default()),
     }
 }
 

@@ -1,7 +1,9 @@
 //! Writes a `Struct` with the same bytes as `prost`: fields sorted by name, and empty names omitted.
 
-use super::tags::{BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
 use hstreamdb_proto::structure::MAX_DEPTH;
+use hstreamdb_proto::structure::wire::tag::{
+    BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT,
+};
 use std::ops::Range;
 
 /// A reusable encoder for the payload of an HRecord.

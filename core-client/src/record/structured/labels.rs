@@ -2,21 +2,9 @@
 
 use super::decoder::Token;
 use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
+use hstreamdb_proto::label::Label;
+use hstreamdb_proto::label::name::{BINARY, DATE, DECIMAL, TIME, TIMESTAMP};
 use std::{any::type_name, borrow::Cow};
-
-pub(super) const INTEGER: &str = "$numberLong";
-pub(super) const DECIMAL: &str = "$numberDecimal";
-const FLOAT: &str = "$numberDouble";
-const TIMESTAMP: &str = "$timestamp";
-const DATE: &str = "$date";
-const TIME: &str = "$time";
-const INTERVAL: &str = "$interval";
-pub(super) const BINARY: &str = "$binary";
-pub(super) const BASE64: &str = "base64";
-pub(super) const SUBTYPE: &str = "subType";
-
-/// The largest integer that needs no label. Above it, JavaScript cannot tell an integer from its neighbour.
-pub(super) const MAX_PLAIN_INTEGER: u64 = (1 << 53) - 1;
 
 /// Returns the label and the stored text of a value that serialises as the string `text`.
 ///
@@ -60,33 +48,22 @@ fn in_utc(text: &str) -> Cow<'_, str> {
     converted.map_or(text.into(), |time| time.to_rfc3339_opts(SecondsFormat::AutoSi, true).into())
 }
 
-/// The content of a label.
-#[derive(Clone, Copy)]
-pub(super) enum Label<'a> {
-    Integer(i64),
-    Float(f64),
-    Decimal(&'a str),
-    /// A date, time, timestamp or interval in ISO 8601.
-    Time(&'a str),
-    /// Bytes in Base64.
-    Binary(&'a str),
-}
-
-/// Returns the label at the start of `tokens`, and the tokens that follow it.
+/// Recognises a type label. `tokens` starts after a `Token::Object(1)`. Also returns the tokens that follow the label.
+///
+/// Internal to this repository's crates: it can change in any release.
 #[inline]
-pub(super) fn split_label<'a>(tokens: &'a [Token<'a>]) -> Option<(Label<'a>, &'a [Token<'a>])> {
+pub fn split_label<'a>(tokens: &'a [Token<'a>]) -> Option<(Label<'a>, &'a [Token<'a>])> {
     use Token::{Name, Object, Text};
-    let [Object(1), Name(name), content @ ..] = tokens else { return None };
-    Some(match (*name, content) {
-        (INTEGER, [Text(text), rest @ ..]) => (Label::Integer(text.parse().ok()?), rest),
-        (FLOAT, [Text(text), rest @ ..]) => (Label::Float(text.parse().ok()?), rest),
-        (DECIMAL, [Text(text), rest @ ..]) => (Label::Decimal(text), rest),
-        (TIMESTAMP | DATE | TIME | INTERVAL, [Text(text), rest @ ..]) => (Label::Time(text), rest),
-        (
-            BINARY,
-            [Object(1), Name(BASE64), Text(text), rest @ ..]
-            | [Object(2), Name(BASE64), Text(text), Name(SUBTYPE), Text(_), rest @ ..],
-        ) => (Label::Binary(text), rest),
-        _ => return None,
-    })
+    match tokens {
+        [Name(name), Text(text), rest @ ..] => Some((Label::of_text(name, text)?, rest)),
+        [Name(BINARY), Object(count), rest @ ..] => {
+            let (fields, rest) = rest.split_at_checked(count.checked_mul(2)?)?;
+            let fields = fields.chunks(2).map(|field| match field {
+                [Name(name), Text(text)] => Some((*name, *text)),
+                _ => None,
+            });
+            Some((Label::Binary(Label::binary_content(fields)?), rest))
+        }
+        _ => None,
+    }
 }

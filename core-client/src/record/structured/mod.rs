@@ -10,13 +10,13 @@ mod json;
 mod labels;
 mod refused;
 mod serializer;
-mod tags;
 #[cfg(test)]
 mod tests;
 mod tree;
 
 pub use decoder::{StructDecoder, Token};
 pub use encoder::StructEncoder;
+pub use labels::split_label;
 
 use super::row::json_object;
 use crate::error::Result;

@@ -4,6 +4,7 @@
 
 use super::{encoder::StructEncoder, labels, refused::Refused, tree};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hstreamdb_proto::label::{MAX_PLAIN_INTEGER, name};
 use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::ser::{self, Serialize};
 use std::any::type_name;
@@ -86,8 +87,8 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
 
     #[inline]
     fn integer(self, number: i128) -> Written {
-        if self.takes_label() && number.unsigned_abs() > labels::MAX_PLAIN_INTEGER.into() {
-            let label = if i64::try_from(number).is_ok() { labels::INTEGER } else { labels::DECIMAL };
+        if self.takes_label() && number.unsigned_abs() > MAX_PLAIN_INTEGER.into() {
+            let label = if i64::try_from(number).is_ok() { name::INTEGER } else { name::DECIMAL };
             return self.label(label, &number.to_string());
         }
         let is_exact = i64::try_from(number).map_or_else(
@@ -175,7 +176,7 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     fn serialize_u128(self, number: u128) -> Written {
         match number.try_into() {
             Ok(number) => self.integer(number),
-            Err(_) if self.takes_label() => self.label(labels::DECIMAL, &number.to_string()),
+            Err(_) if self.takes_label() => self.label(name::DECIMAL, &number.to_string()),
             Err(_) if LABELS => self.serialize_str(&number.to_string()),
             Err(_) => Err(self.misplaced()),
         }
@@ -220,9 +221,9 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
         if !self.takes_label() {
             return self.collect_seq(bytes);
         }
-        let mut content = self.variant(labels::BINARY)?.object(2)?;
-        content.field(labels::BASE64, &BASE64_STANDARD.encode(bytes))?;
-        content.field(labels::SUBTYPE, "00")?;
+        let mut content = self.variant(name::BINARY)?.object(2)?;
+        content.field(name::BASE64, &BASE64_STANDARD.encode(bytes))?;
+        content.field(name::SUBTYPE, "00")?;
         content.finish()
     }
 

@@ -3,6 +3,7 @@
 //! Numbers keep their original text, because a conversion to doubles would lose digits.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hstreamdb_proto::label::name::{DECIMAL, FLOAT, INTEGER};
 use serde::{
     Deserialize, Deserializer as _,
     de::{MapAccess, Visitor},
@@ -90,7 +91,7 @@ pub fn storable<'a>(json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
 /// Unwraps a number of MongoDB's extended JSON, such as `{"$numberInt": "1"}`. Returns any other
 /// value unchanged.
 pub fn plain(value: &str) -> &str {
-    const NUMBERS: [&str; 4] = ["$numberInt", "$numberLong", "$numberDouble", "$numberDecimal"];
+    const NUMBERS: [&str; 4] = ["$numberInt", INTEGER, FLOAT, DECIMAL];
     let is_marked = value.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with("\"$number"));
     if !is_marked {
         return value;

@@ -41,6 +41,27 @@ fn type_name(json: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json;
+
+    #[test]
+    fn labels_match_the_shared_vectors() {
+        let vectors = include_str!("../../../../tests/conformance/vectors/labels.json");
+        for case in serde_json::from_str::<Value>(vectors).unwrap()["cases"].as_array().unwrap() {
+            let (stored, plain) = (case["stored"].to_string(), case["plain"].as_str().unwrap());
+            // A row unwraps numbers, and then a typed column unwraps strings.
+            let unwrapped = json::plain(&stored);
+            let found = string_of(unwrapped).unwrap_or_else(|| unwrapped.to_owned());
+            let text = case["stored"].as_object().unwrap().values().next().unwrap().as_str();
+            let expected = match case["except"].get("destination").unwrap_or(&case["type"]).as_str().unwrap()
+            {
+                "OBJECT" => &stored,
+                // Numbers keep their digits.
+                "INTEGER" | "DECIMAL" => text.unwrap(),
+                _ => plain,
+            };
+            assert_eq!(found, expected);
+        }
+    }
 
     #[test]
     fn only_values_of_the_stored_type_get_its_label() {

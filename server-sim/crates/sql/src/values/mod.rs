@@ -18,6 +18,7 @@ pub(crate) use types::{Type, Types};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
+use hstreamdb_proto::label::{Label, name};
 use interval::Interval;
 use number::{finite, whole};
 use rust_decimal::Decimal;
@@ -211,30 +212,33 @@ impl<'a> Value<'a> {
     /// The JSON type label, for types that plain JSON lacks.
     pub(crate) fn label(&self) -> Option<&'static str> {
         Some(match self {
-            Value::Integer(_) => "$numberLong",
-            Value::Float(_) => "$numberDouble",
-            Value::Decimal(_) => "$numberDecimal",
-            Value::Date(_) => "$date",
-            Value::Time(_) => "$time",
-            Value::Timestamp(_) => "$timestamp",
-            Value::Interval(_) => "$interval",
-            Value::Bytes(_) => "$binary",
+            Value::Integer(_) => name::INTEGER,
+            Value::Float(_) => name::FLOAT,
+            Value::Decimal(_) => name::DECIMAL,
+            Value::Date(_) => name::DATE,
+            Value::Time(_) => name::TIME,
+            Value::Timestamp(_) => name::TIMESTAMP,
+            Value::Interval(_) => name::INTERVAL,
+            Value::Bytes(_) => name::BINARY,
             Value::Null | Value::Boolean(_) | Value::Text(_) | Value::Json(_) => return None,
         })
     }
 
     /// Decodes a labelled value of the form `{"label": "text"}`.
+    ///
+    /// Unlike [`Label::of_text`], it accepts the values that SQL can compute with, in any notation that SQL reads. Stored
+    /// queries depend on this set.
     pub(crate) fn of_label(label: &str, text: &str) -> Option<Value<'static>> {
         match label {
-            "$numberLong" => {
+            name::INTEGER => {
                 text.parse().map(Value::Integer).or_else(|_| text.parse().map(Value::of_unsigned)).ok()
             }
-            "$numberDecimal" => number::parse_decimal(text).map(Value::of_decimal),
-            "$numberDouble" => text.parse().ok().and_then(finite).map(Value::Float),
-            "$date" => text.parse().ok().map(Value::Date),
-            "$time" => time_text::time(text).map(Value::Time),
-            "$timestamp" => time_text::timestamp(text).map(Value::Timestamp),
-            "$interval" => text.parse().ok().map(Value::Interval),
+            name::DECIMAL => number::parse_decimal(text).map(Value::of_decimal),
+            name::FLOAT => text.parse().ok().and_then(finite).map(Value::Float),
+            name::DATE => text.parse().ok().map(Value::Date),
+            name::TIME => time_text::time(text).map(Value::Time),
+            name::TIMESTAMP => time_text::timestamp(text).map(Value::Timestamp),
+            name::INTERVAL => text.parse().ok().map(Value::Interval),
             _ => None,
         }
     }
@@ -343,8 +347,9 @@ impl Type {
 fn of_labelled(text: &str) -> Option<Value<'static>> {
     let mut fields = json::fields(text);
     let (label, value) = fields.next().filter(|_| fields.next().is_none())?;
-    if label == "$binary" {
-        let base64 = json::unquoted(json::field(value, "base64")?)?;
+    if label == name::BINARY {
+        let fields = json::fields(value).map(|(name, text)| Some((name, json::unquoted(text)?)));
+        let base64 = Label::binary_content(fields)?;
         return Some(Value::Bytes(BASE64_STANDARD.decode(base64.as_bytes()).ok()?.into()));
     }
     Value::of_label(&label, &json::unquoted(value)?)

@@ -1,10 +1,12 @@
 //! Decodes the values of a Struct.
 
 use super::encode::integer_front;
-use super::wire::{Field, field, member, members};
+use super::wire::{member, members};
 use crate::values::number::whole;
 use crate::values::{Value, json};
 use hstreamdb_proto::structure::MAX_DEPTH;
+use hstreamdb_proto::structure::wire::number::{BOOL, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use hstreamdb_proto::structure::wire::{Field, field, tag};
 
 /// Reads a `google.protobuf.Value`.
 #[inline(always)]
@@ -16,7 +18,7 @@ pub(crate) fn read(value: &[u8]) -> Option<Value<'_>> {
 /// Like [`read`], but writes the value in place. Moving it through an `Option` takes a sixth of a simple query's time.
 #[inline(always)]
 pub(crate) fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()> {
-    if let [0x11, number @ ..] = value
+    if let [tag::NUMBER, number @ ..] = value
         && let Ok(number) = number.try_into().map(f64::from_le_bytes)
     {
         match whole(number) {
@@ -24,7 +26,7 @@ pub(crate) fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()>
             None if number.is_finite() => *slot = Value::Float(number),
             None => *slot = Value::Null,
         }
-    } else if let [0x1a, length @ ..=0x7f, text @ ..] = value
+    } else if let [tag::TEXT, length @ ..=0x7f, text @ ..] = value
         && text.len() == usize::from(*length)
     {
         *slot = Value::text(std::str::from_utf8(text).ok()?);
@@ -55,11 +57,11 @@ pub(super) fn read_within(mut value: &[u8], depth: usize) -> Option<Value<'_>> {
     let mut read = Value::Null;
     while !value.is_empty() {
         read = match field(&mut value)? {
-            (1, _) => Value::Null,
-            (2, Field::Double(number)) => Value::of_number(number),
-            (3, Field::Bytes(text)) => Value::text(std::str::from_utf8(text).ok()?),
-            (4, Field::Number(value)) => Value::Boolean(value != 0),
-            (5, Field::Bytes(object)) => match labelled(object) {
+            (NULL, _) => Value::Null,
+            (NUMBER, Field::Double(number)) => Value::of_number(number),
+            (TEXT, Field::Bytes(text)) => Value::text(std::str::from_utf8(text).ok()?),
+            (BOOL, Field::Number(value)) => Value::Boolean(value != 0),
+            (OBJECT, Field::Bytes(object)) => match labelled(object) {
                 Some(value) => value,
                 None => {
                     let mut text = String::new();
@@ -71,10 +73,10 @@ pub(super) fn read_within(mut value: &[u8], depth: usize) -> Option<Value<'_>> {
                     }
                 }
             },
-            (6, Field::Bytes(mut list)) => {
+            (LIST, Field::Bytes(mut list)) => {
                 let mut text = String::from("[");
                 while !list.is_empty() {
-                    if let (1, Field::Bytes(element)) = field(&mut list)? {
+                    if let (FIRST_FIELD, Field::Bytes(element)) = field(&mut list)? {
                         if text.len() > 1 {
                             text.push(',');
                         }
@@ -92,9 +94,9 @@ pub(super) fn read_within(mut value: &[u8], depth: usize) -> Option<Value<'_>> {
 
 /// The value of an object such as `{"$numberLong": "7"}`.
 fn labelled(mut object: &[u8]) -> Option<Value<'static>> {
-    let (1, Field::Bytes(entry)) = field(&mut object)? else { return None };
+    let (FIRST_FIELD, Field::Bytes(entry)) = field(&mut object)? else { return None };
     let (label, mut value) = member(entry).filter(|(name, _)| object.is_empty() && name.starts_with('$'))?;
-    let (3, Field::Bytes(text)) = field(&mut value)? else { return None };
+    let (TEXT, Field::Bytes(text)) = field(&mut value)? else { return None };
     Value::of_label(label, std::str::from_utf8(text).ok()?)
 }
 

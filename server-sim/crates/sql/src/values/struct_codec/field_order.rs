@@ -1,6 +1,7 @@
 //! Predicts the field names of a record from those of an earlier record.
 
 use super::field_index::{FieldIndex, Name};
+use hstreamdb_proto::structure::wire::tag::{ENTRY_VALUE, FIRST_FIELD};
 
 /// The bytes of an entry that precede its name: two tags and two lengths.
 const NAME_OFFSET: usize = 4;
@@ -56,8 +57,8 @@ fn word_at(bytes: &[u8], offset: usize) -> Option<u64> {
 
 impl<'a> ExpectedField<'a> {
     fn of(fields: &'a [u8], index: &FieldIndex) -> Option<ExpectedField<'a>> {
-        let [0x0a, ..=0x7f, 0x0a, length @ ..=0x7f, rest @ ..] = fields else { return None };
-        let (name, [0x12, ..]) = rest.split_at_checked(usize::from(*length))? else { return None };
+        let [FIRST_FIELD, ..=0x7f, FIRST_FIELD, length @ ..=0x7f, rest @ ..] = fields else { return None };
+        let (name, [ENTRY_VALUE, ..]) = rest.split_at_checked(usize::from(*length))? else { return None };
         let length_offset = NAME_OFFSET + name.len() + 1;
         let tail_offset = length_offset.saturating_sub(WORD_BYTES);
         Some(ExpectedField {

@@ -13,6 +13,5 @@ pub(crate) use decode::{read, read_into};
 pub(crate) use encode::{write_field, write_object_of_text, write_wanted};
 pub(crate) use field_index::{FieldIndex, Name};
 pub(crate) use field_order::FieldOrder;
-pub(crate) use wire::{
-    Field, copy_member, entries, entry, field, member, members, nested, sized, text, varint, write_varint,
-};
+pub(crate) use hstreamdb_proto::structure::wire::{Field, entries, entry, field, varint};
+pub(crate) use wire::{copy_member, member, members, nested, sized, text, write_varint};

@@ -2,7 +2,6 @@
 
 use super::decode::{read_within, write_object};
 use super::encode::{Form, write_parsed};
-use super::wire::any_entry;
 use super::*;
 use crate::values::Value;
 use hstreamdb_proto::structure::{MAX_DEPTH, Object, parse as struct_of};
@@ -145,7 +144,6 @@ proptest! {
             let index = index % found.len();
             found[index] = byte;
         }
-        prop_assert_eq!(entry(&found), any_entry(&found));
         if let Some((_, value)) = entry(&found) {
             prop_assert_eq!(read(value), read_within(value, 0));
         }
@@ -177,5 +175,26 @@ fn a_copied_member_has_the_encoding_of_a_nested_one() {
             super::nested(out, 2, |out| out.extend_from_slice(&value));
         });
         assert_eq!(copied, nested, "{length}");
+    }
+}
+
+#[test]
+fn labels_match_the_shared_vectors() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/conformance/vectors/labels.json");
+    let vectors: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    for case in vectors["cases"].as_array().unwrap() {
+        let stored = case["stored"].to_string();
+        let encoded = struct_of(&format!(r#"{{"a":{stored}}}"#)).unwrap().encode_to_vec();
+        let (_, value) = entries(&encoded).next().unwrap().unwrap();
+        let value = read(value).unwrap();
+        assert_eq!(Value::of_any_json(&stored).as_ref(), Some(&value));
+        let expected = case["except"].get("sql").unwrap_or(&case["type"]);
+        match value {
+            Value::Json(json) => {
+                assert_eq!(expected, "OBJECT", "{stored}");
+                assert!(json == stored || json == case["plain"].as_str().unwrap(), "{stored} became {json}");
+            }
+            scalar => assert_eq!(expected, scalar.kind().name(), "{stored}"),
+        }
     }
 }

@@ -1,5 +1,8 @@
 //! Converts between JSON objects and `google.protobuf.Struct`, the payload of a record with the JSON flag.
 
+#[doc(hidden)]
+pub mod wire;
+
 use crate::parse::number::{self, Rounded};
 use prost_types::{ListValue, Struct, Value, value::Kind};
 use serde::{Serialize, Serializer};
