@@ -1,156 +1,49 @@
-// Types of the JSON responses, as defined in `overview.rs`, `streams.rs` and the files beside them.
+// Types of the JSON responses. `cargo test -p hstream-server --lib console::answers` generates this file.
 
-/** Rates per second. */
-export interface Traffic {
-  records_in: number
-  bytes_in: number
-  records_out: number
-  bytes_out: number
-  failures: number
-}
-
-export interface Node {
-  id: number
-  state: 'alive' | 'suspect' | 'down' | 'left'
-  phase: 'starting' | 'running' | 'draining' | 'no_lease'
-  since_ms: number | null
-  address: string
-  version: string
-  up_ms: number | null
-  traffic: Traffic | null
-  subscriptions: number | null
-  connectors: number | null
-  queries: number | null
-  resident_bytes: number | null
-  cpu_percent: number | null
-  is_read_only: boolean
-  log_bytes: number | null
-  free_bytes: number | null
-  missing: string | null
-}
-
-export interface Troubles {
-  total: number
-  first: { name: string; why: string; records: number; since_ms: number | null; is_estimate: boolean }[]
-}
-
-export interface Overview {
-  now_ms: number
-  node: number
-  version: string
-  address: string
-  is_founded: boolean
-  token: string | null
-  nodes: Node[]
-  streams: number
-  subscriptions: number
-  connectors: number | null
-  queries: number | null
-  traffic: Traffic
-  missing_copies: { is_reachable: boolean; text: string }[]
-  failed_connectors: Troubles
-  failed_queries: Troubles
-  slow_queries: Troubles
-  waiting_subscriptions: Troubles
-}
-
-export interface Page<Row> {
-  total: number
-  page: number
-  pages: number
-  rows: Row[]
-}
-
-export interface Stream extends Traffic {
+export type Alert = {
   name: string
-  shards: number
-  created_ms: number
-  subscriptions: number
-  bytes: number
-  is_estimate: boolean
-}
-
-export interface StreamDetail {
-  name: string
-  created_ms: number
-  backlog_secs: number
-  retention_bytes: number
-  replication_factor: number
+  why: string
   records: number
-  bytes: number
+  since_ms: number | null
   is_estimate: boolean
-  can_read: boolean
-  can_write: boolean
-  can_manage: boolean
-  traffic: Traffic
-  subscriptions: string[]
-  dead_letter_users: { named: string[]; hidden: number }
-  shards: Page<{
-    id: string
-    from: number
-    to: number
-    node: number | null
-    records: number
-    oldest_ms: number | null
-    bytes: number
-    is_estimate: boolean
-  }>
 }
 
-export interface Record {
-  id: string
-  time_ms: number
-  key: string
-  attributes: { [name: string]: string }
-  kind: 'json' | 'text' | 'binary' | 'damaged'
-  size: number
-  text: string
-  is_cut: boolean
+/**
+ * The number of alerts of one kind, and the most severe ones.
+ */
+export type Alerts = {
+  total: number
+  first: Array<Alert>
 }
 
-export interface RecordDetail extends Record {
-  stream: string | null
+/**
+ * Series with one value for each time. Unknown values are `null`.
+ */
+export type Charts = {
+  now_ms: number
+  interval_ms: number
+  times_ms: Array<number>
+  series: { [key in string]: Array<number | null> }
+  nodes: Array<NodeSeries>
 }
 
-export interface Newest {
-  state: string
-  is_part: boolean
-  records: Record[]
-}
-
-export interface Subscription {
-  id: string
-  stream: string | null
-  node: number | null
-  records_behind: number | null
-  oldest_ms: number | null
-  is_estimate: boolean
-  records_out: number
-  acks: number
-  consumers: number
-}
-
-export interface SubscriptionDetail extends Subscription {
-  created_ms: number
-  ack_timeout_secs: number
-  max_unacked: number
-  max_deliveries: number
-  dead_letter_stream: string | null
-  dead_letter_problem: string | null
-  missing: string | null
-  can_change: boolean
-  attached: { name: string; uri: string; user_agent: string }[]
-  shards: Page<{ id: string; records_behind: number; oldest_ms: number | null; unacked: number; is_estimate: boolean }>
-}
-
-export interface Connector {
+export type Connector = {
   name: string
   kind: 'SOURCE' | 'SINK'
   target: string
   node: number | null
   status: string
+  /**
+   * One-line progress summary.
+   */
   line: string
+  /**
+   * The error of the last run.
+   */
   error: string | null
+  /**
+   * Number of consecutive failed runs.
+   */
   failures: number
   restarts: number
   next_ms: number | null
@@ -158,58 +51,209 @@ export interface Connector {
   bytes: number
 }
 
-export interface Query {
-  name: string
-  result: string
-  is_view: boolean
-  node: number | null
-  status: string
-  trouble: string | null
-  records_behind: number
-  oldest_ms: number | null
-  is_estimate: boolean
-  results: number
-  dropped: number
-}
-
-export interface QueryDetail extends Query {
-  sql: string
-  sources: string[]
-  created_ms: number
-  read: number
-  written: number
-  held_bytes: number
-  can_read: boolean
-  can_change: boolean
-  reasons: { reason: string; records: number; last: string | null; why: string }[]
-}
-
-export interface ConnectorDetail extends Connector {
+export type ConnectorDetail = {
   created_ms: number
   since_ms: number
   program: string
-  notes: string[]
+  /**
+   * Notices for the user.
+   */
+  notes: Array<string>
+  /**
+   * The configuration, without secrets.
+   */
   config: unknown
+  name: string
+  kind: 'SOURCE' | 'SINK'
+  target: string
+  node: number | null
+  status: string
+  /**
+   * One-line progress summary.
+   */
+  line: string
+  /**
+   * The error of the last run.
+   */
+  error: string | null
+  /**
+   * Number of consecutive failed runs.
+   */
+  failures: number
+  restarts: number
+  next_ms: number | null
+  records: number
+  bytes: number
 }
 
-/** A record in a list. */
-export type Listed = Pick<Record, 'id' | 'time_ms' | 'key' | 'kind' | 'text'> & Partial<Record>
+/**
+ * A consumer, as it identified itself.
+ */
+export type Consumer = {
+  name: string
+  uri: string
+  user_agent: string
+}
 
-export interface Found {
-  records: Record[]
+/**
+ * The subscriptions and queries that have a stream as their dead-letter stream, as one caller sees them.
+ */
+export type DeadLetterUsers = {
+  /**
+   * Such as `subscription billing` or `query late`.
+   */
+  named: Array<string>
+  /**
+   * The number of those that the caller may not see.
+   */
+  hidden: number
+}
+
+/**
+ * Records that were dropped for one reason.
+ */
+export type DropReason = {
+  reason: string
+  records: number
+  /**
+   * Id of the last dropped record, if it was a single record. `why` has its error.
+   */
+  last: string | null
+  why: string
+}
+
+export type Found = {
+  records: Array<Record>
+  /**
+   * Number of records that this request examined.
+   */
   scanned: number
+  /**
+   * Whether the search passed records that the store has lost.
+   */
   has_loss: boolean
-  next: string[]
+  /**
+   * The position in each shard that has not ended. Empty at the end of the search.
+   */
+  next: Array<string>
 }
 
-export interface Charts {
-  interval_ms: number
-  times_ms: number[]
-  series: { [name: string]: (number | null)[] }
-  nodes: { id: number; cpu_percent: (number | null)[]; resident_bytes: (number | null)[] }[]
+export type LogTail = {
+  last: number
+  text: string
 }
 
-export interface Peer {
+/**
+ * A notice about under-replicated streams.
+ */
+export type MissingReplicas = {
+  is_reachable: boolean
+  text: string
+}
+
+export type Newest = {
+  state: string
+  /**
+   * Whether the stream has more shards than were read.
+   */
+  is_part: boolean
+  /**
+   * Newest first.
+   */
+  records: Array<Record>
+}
+
+export type Node = {
+  id: number
+  state: NodeState
+  phase: NodePhase
+  since_ms: number | null
+  address: string
+  version: string
+  up_ms: number | null
+  traffic: Traffic | null
+  subscriptions: number | null
+  connectors: number | null
+  /**
+   * The visible queries that the node serves.
+   */
+  queries: number | null
+  resident_bytes: number | null
+  /**
+   * 100 is one core.
+   */
+  cpu_percent: number | null
+  is_read_only: boolean
+  log_bytes: number | null
+  free_bytes: number | null
+  /**
+   * The reason why the node's statistics are missing.
+   */
+  missing: string | null
+}
+
+export type NodePhase = 'starting' | 'running' | 'draining' | 'no_lease'
+
+export type NodeSeries = {
+  id: number
+  cpu_percent: Array<number | null>
+  resident_bytes: Array<number | null>
+}
+
+export type NodeState = 'alive' | 'suspect' | 'down' | 'left'
+
+export type Overview = {
+  now_ms: number
+  /**
+   * The node that responded.
+   */
+  node: number
+  version: string
+  /**
+   * That node's client address.
+   */
+  address: string
+  /**
+   * Whether the cluster is bootstrapped.
+   */
+  is_founded: boolean
+  /**
+   * The name of the caller's token, if the server uses tokens.
+   */
+  token: string | null
+  nodes: Array<Node>
+  streams: number
+  subscriptions: number
+  /**
+   * `None` if the store is unavailable.
+   */
+  connectors: number | null
+  queries: number | null
+  traffic: Traffic
+  missing_copies: Array<MissingReplicas>
+  failed_connectors: Alerts
+  failed_queries: Alerts
+  /**
+   * Running queries with an old unread record.
+   */
+  slow_queries: Alerts
+  waiting_subscriptions: Alerts
+}
+
+/**
+ * One page of a list.
+ */
+export type Page<R> = {
+  /**
+   * Number of rows that match the filter.
+   */
+  total: number
+  page: number
+  pages: number
+  rows: Array<R>
+}
+
+export type Peer = {
   name: string
   is_online: boolean
   replicas: number
@@ -218,16 +262,133 @@ export interface Peer {
   bytes: number
 }
 
-export interface Store {
-  is_nats: boolean
-  bytes: number
-  free_bytes: number | null
-  peers: Peer[]
-  missing: string | null
+export type Query = {
+  name: string
+  /**
+   * The result stream or the view.
+   */
+  result: string
+  is_view: boolean
+  node: number | null
+  status: string
+  /**
+   * The reason why the query is stalled or has failed.
+   */
+  trouble: string | null
+  records_behind: number
+  /**
+   * Append time of the oldest unread record.
+   */
+  oldest_ms: number | null
+  /**
+   * Whether the lag and the time are estimates.
+   */
+  is_estimate: boolean
+  /**
+   * Records per second appended to the result stream.
+   */
+  results: number
+  dropped: number
 }
 
-export interface SeekPreview {
+export type QueryDetail = {
+  sql: string
+  sources: Array<string>
+  created_ms: number
+  read: number
+  written: number
+  held_bytes: number
+  reasons: Array<DropReason>
+  /**
+   * Whether the caller may read the results.
+   */
+  can_read: boolean
+  /**
+   * Whether the caller may pause and resume the query.
+   */
+  can_change: boolean
+  name: string
+  /**
+   * The result stream or the view.
+   */
+  result: string
+  is_view: boolean
+  node: number | null
+  status: string
+  /**
+   * The reason why the query is stalled or has failed.
+   */
+  trouble: string | null
+  records_behind: number
+  /**
+   * Append time of the oldest unread record.
+   */
+  oldest_ms: number | null
+  /**
+   * Whether the lag and the time are estimates.
+   */
+  is_estimate: boolean
+  /**
+   * Records per second appended to the result stream.
+   */
+  results: number
+  dropped: number
+}
+
+/**
+ * A record formatted for display.
+ */
+export type Record = {
+  id: string
+  time_ms: number
+  key: string
+  attributes: { [key in string]: string }
+  kind: RecordKind
+  /**
+   * Payload size in bytes.
+   */
+  size: number
+  text: string
+  /**
+   * Whether `text` is truncated.
+   */
+  is_cut: boolean
+}
+
+/**
+ * One record with the name of its stream.
+ */
+export type RecordDetail = {
+  stream: string | null
+  id: string
+  time_ms: number
+  key: string
+  attributes: { [key in string]: string }
+  kind: RecordKind
+  /**
+   * Payload size in bytes.
+   */
+  size: number
+  text: string
+  /**
+   * Whether `text` is truncated.
+   */
+  is_cut: boolean
+}
+
+export type RecordKind = 'json' | 'text' | 'binary' | 'damaged'
+
+/**
+ * The effect of a seek.
+ */
+export type SeekPreview = {
+  /**
+   * The growth of the lag in the shards that move back.
+   */
   returned: number
+  /**
+   * The decrease of the lag in the shards that move forward.
+   */
   skipped: number
   lag_before: number
   lag_after: number
@@ -235,7 +396,200 @@ export interface SeekPreview {
   consumers: number
 }
 
-export interface TrimPreview {
+export type Store = {
+  /**
+   * Whether the store is on NATS, where `bytes` covers the whole account with all replicas.
+   */
+  is_nats: boolean
+  bytes: number
+  /**
+   * `None` without a limit.
+   */
+  free_bytes: number | null
+  peers: Array<Peer>
+  /**
+   * The reason why the peers are unknown.
+   */
+  missing: string | null
+}
+
+export type Stream = {
+  name: string
+  shards: number
+  created_ms: number
+  subscriptions: number
+  /**
+   * Size of one replica.
+   */
+  bytes: number
+  is_estimate: boolean
+  records_in: number
+  bytes_in: number
+  records_out: number
+  bytes_out: number
+  failures: number
+}
+
+export type StreamDetail = {
+  name: string
+  created_ms: number
+  /**
+   * 0 keeps records until they are trimmed.
+   */
+  backlog_secs: number
+  /**
+   * 0 means no limit.
+   */
+  retention_bytes: number
+  replication_factor: number
+  records: number
+  /**
+   * Size of one replica.
+   */
+  bytes: number
+  is_estimate: boolean
+  /**
+   * The caller's rights on the stream.
+   */
+  can_read: boolean
+  can_write: boolean
+  can_manage: boolean
+  traffic: Traffic
+  subscriptions: Array<string>
+  dead_letter_users: DeadLetterUsers
+  shards: Page<StreamShard>
+}
+
+export type StreamList = {
+  /**
+   * Whether the caller may create at least one stream.
+   */
+  can_create: boolean
+  /**
+   * Number of rows that match the filter.
+   */
+  total: number
+  page: number
+  pages: number
+  rows: Array<Stream>
+}
+
+export type StreamShard = {
+  /**
+   * A string, because JavaScript numbers lack the precision.
+   */
+  id: string
+  /**
+   * Start and end of the shard's range, as fractions of the key space.
+   */
+  from: number
+  to: number
+  /**
+   * The node that lookups return for this shard.
+   */
+  node: number | null
+  /**
+   * Number of records. `oldest_ms` is the append time of the first.
+   */
+  records: number
+  oldest_ms: number | null
+  bytes: number
+  is_estimate: boolean
+}
+
+export type Subscription = {
+  id: string
+  /**
+   * None if its stream was deleted.
+   */
+  stream: string | null
+  /**
+   * The owner, if it reported its statistics. The following fields are known only then.
+   */
+  node: number | null
+  records_behind: number | null
+  /**
+   * Append time of the oldest unacknowledged record.
+   */
+  oldest_ms: number | null
+  /**
+   * Whether the lag and the time are estimates.
+   */
+  is_estimate: boolean
+  records_out: number
+  acks: number
+  consumers: number
+}
+
+export type SubscriptionDetail = {
+  created_ms: number
+  ack_timeout_secs: number
+  max_unacked: number
+  max_deliveries: number
+  dead_letter_stream: string | null
+  /**
+   * The reason why dead letters cannot be written, with the remedy.
+   */
+  dead_letter_problem: string | null
+  /**
+   * The reason why consumers and shards are missing.
+   */
+  missing: string | null
+  /**
+   * Whether the caller may seek and delete the subscription.
+   */
+  can_change: boolean
+  attached: Array<Consumer>
+  shards: Page<SubscriptionShard>
+  id: string
+  /**
+   * None if its stream was deleted.
+   */
+  stream: string | null
+  /**
+   * The owner, if it reported its statistics. The following fields are known only then.
+   */
+  node: number | null
+  records_behind: number | null
+  /**
+   * Append time of the oldest unacknowledged record.
+   */
+  oldest_ms: number | null
+  /**
+   * Whether the lag and the time are estimates.
+   */
+  is_estimate: boolean
+  records_out: number
+  acks: number
+  consumers: number
+}
+
+export type SubscriptionShard = {
+  id: string
+  records_behind: number
+  oldest_ms: number | null
+  /**
+   * Whether the lag of any shard is an estimate.
+   */
+  is_estimate: boolean
+  unacked: number
+}
+
+/**
+ * Rates per second.
+ */
+export type Traffic = {
+  records_in: number
+  bytes_in: number
+  records_out: number
+  bytes_out: number
+  failures: number
+}
+
+/**
+ * The effect of a trim.
+ */
+export type TrimPreview = {
   deleted: number
   deleted_bytes: number
   kept: number

@@ -8,7 +8,7 @@ import { ask, call } from './server.js'
 import { filter, pager, table } from './table.js'
 import { bytes, count, counted, moment, stored } from './text.js'
 
-/** @import { Connector, ConnectorDetail, Page } from './answers.js' */
+/** @import { Connector, ConnectorDetail, LogTail, Page } from './answers.js' */
 
 /** @returns {import('./main.js').View} */
 export function connectors() {
@@ -97,7 +97,7 @@ export function connector(name) {
     title: `Connector ${name}`,
     path: () => path,
     async also(signal) {
-      /** @type {{ last: number, text: string } | undefined} */
+      /** @type {LogTail | undefined} */
       const end = await ask(`${path}/log?last=${last}`, signal)
       if (end === undefined) return
       const isAtEnd = log.scrollTop + log.clientHeight >= log.scrollHeight - 20

@@ -7,7 +7,7 @@ import { store } from './store.js'
 import { table } from './table.js'
 import { about, bytes, count, counted, duration, moment, percent, rate, stored } from './text.js'
 
-/** @import { Node, Overview, Traffic, Troubles } from './answers.js' */
+/** @import { Alert, Alerts, Node, Overview, Traffic } from './answers.js' */
 /** @import { Content } from './content.js' */
 
 /** Free log space, in bytes, at which an alert is raised. */
@@ -137,7 +137,7 @@ function attention(seen) {
     add(`copies ${text}`, isReachable ? 'warn' : 'bad', stored(text))
   }
   const more = (
-    /** @type {Troubles} */ { total, first },
+    /** @type {Alerts} */ { total, first },
     /** @type {string} */ name,
     /** @type {string} */ sort,
     descending = true,
@@ -158,8 +158,7 @@ function attention(seen) {
   }
   more(seen.failed_connectors, 'connectors', 'failures')
   const query = (/** @type {string} */ name) => element('a', { href: link(['queries', name]) }, stored(name))
-  const waiting = (/** @type {Troubles['first'][0]} */ alert) =>
-    `${about(alert, counted(alert.records, 'record'))} pending`
+  const waiting = (/** @type {Alert} */ alert) => `${about(alert, counted(alert.records, 'record'))} pending`
   for (const { name, why } of seen.failed_queries.first) {
     add(`aborted ${name}`, 'bad', 'Query ', query(name), ' has stopped: ', stored(why))
   }

@@ -6,8 +6,14 @@ import { indented } from './json.js'
 import { ask } from './server.js'
 import { bytes, moment, stored } from './text.js'
 
-/** @import { Listed, Newest, RecordDetail } from './answers.js' */
+/** @import { Newest, Record, RecordDetail } from './answers.js' */
 /** @import { Content } from './content.js' */
+
+/**
+ * A record in a list.
+ *
+ * @typedef {Pick<Record, 'id' | 'time_ms' | 'key' | 'kind' | 'text'> & Partial<Record>} Listed
+ */
 
 /**
  * The list of a stream's newest records.

@@ -8,7 +8,8 @@ import { ask, reason } from './server.js'
 import { identifier, literal, run } from './statement.js'
 import { counted, stored } from './text.js'
 
-/** @import { Found, Listed } from './answers.js' */
+/** @import { Found } from './answers.js' */
+/** @import { Listed } from './records.js' */
 
 /** @typedef {{ from: number, until: number, key: string, where: string }} Search times are NaN if not given */
 
@@ -130,7 +131,9 @@ function byCondition(name, { from, until, key, where }) {
   return async (results, signal) => {
     /** @type {Listed[]} */
     const found = []
-    await run(`${select} LIMIT ${PAGE_RECORDS + 1} OFFSET ${results.records.length}`, signal, {
+    const page = `LIMIT ${PAGE_RECORDS + 1} OFFSET ${results.records.length}`
+    // The server's default may be the first dialect, which cannot read stored records.
+    await run(`${select} ${page} WITH (DIALECT = 2)`, signal, {
       row: (row) => found.push(listed(row)) <= PAGE_RECORDS,
       warnings: (messages) => (results.warnings = messages),
     })

@@ -9,7 +9,7 @@ import { appendRecord, changeRetention, createStream, deleteStream, trimStream }
 import { filter, pager, table } from './table.js'
 import { about, bytes, count, counted, moment, percent, period, rate, stored } from './text.js'
 
-/** @import { Page, Stream, StreamDetail } from './answers.js' */
+/** @import { Stream, StreamDetail, StreamList, StreamShard } from './answers.js' */
 
 /** Maximum subscriptions that a stream's page names. A link leads to all of them. */
 const MAX_NAMED_SUBSCRIPTIONS = 5
@@ -21,7 +21,7 @@ export function streams() {
 
 /**
  * @param {Element} container
- * @param {Page<Stream> & { can_create: boolean }} page
+ * @param {StreamList} page
  */
 function show(container, page) {
   const given = address().query.get('filter') ?? ''
@@ -166,7 +166,7 @@ function detail(container, stream, history, newest) {
       [
         {
           title: 'Shard',
-          cell: (/** @type {StreamDetail['shards']['rows'][0]} */ shard) => element('code', {}, shard.id),
+          cell: (/** @type {StreamShard} */ shard) => element('code', {}, shard.id),
         },
         { title: 'Records', isNumber: true, cell: (shard) => about(shard, count(shard.records)) },
         { title: 'Size', isNumber: true, needs: 'wide', cell: (shard) => about(shard, bytes(shard.bytes)) },
