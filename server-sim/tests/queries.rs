@@ -1,7 +1,7 @@
 //! Tests of queries on one node: the RPC responses, and that a query reads all appends after its creation.
 
 use crate::support::*;
-use hstream_query::engine::{Engine, Operator, Rows, SqlError, Statement, Step};
+use hstream_query::engine::{self, Engine, Operator, Rows, SqlError, Step};
 use hstream_query::numbering::{Numbering, check};
 use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::*;
@@ -334,16 +334,12 @@ impl Engine for Failing {
         Numbering.version()
     }
 
-    fn read(&self, text: &str) -> Result<Statement, SqlError> {
-        Numbering.read(text)
+    fn parse(&self, text: &str, context: &engine::Context) -> Result<engine::Command, SqlError> {
+        Numbering.parse(text, context)
     }
 
-    fn begin(&self, _: &hstream_query::engine::Query) -> Result<Box<dyn Operator>, SqlError> {
+    fn plan(&self, _: &engine::Query, _: &engine::Context) -> Result<Box<dyn Operator>, SqlError> {
         Ok(Box::new(self.clone()))
-    }
-
-    fn explain(&self, query: &hstream_query::engine::Query) -> Result<String, SqlError> {
-        Numbering.explain(query)
     }
 }
 

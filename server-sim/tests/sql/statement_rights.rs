@@ -2,7 +2,7 @@
 //! lists it, and then fails until [`cases`] gives the rights that it requires.
 
 use crate::with_tokens::{ADMIN, Server};
-use hstream_query::engine::{Engine as _, Kind, Statement};
+use hstream_query::engine::{Command, Context, Dialect, Engine as _, Kind, Statement};
 use hstreamdb::{Client, ErrorKind};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -233,7 +233,12 @@ async fn each_statement_takes_exactly_its_rights() {
     let admin = server.client(ADMIN).await;
 
     // Only clients accept a push query with a dead-letter stream.
-    let statements = cases.iter().filter_map(|case| hstream_sql::Sql.read(&text(&server, case.sql, 0)).ok());
+    let statements = cases.iter().filter_map(|case| {
+        match hstream_sql::Sql.parse(&text(&server, case.sql, 0), &Context::new(Dialect::STANDARD)) {
+            Ok(Command::Statement(statement)) => Some(statement),
+            _ => None,
+        }
+    });
     let covered = statements.map(|statement| kind_of(&statement));
     assert_eq!(
         covered.collect::<BTreeSet<_>>(),

@@ -23,16 +23,20 @@
 //! | `results` | Writes results exactly once |
 //! | `quiesce` | Suspends runs during a backup |
 //! | `status`, `counters`, `failure` | Statistics, and errors that end a run |
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod compute;
 mod counters;
 mod dead_letters;
+mod default_dialect;
 mod deprecated;
 pub mod engine;
 mod failure;
 mod feed;
 mod input;
+#[doc(hidden)]
+pub mod internal;
 mod journal;
 mod journal_copy;
 mod quiesce;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use criterion::{Bencher, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use hstream_query::Engine;
-use hstream_query::engine::{Context, Operator, Rows, Statement};
+use hstream_query::engine::{Command, Context, Operator, Query, Rows, Statement};
 use hstream_sql::Sql;
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use hstreamdb_proto::structure::parse;
@@ -49,9 +49,15 @@ fn record(row: u32, encoding: Encoding) -> Bytes {
     HStreamRecord { header: Some(header), payload: payload.into() }.encode_to_vec().into()
 }
 
+fn select(text: &str) -> Query {
+    match Sql.parse(text, &Context::new(Sql.dialect())) {
+        Ok(Command::Statement(Statement::Select { query, .. })) => query,
+        other => panic!("{text}: {other:?}"),
+    }
+}
+
 fn operator(text: &str) -> Box<dyn Operator> {
-    let Ok(Statement::Select { query, .. }) = Sql.read(text) else { panic!("{text}") };
-    Sql.begin(&query).expect("it runs")
+    Sql.plan(&select(text), &Context::new(Sql.dialect())).expect("it runs")
 }
 
 fn batch(records: &[Bytes]) -> [Rows<'_>; 1] {
@@ -75,8 +81,7 @@ fn measure<R>(bencher: &mut Bencher<'_>, mut run: impl FnMut() -> R) {
 
 /// Runs a `SELECT` over stored records, which are these, repeated. Returns the number of results.
 fn run_stored(text: &str, records: &[Bytes]) -> usize {
-    let Ok(Statement::Select { query, .. }) = Sql.read(text) else { panic!("{text}") };
-    let mut query = Sql.plan_finite(&query, &Context::new(Sql.dialect()), 1 << 30).expect("it runs");
+    let mut query = Sql.plan_finite(&select(text), &Context::new(Sql.dialect()), 1 << 30).expect("it runs");
     let mut results = 0;
     for pushed in 0..=STORED_BATCHES {
         if pushed == STORED_BATCHES {

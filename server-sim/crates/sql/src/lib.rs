@@ -17,6 +17,7 @@
 //! A continuous `SELECT` over one stream needs no pipeline: it is a single operator.
 //!
 //! `docs/sql-differences.md` lists the differences from PostgreSQL and from the upstream server.
+#![forbid(unsafe_code)]
 
 mod binding;
 mod execution;
@@ -35,8 +36,8 @@ use execution::{explain, stored_read, view_read};
 use expressions::functions;
 use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
-    Statement,
 };
+use hstream_query::internal::Release;
 use logical::query::VIEW_NEEDS_GROUPS;
 use logical::select::Select;
 use operators::group_by::{self, GroupBy};
@@ -61,21 +62,6 @@ impl Engine for Sql {
         Dialect::STANDARD
     }
 
-    fn read(&self, text: &str) -> Result<Statement, SqlError> {
-        match self.parse(text, &Context::new(self.dialect()))? {
-            Command::Statement(statement) => Ok(statement),
-            _ => Err(refused("Engine::read cannot return this kind of statement: use Engine::parse")),
-        }
-    }
-
-    fn begin(&self, query: &Query) -> Result<Box<dyn Operator>, SqlError> {
-        self.plan(query, &Context::new(self.dialect()))
-    }
-
-    fn explain(&self, query: &Query) -> Result<String, SqlError> {
-        self.describe_plan(query, &Context::new(self.dialect()))
-    }
-
     fn parse(&self, text: &str, context: &Context) -> Result<Command, SqlError> {
         binding::statement(text, context)
     }
@@ -91,7 +77,7 @@ impl Engine for Sql {
         } else if query.is_view {
             return Err(refused(VIEW_NEEDS_GROUPS));
         } else {
-            Box::new(Projection::new(blocks.root.select))
+            Box::new(Projection::of_select(blocks.root.select))
         };
         Ok(match limit {
             Some(limit) => Box::new(Limit::new(operator, limit)),
@@ -161,5 +147,18 @@ impl Engine for Sql {
 
     fn functions(&self) -> Vec<FunctionInfo> {
         functions::infos()
+    }
+
+    fn newest_function(&self, query: &Query, context: &Context) -> Option<(&'static str, Release)> {
+        binding::newest_function(query, context)
+    }
+
+    fn take_dialect(&self, text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
+        syntax::take_dialect(text)
+    }
+
+    fn is_same_read(&self, select: &Query, contexts: [&Context; 2]) -> bool {
+        let [one, other] = contexts.map(|context| binding::select(select, context, Purpose::Read));
+        one.is_ok_and(|one| other.is_ok_and(|other| one.is_same_read(&other)))
     }
 }

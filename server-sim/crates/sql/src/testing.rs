@@ -4,7 +4,9 @@ use crate::Sql;
 use crate::values::record::payload;
 use crate::values::struct_codec;
 use bytes::Bytes;
-use hstream_query::engine::{Operator, Output, RowError, Rows, Statement, Step};
+use hstream_query::engine::{
+    Command, Context, Dialect, Operator, Output, Query, RowError, Rows, SqlError, Statement, Step,
+};
 use hstream_query::{Engine, PARTS, part_of};
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use hstreamdb_proto::structure::{Object, parse};
@@ -29,9 +31,27 @@ pub(crate) fn batch(records: &[Bytes]) -> Rows<'_> {
     Rows { source: 0, shard: 7, lsn: 3, time_ms: 1_700_000_000_123, first: 5, records }
 }
 
+/// Parses a statement in the standard dialect.
+pub(crate) fn parsed(text: &str) -> Result<Statement, SqlError> {
+    match Sql.parse(text, &Context::new(Dialect::STANDARD))? {
+        Command::Statement(statement) => Ok(statement),
+        other => panic!("{text}: {other:?}"),
+    }
+}
+
+/// Plans a query in the standard dialect.
+pub(crate) fn planned(query: &Query) -> Result<Box<dyn Operator>, SqlError> {
+    Sql.plan(query, &Context::new(Dialect::STANDARD))
+}
+
+/// Explains a query in the standard dialect.
+pub(crate) fn plan_text(query: &Query) -> Result<String, SqlError> {
+    Sql.describe_plan(query, &Context::new(Dialect::STANDARD))
+}
+
 pub(crate) fn operator(text: &str) -> Box<dyn Operator> {
-    let Statement::Select { query, .. } = Sql.read(&format!("{text};")).unwrap() else { panic!("{text}") };
-    Sql.begin(&query).unwrap()
+    let Statement::Select { query, .. } = parsed(&format!("{text};")).unwrap() else { panic!("{text}") };
+    planned(&query).unwrap()
 }
 
 /// The reason, batch index and message of each row error in a step.

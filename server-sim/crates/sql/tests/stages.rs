@@ -16,7 +16,7 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 /// The files below a path, without those of tests. Tests may use any stage.
 fn source_files(path: PathBuf) -> Vec<PathBuf> {
     match path {
-        path if path.file_stem().is_some_and(|name| name == "tests") => Vec::new(),
+        path if path.with_extension("").to_string_lossy().ends_with("tests") => Vec::new(),
         path if path.is_dir() => entries(&path).flat_map(source_files).collect(),
         path => vec![path],
     }

@@ -27,6 +27,10 @@ pub struct Context {
     pub sources: Vec<Source>,
     /// Counts the replacements that discarded the query's state. It is part of the [state keys](crate::state_prefix).
     pub generation: u16,
+    /// Internal. Whether a flag or an option has asked for [`Dialect::FIRST`]. The wall clock then closes the windows of old
+    /// rows, as in release `bcdba41e`. Other queries of that dialect wait for further rows.
+    #[doc(hidden)]
+    pub chose_first_dialect: bool,
 }
 
 /// A stream or a view that a query reads.
@@ -62,7 +66,13 @@ pub enum Source {
 impl Context {
     /// Creates a context without parameters.
     pub fn new(dialect: Dialect) -> Context {
-        Context { dialect, parameters: String::new(), sources: Vec::new(), generation: 0 }
+        Context {
+            dialect,
+            parameters: String::new(),
+            sources: Vec::new(),
+            generation: 0,
+            chose_first_dialect: false,
+        }
     }
 
     /// Sets [`Context::parameters`].

@@ -2,8 +2,10 @@
 
 mod context;
 mod error;
+mod fallback;
 mod finite;
 mod operator;
+pub(crate) mod release;
 mod row_set;
 mod statement;
 mod step;
@@ -16,56 +18,80 @@ pub use row_set::RowSet;
 pub use statement::{Command, Kind, Options, Query, Statement};
 pub use step::{Output, RowError, Rows, ShardProgress, Step};
 
+use fallback::without_recursion;
+use release::Release;
 use std::fmt;
 
 /// A query language implementation.
+///
+/// An engine implements [`Engine::parse`], [`Engine::plan`] and [`Engine::describe_plan`], or their deprecated counterparts. The
+/// default of each calls its counterpart, and returns an error if the engine has neither.
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Returns the engine's name and version for `--version` and logging.
     fn version(&self) -> String;
 
-    /// Parses one statement. This must be cheap for any input.
+    /// Like [`Engine::parse`], in the latest dialect and without parameters.
     ///
     /// # Errors
-    /// The statement is invalid. The error includes the position.
-    fn read(&self, text: &str) -> Result<Statement, SqlError>;
+    /// The statement is invalid, or is of a kind that [`Statement`] lacks.
+    #[deprecated(note = "use `Engine::parse`")]
+    fn read(&self, text: &str) -> Result<Statement, SqlError> {
+        match without_recursion(self, "parse", || self.parse(text, &Context::new(self.dialect())))? {
+            Command::Statement(statement) => Ok(statement),
+            _ => {
+                let text = "Engine::read cannot return this kind of statement: use Engine::parse".to_owned();
+                Err(SqlError { class: "Codegen", at: None, text })
+            }
+        }
+    }
 
-    /// Plans a query and returns an operator with empty state.
+    /// Like [`Engine::plan`], in the latest dialect and without parameters.
     ///
     /// # Errors
-    /// The query uses a feature that the engine cannot run.
-    fn begin(&self, query: &Query) -> Result<Box<dyn Operator>, SqlError>;
+    /// As [`Engine::plan`].
+    #[deprecated(note = "use `Engine::plan`")]
+    fn begin(&self, query: &Query) -> Result<Box<dyn Operator>, SqlError> {
+        without_recursion(self, "plan", || self.plan(query, &Context::new(self.dialect())))
+    }
 
-    /// Describes the query plan in plain text.
+    /// Like [`Engine::describe_plan`], in the latest dialect and without parameters.
     ///
     /// # Errors
-    /// As [`Engine::begin`].
-    fn explain(&self, query: &Query) -> Result<String, SqlError>;
+    /// As [`Engine::plan`].
+    #[deprecated(note = "use `Engine::describe_plan`")]
+    fn explain(&self, query: &Query) -> Result<String, SqlError> {
+        without_recursion(self, "describe_plan", || self.describe_plan(query, &Context::new(self.dialect())))
+    }
 
     /// Returns the latest dialect that the engine knows.
     fn dialect(&self) -> Dialect {
         Dialect::FIRST
     }
 
-    /// Like [`Engine::read`], with a dialect and parameters. It also knows the statements of later dialects.
+    /// Parses one statement. This must be cheap for any input.
     ///
     /// # Errors
-    /// The statement is invalid. The class is [`SqlError::DIALECT`] if it needs a later dialect.
+    /// The statement is invalid. The error includes the position. Its class is [`SqlError::DIALECT`] if the statement needs a
+    /// later dialect.
+    #[expect(deprecated, reason = "engines may implement only the deprecated method")]
     fn parse(&self, text: &str, _context: &Context) -> Result<Command, SqlError> {
         self.read(text).map(Command::Statement)
     }
 
-    /// Like [`Engine::begin`], for a query that [`Engine::parse`] returned with the same context.
+    /// Plans a query that [`Engine::parse`] returned with the same context, and returns an operator with empty state.
     ///
     /// # Errors
-    /// As [`Engine::begin`].
+    /// The query uses a feature that the engine cannot run.
+    #[expect(deprecated, reason = "engines may implement only the deprecated method")]
     fn plan(&self, query: &Query, _context: &Context) -> Result<Box<dyn Operator>, SqlError> {
         self.begin(query)
     }
 
-    /// Like [`Engine::explain`], for a query that [`Engine::parse`] returned with the same context.
+    /// Describes in plain text the plan of a query that [`Engine::parse`] returned with the same context.
     ///
     /// # Errors
-    /// As [`Engine::begin`].
+    /// As [`Engine::plan`].
+    #[expect(deprecated, reason = "engines may implement only the deprecated method")]
     fn describe_plan(&self, query: &Query, _context: &Context) -> Result<String, SqlError> {
         self.explain(query)
     }
@@ -73,7 +99,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Returns the name and the expression of each result column. `*` stands for the fields of the source record.
     ///
     /// # Errors
-    /// As [`Engine::begin`].
+    /// As [`Engine::plan`].
     fn columns(&self, _query: &Query, _context: &Context) -> Result<Vec<(String, String)>, SqlError> {
         Ok(Vec::new())
     }
@@ -82,7 +108,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// empty if the view has at most one row.
     ///
     /// # Errors
-    /// As [`Engine::begin`].
+    /// As [`Engine::plan`].
     fn key_columns(&self, _view: &Query, _context: &Context) -> Result<Option<Vec<String>>, SqlError> {
         Ok(None)
     }
@@ -110,7 +136,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// The query fails once it needs more than `max_bytes` of memory.
     ///
     /// # Errors
-    /// As [`Engine::begin`].
+    /// As [`Engine::plan`].
     fn plan_finite(
         &self,
         _select: &Query,
@@ -130,6 +156,39 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Lists the functions, for `SHOW FUNCTIONS`.
     fn functions(&self) -> Vec<FunctionInfo> {
         Vec::new()
+    }
+
+    /// Internal. Returns the release of the engine, which the node publishes to its peers.
+    #[doc(hidden)]
+    fn release(&self) -> Release {
+        Release::CURRENT
+    }
+
+    /// Internal. Returns the name and the release of the newest function that a query or one of its views calls.
+    #[doc(hidden)]
+    fn newest_function(&self, _query: &Query, _context: &Context) -> Option<(&'static str, Release)> {
+        None
+    }
+
+    /// Internal. Returns the dialect of statements that do not choose one.
+    #[doc(hidden)]
+    fn default_dialect(&self) -> Dialect {
+        self.dialect()
+    }
+
+    /// Internal. If a statement chooses its dialect, returns that dialect and the text to parse in it.
+    ///
+    /// # Errors
+    /// The choice is invalid.
+    #[doc(hidden)]
+    fn take_dialect(&self, _text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
+        Ok(None)
+    }
+
+    /// Internal. Returns whether a view read is known to have the same result in both contexts.
+    #[doc(hidden)]
+    fn is_same_read(&self, _select: &Query, _contexts: [&Context; 2]) -> bool {
+        false
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests that a query writes each result exactly once under crashes, fencing and store faults.
 
+mod engine_methods;
 mod sources;
 mod steps;
 

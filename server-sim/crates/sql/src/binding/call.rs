@@ -74,6 +74,7 @@ struct Modifiers<'f> {
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
         let (at, name) = (self.at, name_of(function));
+        self.note_call(&name);
         if function.over.is_some()
             || WINDOW_FUNCTIONS.iter().chain(&UNSUPPORTED_WINDOW_FUNCTIONS).any(|known| *known == name)
         {
@@ -118,6 +119,12 @@ impl Binder<'_> {
             *digits = self.scalar(at, "FROM_HEX", vec![digits.clone()])?;
         }
         self.scalar(at, &name, arguments)
+    }
+
+    /// Keeps track of the newest function that the statement calls.
+    fn note_call(&self, name: &str) {
+        let calls = self.newest_function.get().into_iter().chain(functions::release_of(name));
+        self.newest_function.set(calls.max_by_key(|(_, release)| *release));
     }
 
     fn modifiers<'f>(&self, function: &'f ast::Function) -> Result<Modifiers<'f>, SqlError> {
@@ -178,6 +185,7 @@ impl Binder<'_> {
 
     /// Binds the call of a scalar function by its name.
     pub(super) fn scalar(&self, at: usize, name: &str, arguments: Vec<Bound>) -> Result<Bound, SqlError> {
+        self.note_call(name);
         match functions::build(name, arguments.iter().map(|argument| argument.expression.clone()).collect()) {
             Some(built) => self.checked(at, built.map_err(|why| self.error(at, &why))?, &arguments, 0),
             None if SET_RETURNING.contains(&name) => {

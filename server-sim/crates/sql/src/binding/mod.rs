@@ -28,13 +28,14 @@ use crate::logical::query::Blocks;
 use crate::logical::select::Select;
 use crate::syntax::{ast::Setting, with_cursor};
 use hstream_query::engine::{Command, Context, Dialect, Query, Source, SqlError};
+use hstream_query::internal::Release;
 pub(crate) use purpose::Purpose;
 pub(crate) use query::MAX_SOURCES;
 use scope::Binder;
 
 /// Parses and binds one statement.
 pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {
-    let bind = |context: &Context| {
+    let bind = |text: &str, context: &Context| {
         with_cursor(text, context.dialect, |cursor, source| {
             let statement = cursor.statement()?;
             let mut binder = Binder::new(source, context)?;
@@ -42,11 +43,16 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
             binder.check_parameters().map(|()| command)
         })
     };
-    bind(context).map_err(|error| {
+    bind(text, context).map_err(|error| {
         if context.dialect >= Dialect::STANDARD {
             return error;
         }
-        match bind(&Context::new(Dialect::STANDARD).with_parameters(context.parameters.as_str())) {
+        match bind(text, &Context::new(Dialect::STANDARD).with_parameters(context.parameters.as_str())) {
+            Ok(_) if bind(&format!("{text}\n;"), context).is_ok() => {
+                let text =
+                    format!("SQL dialect {} needs a \";\" at the end of a statement", context.dialect.0);
+                SqlError { class: SqlError::DIALECT, text, ..error }
+            }
             Ok(_) => {
                 let text = format!("the syntax here needs SQL dialect {}", Dialect::STANDARD.0);
                 SqlError { class: SqlError::DIALECT, text, ..error }
@@ -73,7 +79,11 @@ pub(crate) fn blocks(query: &Query, context: &Context, purpose: Purpose) -> Resu
         cursor.end()?;
         let mut binder = Binder::new(source, context)?;
         binder.source_columns = source_columns;
-        binder.query(&select, if query.is_view { Purpose::View } else { purpose }).map(|(blocks, _)| blocks)
+        let (mut blocks, _) = binder.query(&select, if query.is_view { Purpose::View } else { purpose })?;
+        if let Some(grouping) = &mut blocks.root.select.grouping {
+            grouping.accepts_any_lag = context.chose_first_dialect;
+        }
+        Ok(blocks)
     })
 }
 
@@ -90,6 +100,16 @@ pub(crate) fn columns(query: &Query, context: &Context) -> Result<Vec<(String, S
     })?;
     columns.extend(change_column.map(|name| (name, "CHANGE_COLUMN".to_owned())));
     Ok(columns)
+}
+
+/// Returns the function with the latest release that a continuous query or one of its views calls.
+pub(crate) fn newest_function(query: &Query, context: &Context) -> Option<(&'static str, Release)> {
+    let of_views = context.sources.iter().filter_map(|source| match source {
+        Source::View { query, context } => newest_function(query, context),
+        _ => None,
+    });
+    let own = blocks(query, context, Purpose::Stream).ok()?.newest_function;
+    of_views.chain(own).max_by_key(|(_, release)| *release)
 }
 
 /// Whether a query has an `EMIT` clause.

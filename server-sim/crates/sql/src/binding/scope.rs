@@ -11,6 +11,8 @@ use crate::syntax::{Source, position};
 use crate::values::record::Column;
 use crate::values::{Type, Value};
 use hstream_query::engine::{Context, Dialect, SqlError};
+use hstream_query::internal::Release;
+use hstreamdb_proto::label;
 use serde_json::value::RawValue;
 use sqlparser::ast::Ident;
 use std::cell::Cell;
@@ -29,10 +31,6 @@ const MAX_SMALL_LIKE_BYTES: usize = 100;
 const MAX_NAME_CHARS: usize = 255;
 /// A qualifier of this length that differs from the stream's name by one character is taken as a typing error.
 const MIN_MISSPELT_CHARS: usize = 4;
-
-/// The type labels of parameter values, without their `$`.
-const LABELS: [&str; 8] =
-    ["numberLong", "numberDouble", "numberDecimal", "date", "time", "timestamp", "interval", "binary"];
 
 /// The meaning of a result column's name in the current clause.
 #[derive(Debug, Default)]
@@ -82,6 +80,8 @@ pub(super) struct Binder<'a> {
     parameters: BTreeMap<String, Value<'static>>,
     /// The number of positional parameters, and the highest one that the statement uses.
     positional: (usize, usize),
+    /// See [`Blocks::newest_function`](crate::logical::query::Blocks::newest_function).
+    pub(super) newest_function: Cell<Option<(&'static str, Release)>>,
     operations: usize,
     parameter_bytes: usize,
     computed_bytes: Cell<usize>,
@@ -115,6 +115,7 @@ impl<'a> Binder<'a> {
             aggregates: Vec::new(),
             parameters,
             positional: (positional, 0),
+            newest_function: Cell::new(None),
             operations: 0,
             parameter_bytes: 0,
             computed_bytes: Cell::new(0),
@@ -393,7 +394,7 @@ fn parameters(json: &str) -> Result<(BTreeMap<String, Value<'static>>, usize), S
     };
     let values = raw.into_iter().map(|(name, json)| match Value::of_any_json(json.get()) {
         Some(Value::Json(json))
-            if LABELS.iter().any(|label| json.starts_with(&format!("{{\"${label}\":"))) =>
+            if label::name::ALL.iter().any(|label| json.starts_with(&format!("{{\"{label}\":"))) =>
         {
             Err(format!("the value of the parameter {name} is not valid for its type label"))
         }

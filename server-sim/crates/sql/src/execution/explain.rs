@@ -77,13 +77,12 @@ fn explain(select: &Select) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::Sql;
-    use hstream_query::Engine;
+    use crate::testing;
     use hstream_query::engine::Statement;
 
     fn explained(text: &str) -> String {
-        match Sql.read(&format!("EXPLAIN {text}")).unwrap() {
-            Statement::Explain(query) => Sql.explain(&query).unwrap(),
+        match testing::parsed(&format!("EXPLAIN {text}")).unwrap() {
+            Statement::Explain(query) => testing::plan_text(&query).unwrap(),
             other => panic!("{other:?}"),
         }
     }

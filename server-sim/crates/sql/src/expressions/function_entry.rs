@@ -1,6 +1,7 @@
 //! The definition of a scalar function: its names, types, documentation and implementation.
 
 use crate::values::{Types, Value};
+use hstream_query::internal::Release;
 use std::fmt;
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ pub(crate) struct Function {
     pub(crate) takes_null: bool,
     /// Whether equal arguments can give different results.
     pub(crate) is_volatile: bool,
+    /// The first release that has the function.
+    pub(crate) since: Release,
     pub(crate) body: Body,
     pub(crate) reference: Reference,
 }
@@ -108,6 +111,7 @@ impl Function {
             returns,
             takes_null: false,
             is_volatile: false,
+            since: Release::BASE,
             body,
             reference: Reference { arguments: "", description: "", example: ("", "") },
         }
@@ -133,6 +137,12 @@ impl Function {
 
     pub(crate) const fn volatile(self) -> Function {
         Function { is_volatile: true, ..self }
+    }
+
+    /// Records the release that adds the function. No continuous query can call it while a node runs an earlier one.
+    #[expect(dead_code, reason = "release 0.6 has every function so far")]
+    pub(crate) const fn since(self, major: u32, minor: u32) -> Function {
+        Function { since: Release::new(major, minor), ..self }
     }
 
     pub(crate) const fn doc(self, arguments: &'static str, description: &'static str) -> Function {

@@ -31,7 +31,7 @@ pub(crate) struct ProjectionPlan {
     pub(crate) encoding: Encoding,
 }
 
-/// Which fields `*` copies, and how it names them. It never copies hidden fields.
+/// Which fields `*` copies, and how it names them.
 #[derive(Debug, Default)]
 pub(crate) struct Star {
     /// After a join: the prefixes of the fields to copy. A field loses its prefix, unless its name would then be taken.
@@ -44,6 +44,8 @@ pub(crate) struct Star {
     pub(crate) reserved: HashSet<String>,
     /// Before a join: the prefix to add.
     pub(crate) qualifier: String,
+    /// Whether it copies fields whose names look hidden. Only a query with a single operator does, because it adds none.
+    pub(crate) copies_hidden: bool,
 }
 
 /// How a projection writes the fields that it copies.

@@ -6,6 +6,7 @@ use crate::logical::operator_plans::{JoinKind, OverFunction, TimeOptions};
 use crate::logical::select::{Grouping, Item, Select};
 use crate::values::record::Column;
 use bytes::Bytes;
+use hstream_query::internal::Release;
 
 /// In the expressions of a block, the column with this index plus `n` is the value of [`Block::calls`]`[n]`.
 pub(crate) const FIRST_CALL: usize = 1 << 24;
@@ -26,6 +27,8 @@ pub(crate) struct Blocks {
     pub(crate) root: Block,
     /// The option `CHANGE_COLUMN`.
     pub(crate) change_column: Option<String>,
+    /// Of the functions that the query calls, the one with the latest release.
+    pub(crate) newest_function: Option<(&'static str, Release)>,
 }
 
 impl Blocks {

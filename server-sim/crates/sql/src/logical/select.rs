@@ -31,6 +31,19 @@ pub(crate) struct Select {
     pub(crate) limit: Option<u64>,
 }
 
+impl Select {
+    /// Whether both give the same rows when they read a view. It is `false` if either groups or sorts.
+    pub(crate) fn is_same_read(&self, other: &Select) -> bool {
+        let is_plain = |select: &Select| select.grouping.is_none() && select.order.is_empty();
+        let [condition, other_condition] =
+            [self, other].map(|select| select.filter.as_ref().map(|(condition, _)| condition));
+        is_plain(self)
+            && is_plain(other)
+            && (&self.columns, &self.items, condition) == (&other.columns, &other.items, other_condition)
+            && (self.is_distinct, self.offset, self.limit) == (other.is_distinct, other.offset, other.limit)
+    }
+}
+
 /// An item of the select list.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Item {
@@ -95,6 +108,8 @@ pub(crate) struct Grouping {
     pub(crate) ttl: Option<i64>,
     /// How long a shard without rows holds back the event-time watermark, in milliseconds.
     pub(crate) idle_timeout: Option<i64>,
+    /// Whether event time follows the wall clock in every idle shard, however old its rows are.
+    pub(crate) accepts_any_lag: bool,
     pub(crate) aggregates: Vec<Aggregate>,
     /// The condition of `HAVING`, and its text.
     pub(crate) having: Option<(Expression, String)>,

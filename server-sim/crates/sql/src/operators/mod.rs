@@ -1,6 +1,7 @@
 //! The operators, their interfaces, and the pipeline that connects them.
 
 pub(crate) mod event_time;
+pub(crate) mod failures;
 pub(crate) mod flow;
 pub(crate) mod group_by;
 pub(crate) mod join;

@@ -14,6 +14,8 @@ const MAX_STEP_BYTES: usize = 256 << 20;
 /// Reasons under which rows are counted.
 pub(crate) const NO_ROW: &str = "no JSON object";
 pub(crate) const NO_VALUE: &str = "NULL for a value that failed";
+pub(crate) const WHERE_FAILED: &str = "WHERE failed";
+pub(crate) const HAVING_FAILED: &str = "HAVING failed";
 const NO_RECORD: &str = "result too large for a record";
 
 /// The reason and the detailed message for a dropped result.

@@ -2,7 +2,7 @@
 
 use crate::expressions::Expression;
 use crate::expressions::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
-use crate::operators::results::{NO_ROW, NO_VALUE, Results, refused};
+use crate::operators::results::{NO_ROW, NO_VALUE, Results, WHERE_FAILED, refused};
 use crate::values::record::{Column, Columns, Records};
 use crate::values::struct_codec::FieldOrder;
 use hstream_query::engine::SqlError;
@@ -86,7 +86,7 @@ impl Scan {
             }
         }
         let evaluated = self.evaluator.evaluate(&chunk, |failure| {
-            let reason = if failure.is_filter { "WHERE failed" } else { NO_VALUE };
+            let reason = if failure.is_filter { WHERE_FAILED } else { NO_VALUE };
             results.leave_out(reason, records.place(whole[failure.row]), failure.why);
         });
         let mut evaluated = evaluated.map_err(|error| refused(&error))?;

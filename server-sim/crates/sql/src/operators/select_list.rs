@@ -56,6 +56,11 @@ impl SelectList {
         self.key.map(|source| record::key_of(&value(source)))
     }
 
+    /// Whether the key of a result is this column.
+    pub(crate) fn is_key(&self, column: usize) -> bool {
+        matches!(self.key, Some(Source::Column(key)) if key == column)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, Source)> {
         self.members.iter().map(|(name, source)| (name.as_str(), *source))
     }

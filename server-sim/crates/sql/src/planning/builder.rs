@@ -10,7 +10,7 @@ use crate::logical::query::Block;
 use crate::logical::select::Item;
 use crate::operators::node::{Mode, Node};
 use crate::operators::pipeline::{Clocks, Operation, Schedule, SourceScan, Stage};
-use crate::operators::projection;
+use crate::operators::projection::Projection;
 use crate::operators::results::refused;
 use crate::state::watermark::GRACE_MS;
 use crate::values::record::Column;
@@ -119,7 +119,7 @@ impl Builder<'_> {
             windows.extend(copied);
         }
         let operation = Operation {
-            node: projection::node(plan),
+            node: Box::new(Projection::new(plan)),
             inputs: vec![input.stage],
             prefix: None,
             clocks: Clocks::default(),

@@ -48,7 +48,7 @@ fn star_of(block: &Block) -> Star {
             .flat_map(|table| &table.join)
             .any(|join| matches!(join.kind, JoinKind::Right | JoinKind::Full)),
         shared: block.shared.clone(),
-        qualifier: String::new(),
+        ..Star::default()
     }
 }
 

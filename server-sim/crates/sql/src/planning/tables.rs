@@ -31,7 +31,7 @@ pub(super) fn plan(
     prefix: Vec<u8>,
 ) -> Result<Edge, SqlError> {
     let has_slots = role != Role::ViewCopy || is_pipeline(&blocks, context);
-    let Blocks { subqueries, root, change_column } = blocks;
+    let Blocks { subqueries, root, change_column, .. } = blocks;
     let has_keys = subqueries
         .iter()
         .chain([&root])

@@ -1,7 +1,7 @@
 //! Whole queries, from their text to their results. Every step is followed by a restart.
 
 use crate::Sql;
-use crate::testing::{States, object, plain_members};
+use crate::testing::{self, States, object, plain_members};
 use crate::values::record;
 use crate::values::struct_codec;
 use bytes::Bytes;
@@ -402,7 +402,7 @@ fn a_plan_names_all_window_functions_and_the_condition_of_exists() {
     let text = "SELECT LAG(o.id) OVER w AS a, COUNT(*) OVER w AS b FROM orders o
         WHERE NOT EXISTS (SELECT 1 FROM users u WHERE u.at BETWEEN o.at AND o.at + INTERVAL 2 DAY)
         WINDOW w AS (ORDER BY @time) EMIT CHANGES";
-    let plan = Sql.explain(&parse(text).unwrap()).unwrap();
+    let plan = testing::plan_text(&parse(text).unwrap()).unwrap();
     for part in ["Computes LAG(o.id), COUNT(*) in", "of o and u on u.at BETWEEN", "is 2 days 1 minute past"] {
         assert!(plan.contains(part), "{part}: {plan}");
     }

@@ -29,10 +29,6 @@ impl KeySet {
         (ends.len() - 1, true)
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.ends.len()
-    }
-
     pub(crate) fn held_bytes(&self) -> usize {
         self.bytes.len() + self.ends.len() * size_of::<usize>() + self.index.allocation_size()
     }

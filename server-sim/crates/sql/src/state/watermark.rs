@@ -122,6 +122,11 @@ impl Watermark {
         }
     }
 
+    /// Treats every shard as live, however far its rows lag behind their append time.
+    pub(crate) fn accepting_any_lag(self) -> Watermark {
+        Watermark { max_live_lag: i64::MAX, ..self }
+    }
+
     /// Keeps rows from this event time on from being late, until the next call. An earlier operator has yet to emit them.
     pub(crate) fn hold(&mut self, time: i64) {
         self.ceiling = time.saturating_add(self.grace).saturating_sub(1);

@@ -4,8 +4,11 @@
 //! because streaming clauses such as `WINDOW`, `EMIT` and `WITH (…)` stand where `sqlparser` has no hooks.
 
 pub(crate) mod ast;
+#[cfg(test)]
+mod client_tests;
 mod cursor;
 mod dialect;
+mod dialect_option;
 mod from;
 mod keywords;
 mod lexer;
@@ -17,6 +20,7 @@ pub(crate) mod subquery;
 pub(crate) mod suggest;
 mod unsupported;
 
+pub(crate) use dialect_option::take_dialect;
 pub(crate) use keywords::interval_unit;
 pub(crate) use source::{Source, position};
 pub(crate) use unsupported::SUBQUERIES;

@@ -23,7 +23,7 @@ pub(crate) fn position(span: Span) -> Option<usize> {
 }
 
 impl<'a> Source<'a> {
-    fn range(&self, token: usize) -> Range<usize> {
+    pub(super) fn range(&self, token: usize) -> Range<usize> {
         self.ranges.get(token).cloned().unwrap_or(self.text.len()..self.text.len())
     }
 

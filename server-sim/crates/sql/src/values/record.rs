@@ -131,11 +131,6 @@ impl<'a> Records<'a> {
         header_key(self.rows[row].header)
     }
 
-    /// Iterates over a row's field names and encoded values. Yields `None` for corrupt data.
-    pub(crate) fn members(&self, row: usize) -> impl Iterator<Item = Option<(&str, &[u8])>> {
-        struct_codec::members(self.fields(row))
-    }
-
     /// A row as a Struct. Two Structs with different field names merge by concatenation.
     #[inline]
     pub(crate) fn fields(&self, row: usize) -> &[u8] {

@@ -11,7 +11,8 @@ mod tests;
 pub(crate) use constant::evaluate;
 
 use crate::binding;
-use crate::execution::view_read::{Failures, memory_error};
+use crate::execution::view_read::memory_error;
+use crate::operators::failures::Failures;
 use crate::operators::flow::END;
 use crate::operators::pipeline::Pipeline;
 use crate::planning::{self, Finite, SourceFilter};
@@ -22,7 +23,7 @@ use header::Header;
 use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
 use queue::RowQueue;
 use range::Candidates;
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
 /// Maximum records of a step. The operators make several passes over them, so they should fit into the CPU's cache.
 const MAX_STEP_ROWS: usize = if cfg!(test) { 64 } else { 2048 };
@@ -101,12 +102,13 @@ impl StoredQuery {
             self.progress.ended.append(&mut self.pushed_ends);
         }
         let pass = self.pipeline.run(batches, |source| self.progress.watermark_of(source))?;
-        let mut previous = None;
+        // A record counts once for each reason, also if its errors are not adjacent, as those of two aggregates.
+        let mut counted = HashSet::new();
         for error in pass.errors {
-            if error.place.is_none() || std::mem::replace(&mut previous, error.place) != error.place {
+            if error.place.is_none_or(|place| counted.insert((place, error.reason))) {
                 self.failures.next_row();
+                self.failures.add(error.reason, error.why);
             }
-            self.failures.add(error.reason, error.why);
         }
         let mut rows = pass.rows.records;
         for row in &mut rows {

@@ -1,24 +1,22 @@
 //! Runs a `SELECT` over a finite source, such as a view, and returns a snapshot of its result.
 
-mod failures;
-mod groups;
 mod output;
 mod request;
 mod snapshot;
 
-pub(crate) use failures::Failures;
 pub(crate) use output::memory_error;
 
 use crate::binding::{self, Purpose};
 use crate::logical::select::Select;
-use crate::operators::results::refused;
+use crate::operators::failures::Failures;
+use crate::operators::group_by::FEWER_GROUPS;
+use crate::operators::group_by::value_groups::ValueGroups;
+use crate::operators::results::{WHERE_FAILED, refused};
 use crate::operators::view_rows::{RowVisitor, Source};
 use crate::values::Value;
 use crate::values::record::Column;
-use failures::WHERE_FAILED;
-use groups::Groups;
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
-use output::Output;
+use output::{Output, check_memory};
 use request::{Request, resolve_aliases};
 use std::ops::ControlFlow;
 
@@ -81,9 +79,13 @@ pub(crate) fn run(
         _ if request.limit == Some(0) => {}
         None => scan(&request, rows, &mut failures, |row, failures| output.add(row, 0, failures))?,
         Some(grouping) => {
-            let mut groups = Groups::new(grouping, max_bytes);
-            scan(&request, rows, &mut failures, |row, failures| groups.add(row, failures))?;
-            groups.emit(&mut output, &mut failures)?;
+            let mut groups = ValueGroups::new(grouping);
+            scan(&request, rows, &mut failures, |row, failures| {
+                groups.add(row, failures);
+                check_memory(groups.held_bytes(), max_bytes, FEWER_GROUPS).map(ControlFlow::Continue)
+            })?;
+            let held_bytes = groups.held_bytes();
+            groups.emit(&mut failures, |row, failures| output.add(row, held_bytes, failures))?;
         }
     }
     match failures.first() {

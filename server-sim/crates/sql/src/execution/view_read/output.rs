@@ -1,9 +1,9 @@
 //! The select list, `DISTINCT`, `ORDER BY`, `OFFSET` and `LIMIT` of a finite result.
 
-use super::failures::Failures;
 use super::request::Request;
 use super::snapshot::Snapshot;
 use crate::expressions::aggregates::exact_codec;
+use crate::operators::failures::Failures;
 use crate::operators::results::refused;
 use crate::operators::sort::Sorter;
 use crate::state::key_set::KeySet;

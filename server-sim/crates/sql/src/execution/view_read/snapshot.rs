@@ -1,7 +1,7 @@
 //! The rows of a finite result in a compact encoding.
 
-use super::failures::Failures;
 use crate::expressions::aggregates::exact_codec;
+use crate::operators::failures::Failures;
 use crate::operators::results::NO_VALUE;
 use crate::state::state_codec::{sized, write_sized};
 use crate::values::Value;

@@ -1,10 +1,14 @@
 //! The names and documentation of the aggregate functions.
 
+use hstream_query::internal::Release;
+
 /// The documentation of one aggregate. The example reads one group in which `x` is 1, 4, 4, null, 2 and `t` is 1 to 5.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entry {
     /// The canonical name, and then its aliases.
     pub(crate) names: &'static [&'static str],
+    /// The first release that has the aggregate.
+    pub(crate) since: Release,
     pub(crate) signature: &'static str,
     pub(crate) description: &'static str,
     #[cfg_attr(not(test), expect(dead_code, reason = "tests run the examples and generate the reference"))]
@@ -26,6 +30,7 @@ pub(super) fn canonical(name: &str) -> Option<&'static str> {
 pub(crate) const REFERENCE: &[Entry] = &[
     Entry {
         names: &["COUNT"],
+        since: Release::BASE,
         signature: "COUNT(* | [DISTINCT] x)",
         description: "The number of rows, of values that are not NULL, or of distinct values.",
         example: "COUNT(DISTINCT x)",
@@ -33,6 +38,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["COUNT_IF", "COUNTIF"],
+        since: Release::BASE,
         signature: "COUNT_IF(condition)",
         description: "The number of rows for which the condition is TRUE.",
         example: "COUNT_IF(x > 1)",
@@ -40,6 +46,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["APPROX_COUNT_DISTINCT", "COUNT_DISTINCT", "APPROX_DISTINCT"],
+        since: Release::BASE,
         signature: "APPROX_COUNT_DISTINCT(x)",
         description: "The number of distinct values: exact up to 256, and then with a standard error of 1.6 %.",
         example: "APPROX_COUNT_DISTINCT(x)",
@@ -47,6 +54,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["SUM"],
+        since: Release::BASE,
         signature: "SUM(x)",
         description: "The sum of numbers or intervals, which is exact for INTEGERs and DECIMALs.",
         example: "SUM(x) FILTER (WHERE t > 1)",
@@ -54,6 +62,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["AVG", "MEAN"],
+        since: Release::BASE,
         signature: "AVG(x)",
         description: "The mean of numbers or intervals.",
         example: "AVG(x)",
@@ -61,6 +70,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["MIN"],
+        since: Release::BASE,
         signature: "MIN(x)",
         description: "The smallest value.",
         example: "MIN(x)",
@@ -68,6 +78,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["MAX"],
+        since: Release::BASE,
         signature: "MAX(x)",
         description: "The largest value.",
         example: "MAX(x)",
@@ -75,6 +86,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["TOPK"],
+        since: Release::BASE,
         signature: "TOPK(x, k)",
         description: "An array of the `k` largest values, for `k` up to 1000.",
         example: "TOPK(x, 3)",
@@ -82,6 +94,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["TOPKDISTINCT"],
+        since: Release::BASE,
         signature: "TOPKDISTINCT(x, k)",
         description: "An array of the `k` largest distinct values.",
         example: "TOPKDISTINCT(x, 3)",
@@ -89,6 +102,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["FIRST", "FIRST_VALUE"],
+        since: Release::BASE,
         signature: "FIRST(x [ORDER BY …])",
         description: "The value of the first row, which may be NULL unless you add `IGNORE NULLS`.",
         example: "FIRST(x ORDER BY t DESC)",
@@ -96,6 +110,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["LAST", "LAST_VALUE"],
+        since: Release::BASE,
         signature: "LAST(x [ORDER BY …])",
         description: "The value of the last row, which may be NULL unless you add `IGNORE NULLS`.",
         example: "LAST(x)",
@@ -103,6 +118,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["EARLIEST_BY_OFFSET", "ANY_VALUE", "ARBITRARY"],
+        since: Release::BASE,
         signature: "EARLIEST_BY_OFFSET(x)",
         description: "The first value that is not NULL.",
         example: "ANY_VALUE(x)",
@@ -110,6 +126,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["LATEST_BY_OFFSET"],
+        since: Release::BASE,
         signature: "LATEST_BY_OFFSET(x)",
         description: "The last value that is not NULL.",
         example: "LATEST_BY_OFFSET(x) FILTER (WHERE t < 5)",
@@ -117,6 +134,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["MIN_BY", "ARG_MIN", "ARGMIN"],
+        since: Release::BASE,
         signature: "MIN_BY(x, key)",
         description: "The `x` of the first row with the smallest key, among rows in which neither is NULL.",
         example: "MIN_BY(t, x)",
@@ -124,6 +142,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["MAX_BY", "ARG_MAX", "ARGMAX"],
+        since: Release::BASE,
         signature: "MAX_BY(x, key)",
         description: "The `x` of the first row with the largest key, among rows in which neither is NULL.",
         example: "MAX_BY(t, x)",
@@ -131,6 +150,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["VAR_SAMP", "VARIANCE"],
+        since: Release::BASE,
         signature: "VAR_SAMP(x)",
         description: "The sample variance.",
         example: "VAR_SAMP(t)",
@@ -138,6 +158,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["VAR_POP"],
+        since: Release::BASE,
         signature: "VAR_POP(x)",
         description: "The population variance.",
         example: "VAR_POP(t)",
@@ -145,6 +166,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["STDDEV_SAMP", "STDDEV", "STDDEV_SAMPLE"],
+        since: Release::BASE,
         signature: "STDDEV_SAMP(x)",
         description: "The sample standard deviation.",
         example: "STDDEV_SAMP(x)",
@@ -152,6 +174,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["STDDEV_POP"],
+        since: Release::BASE,
         signature: "STDDEV_POP(x)",
         description: "The population standard deviation.",
         example: "STDDEV_POP(x) FILTER (WHERE t < 3)",
@@ -159,6 +182,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["CORR", "CORRELATION"],
+        since: Release::BASE,
         signature: "CORR(y, x)",
         description: "The correlation coefficient.",
         example: "CORR(10 - t, t)",
@@ -166,6 +190,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["COVAR_SAMP"],
+        since: Release::BASE,
         signature: "COVAR_SAMP(y, x)",
         description: "The sample covariance.",
         example: "COVAR_SAMP(2 * t, t)",
@@ -173,6 +198,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["COVAR_POP"],
+        since: Release::BASE,
         signature: "COVAR_POP(y, x)",
         description: "The population covariance.",
         example: "COVAR_POP(2 * t, t)",
@@ -180,6 +206,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["REGR_SLOPE"],
+        since: Release::BASE,
         signature: "REGR_SLOPE(y, x)",
         description: "The slope of the least-squares line.",
         example: "REGR_SLOPE(2 * t + 1, t)",
@@ -187,6 +214,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["REGR_INTERCEPT"],
+        since: Release::BASE,
         signature: "REGR_INTERCEPT(y, x)",
         description: "The intercept of the least-squares line.",
         example: "REGR_INTERCEPT(2 * t + 1, t)",
@@ -194,6 +222,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["BOOL_AND", "EVERY"],
+        since: Release::BASE,
         signature: "BOOL_AND(condition)",
         description: "Whether all values are TRUE.",
         example: "BOOL_AND(x > 1)",
@@ -201,6 +230,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["BOOL_OR"],
+        since: Release::BASE,
         signature: "BOOL_OR(condition)",
         description: "Whether any value is TRUE.",
         example: "BOOL_OR(x > 1)",
@@ -208,6 +238,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["BIT_AND"],
+        since: Release::BASE,
         signature: "BIT_AND(x)",
         description: "The bitwise AND of integers.",
         example: "BIT_AND(x)",
@@ -215,6 +246,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["BIT_OR"],
+        since: Release::BASE,
         signature: "BIT_OR(x)",
         description: "The bitwise OR of integers.",
         example: "BIT_OR(x)",
@@ -222,6 +254,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["BIT_XOR"],
+        since: Release::BASE,
         signature: "BIT_XOR(x)",
         description: "The bitwise exclusive OR of integers.",
         example: "BIT_XOR(x)",
@@ -229,6 +262,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["MEDIAN"],
+        since: Release::BASE,
         signature: "MEDIAN(x)",
         description: "The middle value, or the mean of the two middle values.",
         example: "MEDIAN(x)",
@@ -236,6 +270,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["PERCENTILE_CONT", "QUANTILE_CONT", "PERCENTILE"],
+        since: Release::BASE,
         signature: "PERCENTILE_CONT(fraction) WITHIN GROUP (ORDER BY x)",
         description: "The interpolated percentile at a fraction or an array of fractions, also written `QUANTILE_CONT(x, fraction)`.",
         example: "PERCENTILE_CONT(0.25) WITHIN GROUP (ORDER BY x)",
@@ -243,6 +278,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["PERCENTILE_DISC", "QUANTILE_DISC", "QUANTILE"],
+        since: Release::BASE,
         signature: "PERCENTILE_DISC(fraction) WITHIN GROUP (ORDER BY x)",
         description: "The first value at or above a fraction of the values, also written `QUANTILE_DISC(x, fraction)`.",
         example: "QUANTILE_DISC(x, [0.5, 0.9])",
@@ -250,6 +286,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["APPROX_PERCENTILE", "APPROX_QUANTILE", "PERCENTILE_APPROX"],
+        since: Release::BASE,
         signature: "APPROX_PERCENTILE(x, fraction)",
         description: "An estimate of `PERCENTILE_DISC` in bounded memory, which is exact up to 1024 distinct numbers.",
         example: "APPROX_PERCENTILE(x, 0.5)",
@@ -257,6 +294,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["MODE"],
+        since: Release::BASE,
         signature: "MODE(x)",
         description: "The most frequent value, and the smallest one in a tie.",
         example: "MODE() WITHIN GROUP (ORDER BY x)",
@@ -264,6 +302,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["ARRAY_AGG", "COLLECT_LIST", "LIST", "JSON_AGG", "JSONB_AGG"],
+        since: Release::BASE,
         signature: "ARRAY_AGG(x [ORDER BY …])",
         description: "An array of all values, including NULLs.",
         example: "ARRAY_AGG(x ORDER BY t DESC)",
@@ -271,6 +310,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["JSON_OBJECT_AGG", "JSONB_OBJECT_AGG", "JSON_GROUP_OBJECT"],
+        since: Release::BASE,
         signature: "JSON_OBJECT_AGG(name, x)",
         description: "An object with the last `x` for each name, which may be NULL.",
         example: "JSON_OBJECT_AGG(x, t)",
@@ -278,6 +318,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["COLLECT_SET"],
+        since: Release::BASE,
         signature: "COLLECT_SET(x)",
         description: "A sorted array of the distinct values that are not NULL.",
         example: "COLLECT_SET(x)",
@@ -285,6 +326,7 @@ pub(crate) const REFERENCE: &[Entry] = &[
     },
     Entry {
         names: &["STRING_AGG", "LISTAGG", "GROUP_CONCAT"],
+        since: Release::BASE,
         signature: "STRING_AGG(x [, separator] [ORDER BY …])",
         description: "The values as text, joined by a constant separator or a comma.",
         example: "STRING_AGG(x, '-' ORDER BY x)",

@@ -41,6 +41,7 @@ use crate::expressions::function_entry::{Body, Expansion};
 use crate::expressions::{Arithmetic, Expression, MAX_LEVELS, Operation};
 use crate::values::Type;
 use hstream_query::engine::FunctionInfo;
+use hstream_query::internal::Release;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -72,6 +73,13 @@ fn names_of(function: &Function) -> impl Iterator<Item = &'static str> {
 /// The names and aliases of all scalar functions.
 pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     BY_NAME.keys().copied()
+}
+
+/// Returns the canonical name and the first release of a scalar function or an aggregate whose name is in upper case.
+pub(crate) fn release_of(name: &str) -> Option<(&'static str, Release)> {
+    let aggregate = || aggregates::REFERENCE.iter().find(|entry| entry.names.contains(&name));
+    let scalar = BY_NAME.get(name).map(|function| (function.name, function.since));
+    scalar.or_else(|| aggregate().map(|entry| (entry.names[0], entry.since)))
 }
 
 /// Builds the call of a function whose name is in upper case. Returns `None` if there is no such function.

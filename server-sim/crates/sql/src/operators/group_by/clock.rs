@@ -40,6 +40,9 @@ impl Clock {
         let closing = match grouping.time {
             None => Closing::AppendTime,
             Some(_) if accepts_any_order(grouping, is_view) => Closing::Never,
+            Some(_) if grouping.accepts_any_lag => {
+                Closing::EventTime(Watermark::new(grace, grouping.idle_timeout).accepting_any_lag())
+            }
             Some(_) => Closing::EventTime(Watermark::new(grace, grouping.idle_timeout)),
         };
         Clock { closing, grace, oldest: None }

@@ -15,6 +15,9 @@ use hstream_query::engine::SqlError;
 /// A step aims to keep its new groups below this size, because the pipeline checks memory between steps.
 const MAX_NEW_GROUP_BYTES: usize = 32 << 20;
 
+/// The advice for a finite query whose groups take too much memory.
+pub(crate) const FEWER_GROUPS: &str = "add a WHERE condition, or group by fewer distinct values";
+
 pub(crate) struct FiniteGroups {
     input: input::Input,
     windows: Windows,
@@ -112,6 +115,6 @@ impl Node for FiniteGroups {
     }
 
     fn memory_advice(&self) -> String {
-        "add a WHERE condition, or group by fewer distinct values".to_owned()
+        FEWER_GROUPS.to_owned()
     }
 }

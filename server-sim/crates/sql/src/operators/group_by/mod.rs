@@ -15,9 +15,11 @@ mod rows;
 mod state_schema;
 mod table;
 mod updating;
+pub(crate) mod value_groups;
 mod view;
 mod window;
 
+pub(crate) use finite::FEWER_GROUPS;
 pub(crate) use identity::keeps_groups;
 pub(crate) use options::{KEEP_MS, describe};
 

@@ -65,6 +65,7 @@ pub(super) fn describe_time(grouping: &Grouping, is_view: bool) -> Vec<String> {
             "Ignores a shard after {} without records. If all shards are idle, the wall clock closes windows.",
             duration(timeout)
         ),
+        None if grouping.accepts_any_lag => "The time of an idle shard follows the wall clock.".to_owned(),
         None => format!(
             "Ignores a shard that has no records while others advance for {}. The wall clock closes only the windows of live records.",
             duration(IDLE_TIMEOUT_MS)

@@ -4,7 +4,9 @@ use super::table::Table;
 use crate::expressions::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::expressions::window::Span;
 use crate::logical::select::{Grouping, Item};
-use crate::operators::results::{NO_VALUE, Refusal, Results, check_step_bytes, refused, write_field};
+use crate::operators::results::{
+    HAVING_FAILED, NO_VALUE, Refusal, Results, check_step_bytes, refused, write_field,
+};
 use crate::operators::select_list::{SelectList, Source};
 use crate::values::Value;
 use crate::values::record;
@@ -152,7 +154,7 @@ impl Output {
             }
             let (now, later) = groups.split_at(count);
             let evaluated = self.evaluator.evaluate(&rows, |failure| {
-                let reason = if failure.is_filter { "HAVING failed" } else { NO_VALUE };
+                let reason = if failure.is_filter { HAVING_FAILED } else { NO_VALUE };
                 sink.report(reason, named(table, now[failure.row], &failure.why));
             });
             let evaluated = evaluated.map_err(|error| refused(&error))?;

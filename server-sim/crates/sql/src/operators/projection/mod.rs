@@ -1,79 +1,56 @@
-//! The operator for queries without grouping: a filter and a projection.
+//! Filters rows and builds results from them, as a whole query or as an operator of a pipeline.
 
-mod node;
+mod shape;
 
-pub(crate) use node::node;
-
-use crate::expressions::evaluator::Evaluated;
+use crate::logical::operator_plans::{Encoding, ProjectionPlan, Star};
 use crate::logical::select::Select;
-use crate::operators::results::{NO_ROW, Refusal, Results, write_field};
+use crate::operators::flow::{Input, Origin};
+use crate::operators::node::{Node, Outcome};
+use crate::operators::results::{NO_ROW, Results, refused};
 use crate::operators::scan::Scan;
-use crate::operators::select_list::{SelectList, Source};
-use crate::values::Value;
-use crate::values::record::{self, Columns, Records};
+use crate::values::record::{HIDDEN, Records};
 use bytes::Bytes;
 use hstream_query::engine::{Operator, Rows, SqlError, Step};
-use std::collections::HashSet;
+use shape::{Scratch, Shape};
 
-/// A stateless operator that processes each row independently.
+/// Maximum size of the rows of one step in a pipeline.
+const MAX_STEP_BYTES: usize = 512 << 20;
+
+/// A stateless operator that processes each row independently. Its output is updating if its input is.
 #[derive(Debug)]
 pub(crate) struct Projection {
     scan: Scan,
     shape: Shape,
-}
-
-/// The fields of each result.
-#[derive(Debug)]
-struct Shape {
-    members: SelectList,
-    /// The columns that are copied to results unchanged.
-    copied: Columns,
-    /// For `*`: the field names that other select items override.
-    all_but: Option<HashSet<String>>,
+    /// The text of `WHERE`.
+    condition: Option<String>,
 }
 
 impl Projection {
-    pub(crate) fn new(select: Select) -> Projection {
-        let (members, expressions) = SelectList::new(select.items, select.columns.len());
-        let filter = select.filter.map(|(condition, _)| condition);
-        let shape = Shape {
-            copied: Columns::new(&select.columns, &members.copied),
-            all_but: members.has_all.then(|| members.iter().map(|(name, _)| name.to_owned()).collect()),
-            members,
-        };
-        Projection { scan: Scan::new(&select.columns, filter, expressions), shape }
+    pub(crate) fn new(
+        ProjectionPlan { columns, filter, items, star, encoding }: ProjectionPlan,
+    ) -> Projection {
+        let (shape, expressions) = Shape::new(&columns, items, star, encoding);
+        let (filter, condition) = filter.unzip();
+        Projection { scan: Scan::new(&columns, filter, expressions), shape, condition }
+    }
+
+    /// Creates the only operator of a query that has no grouping.
+    pub(crate) fn of_select(Select { columns, filter, items, .. }: Select) -> Projection {
+        let star = Star { copies_hidden: true, ..Star::default() };
+        Projection::new(ProjectionPlan { columns, filter, items, star, encoding: Encoding::Labelled })
+    }
+
+    /// Begins a step, and extracts its rows.
+    fn records<'r>(&mut self, batches: &'r [Rows<'r>], errors: &mut Results) -> Records<'r> {
+        self.scan.refresh_now();
+        let wanted = (!self.shape.has_star()).then(|| self.scan.named());
+        Records::read(batches, wanted, |position, why| errors.leave_out(NO_ROW, position, why))
     }
 }
 
-impl Shape {
-    /// Adds the result of a row. `copied` is a scratch buffer for the row's values.
-    fn write<'v>(
-        &self,
-        (records, row): (&'v Records<'_>, usize),
-        copied: &mut Vec<Value<'v>>,
-        (evaluated, place): (&Evaluated<'_>, usize),
-        results: &mut Results,
-    ) -> Result<(), Refusal> {
-        if !self.copied.is_empty() {
-            records.columns(row, &self.copied, copied).map_err(|why| (NO_ROW, why))?;
-        }
-        let value = |source: Source| match source {
-            Source::Column(column) => copied[column].borrowed(),
-            Source::Expression(expression) => evaluated.result(expression, place),
-        };
-        let key = self.members.key(value).unwrap_or_else(|| records.key(row).to_owned());
-        results.add(key, |out| {
-            if let Some(all_but) = &self.all_but {
-                for (name, value) in
-                    records.members(row).flatten().filter(|(name, _)| !all_but.contains(*name))
-                {
-                    let value = record::read_member(name, value).map_err(|why| (NO_ROW, why))?;
-                    write_field(out, name, &value)?;
-                }
-            }
-            self.members.iter().try_for_each(|(name, source)| write_field(out, name, &value(source)))
-        })
-    }
+/// Results are about as large as their rows. Capacity that stays untouched uses no physical memory.
+fn total_bytes(batches: &[Rows<'_>]) -> usize {
+    batches.iter().flat_map(|batch| batch.records).map(Bytes::len).sum()
 }
 
 impl Operator for Projection {
@@ -83,16 +60,18 @@ impl Operator for Projection {
     }
 
     fn step(&mut self, batches: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
-        self.scan.refresh_now();
         let mut results = Results::default();
-        // Results are about as large as their rows. Untouched capacity uses no physical memory.
-        results.reserve(batches.iter().flat_map(|batch| batch.records).map(Bytes::len).sum());
-        let wanted = self.shape.all_but.is_none().then(|| self.scan.named());
-        let records = Records::read(batches, wanted, |place, why| results.leave_out(NO_ROW, place, why));
-        let mut copied = Vec::new();
+        results.reserve(total_bytes(batches));
+        let records = self.records(batches, &mut results);
+        let (shape, mut scratch) = (&self.shape, Scratch::default());
         self.scan.read(&records, &mut results, |evaluated, results| {
-            for (place, row) in evaluated.rows.iter().copied().enumerate() {
-                let written = self.shape.write((&records, row), &mut copied, (evaluated, place), results);
+            for (index, row) in evaluated.rows.iter().copied().enumerate() {
+                let written = shape.read(&records, row, &mut scratch).and_then(|()| {
+                    let key = shape.key((evaluated, index), &scratch);
+                    results.add(key.unwrap_or_else(|| records.key(row).to_owned()), |out| {
+                        shape.write(out, records.fields(row), (evaluated, index), &mut scratch)
+                    })
+                });
                 if let Err((reason, why)) = written {
                     results.leave_out(reason, records.place(row), why);
                 }
@@ -105,6 +84,54 @@ impl Operator for Projection {
 
     fn held_bytes(&self) -> usize {
         0
+    }
+}
+
+impl Node for Projection {
+    fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
+        let (input, Outcome { rows: output, errors, .. }) = (&inputs[0], outcome);
+        input.deleted.iter().for_each(|id| output.delete(id));
+        input.settled.iter().for_each(|id| output.settle(id));
+        if input.batches.is_empty() {
+            return Ok(input.watermark);
+        }
+        output.reserve(total_bytes(input.batches) / 2 * 3);
+        let records = self.records(input.batches, errors);
+        let (shape, mut scratch) = (&self.shape, Scratch::default());
+        let mut is_kept = vec![false; input.ids.len()];
+        self.scan.read(&records, errors, |evaluated, errors| {
+            for (index, row) in evaluated.rows.iter().copied().enumerate() {
+                let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
+                let written = shape.read(&records, row, &mut scratch).and_then(|()| {
+                    let (id, key) = (input.ids.get(row), shape.key((evaluated, index), &scratch));
+                    let key = key.as_deref().unwrap_or_else(|| records.key(row));
+                    output.try_push(id.map(|id| &id[..]), origin, key, |out| {
+                        shape.write(out, records.fields(row), (evaluated, index), &mut scratch)
+                    })
+                });
+                match written {
+                    Ok(()) => is_kept.get_mut(row).into_iter().for_each(|is_kept| *is_kept = true),
+                    Err((reason, why)) => errors.leave_out(reason, origin.position, why),
+                }
+                if output.bytes() > MAX_STEP_BYTES {
+                    return Err(refused("the rows of one step take too much memory: select fewer columns"));
+                }
+            }
+            Ok(())
+        })?;
+        // An earlier version of a dropped row may have passed.
+        input.ids.iter().zip(is_kept).filter(|(_, is_kept)| !is_kept).for_each(|(id, _)| output.delete(id));
+        Ok(input.watermark)
+    }
+
+    fn describe(&self) -> Vec<String> {
+        let names = self.shape.names().map(|name| name.trim_start_matches(HIDDEN));
+        let names: Vec<&str> =
+            self.shape.has_star().then_some("all fields").into_iter().chain(names).collect();
+        let selects = if names.is_empty() { "no columns".to_owned() } else { names.join(", ") };
+        let filter =
+            self.condition.iter().map(|condition| format!("Keeps the rows where {condition} is TRUE."));
+        filter.chain([format!("Selects {selects}.")]).collect()
     }
 }
 

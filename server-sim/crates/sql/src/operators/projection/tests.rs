@@ -59,6 +59,24 @@ fn star_selects_all_fields_except_overridden_ones() {
 }
 
 #[test]
+fn a_query_and_a_subquery_give_the_same_results() {
+    let records = [object(r#"{"a": 1, "b": {"c": [2.5]}, "d": "x"}"#), record(RAW, "", br#"{"a": "y"}"#)];
+    for list in ["*", "*, a AS d", "a, a AS e, z, @id AS id", "d AS @key, d, b", "a AS @key, 1 / a AS f"] {
+        let expected = results(&format!("SELECT {list} FROM s"), &records);
+        for text in
+            [format!("SELECT {list} FROM (SELECT * FROM s)"), format!("SELECT * FROM (SELECT {list} FROM s)")]
+        {
+            assert_eq!(results(&format!("{text} EMIT CHANGES"), &records), expected, "{text}");
+        }
+    }
+}
+
+#[test]
+fn star_of_a_single_operator_copies_a_field_that_looks_hidden() {
+    assert_eq!(results("SELECT * FROM s", &[object(r#"{"\u0000a": "x"}"#)]), [r#"k {"\u0000a":"x"}"#]);
+}
+
+#[test]
 fn record_metadata_is_available_as_columns() {
     let records = [object(r#"{"a": "x", "@key": "member"}"#)];
     assert_eq!(
@@ -143,7 +161,7 @@ fn oversized_value_becomes_null_and_is_counted() {
 
 #[test]
 fn an_insert_gives_a_record() {
-    let inserted = |text: &str| match Sql.read(text).unwrap() {
+    let inserted = |text: &str| match parsed(text).unwrap() {
         Statement::Insert { stream, record } if stream == "s" => record,
         other => panic!("{other:?}"),
     };

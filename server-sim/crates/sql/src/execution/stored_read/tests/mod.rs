@@ -4,6 +4,7 @@ mod clauses;
 mod names;
 mod operators;
 mod ranges;
+mod view_reads;
 
 use crate::Sql;
 use crate::testing::{JSON, RAW, field_values, plain_members, record};

@@ -2,8 +2,9 @@
 
 use crate::binding::constant;
 use crate::expressions::aggregates;
-use crate::expressions::functions::{BY_NAME, SECTIONS, infos, json, names_of};
+use crate::expressions::functions::{BY_NAME, SECTIONS, infos, json, names_of, release_of};
 use crate::testing::{batch, object, operator, values};
+use hstream_query::internal::Release;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -71,9 +72,13 @@ fn write_row(
 ) {
     let aliases =
         if aliases.is_empty() { String::new() } else { format!(" Also named `{}`.", aliases.join("`, `")) };
+    let since = match signature.split('(').next().and_then(release_of) {
+        Some((_, release)) if release > Release::BASE => format!(" Since {release}."),
+        _ => String::new(),
+    };
     let cells = [
         format!("`{signature}`"),
-        format!("{description}{aliases}"),
+        format!("{description}{aliases}{since}"),
         format!("`{example}`"),
         format!("`{result}`"),
     ];
@@ -116,6 +121,20 @@ fn every_name_has_one_meaning() {
     let count = names.len();
     names.dedup();
     assert_eq!((names.len(), count), (BY_NAME.len() + aggregates::names().count(), names.len()));
+}
+
+#[test]
+fn no_function_is_newer_than_this_build() {
+    for info in infos() {
+        assert!(release_of(&info.name).unwrap().1 <= Release::CURRENT, "raise the version for {}", info.name);
+    }
+}
+
+/// A function that lacks its release would reach nodes that cannot run it.
+#[test]
+fn functions_after_release_0_6_record_their_release() {
+    let base = infos().into_iter().filter(|info| release_of(&info.name).unwrap().1 == Release::BASE);
+    assert_eq!(base.count(), 373, "a new name needs an entry of its own, with `since`");
 }
 
 #[test]

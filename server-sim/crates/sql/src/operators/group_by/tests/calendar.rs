@@ -1,10 +1,9 @@
 //! Tests of windows with time zones, offsets, weeks and months.
 
 use super::simulation::*;
-use crate::Sql;
 use crate::expressions::window::{Kind, Shape, Spec, Window};
+use crate::testing;
 use crate::values::interval::Interval;
-use hstream_query::Engine;
 use hstream_query::engine::Dialect;
 use proptest::prelude::*;
 
@@ -87,7 +86,7 @@ fn invalid_windows_are_refused() {
         ("TUMBLE(s, INTERVAL 2000 YEAR)", "", "limited to 1000 years"),
     ] {
         let text = format!("SELECT COUNT(*) FROM {window} GROUP BY k EMIT CHANGES {options};");
-        let error = Sql.read(&text).unwrap_err().text;
+        let error = testing::parsed(&text).unwrap_err().text;
         assert!(error.contains(expected), "{text}: {error}");
     }
     // Stored queries keep running.

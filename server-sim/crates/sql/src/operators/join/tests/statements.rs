@@ -2,7 +2,7 @@
 
 use super::START;
 use crate::Sql;
-use crate::testing::{States, change, field_values, object, operator, values};
+use crate::testing::{self, States, change, field_values, object, operator, values};
 use bytes::Bytes;
 use hstream_query::Engine as _;
 use hstream_query::engine::{
@@ -45,7 +45,7 @@ fn batches<'a>(records: &[Record], encoded: &'a [Bytes]) -> Vec<Rows<'a>> {
 
 /// Reads the records as stored ones. Sources that need no order are read one after the other.
 fn finite(text: &str, batches: &[Rows<'_>], sources: &[usize]) -> Vec<String> {
-    let Ok(Statement::Select { query, .. }) = Sql.read(&text.replace("EMIT CHANGES", ";")) else {
+    let Ok(Statement::Select { query, .. }) = testing::parsed(&text.replace("EMIT CHANGES", ";")) else {
         panic!("{text}")
     };
     let mut query = Sql.plan_finite(&query, &Context::new(Dialect::STANDARD), 1 << 20).unwrap();
@@ -288,7 +288,7 @@ fn the_examples_of_the_manual_have_a_plan() {
     let blocks = page.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
     let mut views = HashMap::new();
     for text in blocks.flat_map(|block| block.split_inclusive(";\n")) {
-        let (name, query) = match Sql.read(text).unwrap() {
+        let (name, query) = match testing::parsed(text).unwrap() {
             Statement::CreateView { name, query, .. } | Statement::CreateStreamAs { name, query, .. } => {
                 (name, query)
             }

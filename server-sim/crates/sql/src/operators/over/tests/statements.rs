@@ -1,7 +1,6 @@
 //! Window functions through SQL text. Every step is followed by a restart.
 
-use crate::testing::{States, batch_at, change, object, operator, values};
-use hstream_query::Engine as _;
+use crate::testing::{self, States, batch_at, change, object, operator, values};
 use hstream_query::engine::Statement;
 
 /// Runs a step with one batch for each list of records. Steps are a second apart. Returns the values of their results.
@@ -112,9 +111,9 @@ fn unbounded_work_is_refused_with_an_alternative() {
         ("SUM(price) OVER (ORDER BY price DESC)", "ROWS 9 PRECEDING"),
         ("LAG(price, 501) OVER (ORDER BY price DESC)", "at most 500 other rows"),
     ] {
-        let statement = crate::Sql.read(&format!("SELECT {call} FROM bids EMIT CHANGES;")).unwrap();
+        let statement = testing::parsed(&format!("SELECT {call} FROM bids EMIT CHANGES;")).unwrap();
         let Statement::Select { query, .. } = statement else { panic!("{call}") };
-        let error = crate::Sql.begin(&query).err().unwrap().text;
+        let error = testing::planned(&query).err().unwrap().text;
         assert!(error.contains(advice), "{error}");
     }
 }
@@ -126,12 +125,12 @@ fn the_statements_of_the_manual_can_be_planned() {
     let blocks = page.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
     for text in blocks {
         let (Statement::CreateView { query, .. } | Statement::CreateStreamAs { query, .. }) =
-            crate::Sql.read(text).unwrap()
+            testing::parsed(text).unwrap()
         else {
             panic!("{text}")
         };
-        let plan = crate::Sql.explain(&query).unwrap_or_else(|error| panic!("{text}: {error}"));
-        assert!(plan.contains("Computes") && crate::Sql.begin(&query).is_ok(), "{text}");
+        let plan = testing::plan_text(&query).unwrap_or_else(|error| panic!("{text}: {error}"));
+        assert!(plan.contains("Computes") && testing::planned(&query).is_ok(), "{text}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::harness::{SHARD, sorted};
 use crate::Sql;
-use crate::testing::{States, batch_at, change, object, plain, plain_members};
+use crate::testing::{self, States, batch_at, change, object, plain, plain_members};
 use hstream_query::Engine;
 use hstream_query::engine::{Operator, Query, Statement};
 use hstream_testkit::sample::{seeded, some_or_all};
@@ -17,7 +17,7 @@ struct Running {
 }
 
 fn query_of(statement: &str) -> Query {
-    match Sql.read(statement).unwrap_or_else(|error| panic!("{statement}: {error}")) {
+    match testing::parsed(statement).unwrap_or_else(|error| panic!("{statement}: {error}")) {
         Statement::Select { query, .. }
         | Statement::CreateView { query, .. }
         | Statement::CreateStreamAs { query, .. } => query,
@@ -28,7 +28,7 @@ fn query_of(statement: &str) -> Query {
 impl Running {
     fn new(statement: &str) -> Running {
         let query = query_of(statement);
-        Running { operator: Sql.begin(&query).unwrap(), query, states: States::new() }
+        Running { operator: testing::planned(&query).unwrap(), query, states: States::new() }
     }
 
     /// Appends rows, and returns the results up to when the query is no longer busy.
@@ -46,7 +46,7 @@ impl Running {
     }
 
     fn restart(&mut self) {
-        self.operator = Sql.begin(&self.query).unwrap();
+        self.operator = testing::planned(&self.query).unwrap();
         self.states.iter().for_each(|(key, state)| assert!(self.operator.restore(key, state).unwrap()));
     }
 
@@ -170,7 +170,7 @@ fn the_examples_of_the_manual_are_valid() {
     let manual = include_str!("../../../../../../../../docs/sql-windows.md");
     for example in manual.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next()) {
         let query = query_of(example);
-        assert!(Sql.begin(&query).is_ok(), "{example}: {:?}", Sql.explain(&query));
+        assert!(testing::planned(&query).is_ok(), "{example}: {:?}", testing::plan_text(&query));
     }
 }
 

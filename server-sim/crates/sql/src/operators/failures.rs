@@ -4,10 +4,6 @@ use crate::expressions::Expression;
 use crate::operators::results::NO_VALUE;
 use crate::values::Value;
 
-pub(super) const WHERE_FAILED: &str = "WHERE failed";
-pub(super) const HAVING_FAILED: &str = "HAVING failed";
-pub(super) const LEFT_OUT: &str = "left out of an aggregate";
-
 /// The reason, number and last message of each kind of failure.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
@@ -34,12 +30,12 @@ impl Failures {
     }
 
     /// The message of the kind of failure that occurred first.
-    pub(super) fn first(&self) -> Option<&str> {
+    pub(crate) fn first(&self) -> Option<&str> {
         self.counts.first().map(|(_, _, why)| why.as_str())
     }
 
     /// Starts the next row, and tests an optional condition. A condition that fails does not hold.
-    pub(super) fn holds(
+    pub(crate) fn holds(
         &mut self,
         condition: Option<&Expression>,
         row: &[Value<'_>],
@@ -55,7 +51,7 @@ impl Failures {
     }
 
     /// Evaluates an expression, which is NULL if it fails.
-    pub(super) fn evaluate<'a>(&mut self, expression: &'a Expression, row: &'a [Value<'_>]) -> Value<'a> {
+    pub(crate) fn evaluate<'a>(&mut self, expression: &'a Expression, row: &'a [Value<'_>]) -> Value<'a> {
         expression.evaluate(row).unwrap_or_else(|why| {
             self.add(NO_VALUE, why);
             Value::Null

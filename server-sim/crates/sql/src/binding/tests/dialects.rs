@@ -1,0 +1,47 @@
+//! Tests of what the server asks about a statement in a cluster with several releases.
+
+use crate::Sql;
+use crate::testing::parsed;
+use hstream_query::Engine as _;
+use hstream_query::engine::{Context, Dialect, Query, Source, Statement};
+use hstream_query::internal::Release;
+
+fn query(text: &str) -> Query {
+    match parsed(text).unwrap() {
+        Statement::Select { query, .. } | Statement::CreateView { query, .. } => query,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn calls_are_found_in_every_clause_and_view() {
+    let mut context = Context::new(Dialect::STANDARD);
+    for (select, name) in [
+        ("SELECT a + 1 FROM s", None),
+        ("SELECT a FROM s WHERE a > abs(-1)", Some("ABS")),
+        ("SELECT COUNTIF(a) FROM s", Some("COUNT_IF")),
+        ("SELECT b FROM (SELECT SQRT(a) AS b FROM s)", Some("SQRT")),
+        ("SELECT SUM(a) OVER (PARTITION BY b ORDER BY @time) AS c FROM s", Some("SUM")),
+    ] {
+        let newest = Sql.newest_function(&query(&format!("{select} EMIT CHANGES")), &context);
+        assert_eq!(newest, name.map(|name| (name, Release::BASE)), "{select}");
+    }
+    let view = query("CREATE VIEW v AS SELECT MAX(a) AS top FROM s GROUP BY b");
+    context.sources = vec![Source::View { query: view, context: context.clone() }];
+    let newest = Sql.newest_function(&query("SELECT top FROM v EMIT CHANGES"), &context);
+    assert_eq!(newest, Some(("MAX", Release::BASE)));
+}
+
+#[test]
+fn view_reads_are_the_same_only_if_both_dialects_agree() {
+    let [first, standard] = [Dialect::FIRST, Dialect::STANDARD].map(Context::new);
+    for (select, is_same) in [
+        ("SELECT * FROM v;", true),
+        ("SELECT a, ABS(b) + 1 AS c FROM v WHERE k = 'x' AND b > 2;", true),
+        ("SELECT e[0:2] AS e FROM v;", false),
+        ("SELECT b AS a FROM v WHERE a IS NULL;", false),
+        ("SELECT CURRENT_DATE FROM v;", false),
+    ] {
+        assert_eq!(Sql.is_same_read(&query(select), [&first, &standard]), is_same, "{select}");
+    }
+}
