@@ -26,6 +26,8 @@ hserver:
   max-record-size: 1048576
   # Maximum open connections, across all listeners.
   max-connections: 10000
+  # SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release bcdba41e.
+  sql-dialect: 2
   # Callers must send one of these as `authorization: Basic <token>`. Without tokens there is no authentication.
   # Rights may follow a token, as in "TOKEN name=app read:orders-*". A token without them has all rights.
   tokens:

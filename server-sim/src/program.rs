@@ -9,6 +9,7 @@ use crate::signals::Signals;
 use crate::{backup, log_output, manual, test_server};
 use clap::error::ErrorKind;
 use hstream_query::Engine;
+use hstream_query::internal::WithDefaultDialect;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 use std::process::ExitCode;
@@ -74,7 +75,13 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
         Ok(settings) => settings,
         Err(text) => return fail(&text),
     };
-    settings.node.sql = engine;
+    // The settings have `--sql-dialect` as the default of their own engine.
+    settings.node.sql = match settings.node.sql.as_ref().map(|own| (own.default_dialect(), own.dialect())) {
+        Some((default, latest)) if default < latest => {
+            engine.map(|engine| WithDefaultDialect::wrap(engine, default))
+        }
+        _ => engine,
+    };
     let log = match log_output::start_as(&settings.log, log_format) {
         Ok(log) => log,
         Err(text) => return fail(&text),

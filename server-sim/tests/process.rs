@@ -292,6 +292,7 @@ mod command_line {
             (vec!["--advertised-listeners", "k:hstream://a.test"], "\"k:hstream://a.test\" has no port"),
             (vec!["--config-path", "missing.yaml"], "cannot read the configuration file missing.yaml"),
             (vec!["--config-path", "wrong.yaml"], "at line 2"),
+            (vec!["--sql-dialect", "3"], "--sql-dialect: 3 is not a dialect"),
             (vec!["--log-format", "xml"], "--log-format: \"xml\" is not a log format"),
             (vec!["--file-log-path", "file/log"], "--file-log-path file/log"),
         ] {

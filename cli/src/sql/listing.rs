@@ -57,6 +57,7 @@ const LISTS: [(&str, &[Column]); 7] = [
             ("Behind", "rowsBehind", Form::Rows),
             ("Lag", "lagMs", Form::Lag),
             ("Created", "createdTime", Form::Time),
+            ("Dialect", "dialect", Form::Plain),
             ("Statement", "queryText", Form::Plain),
         ],
     ),
@@ -71,6 +72,7 @@ const LISTS: [(&str, &[Column]); 7] = [
             ("Lag", "lagMs", Form::Lag),
             ("Created", "createdTime", Form::Time),
             ("Query", "queryName", Form::Plain),
+            ("Dialect", "dialect", Form::Plain),
             ("Statement", "sql", Form::Plain),
         ],
     ),
@@ -106,9 +108,13 @@ const LISTS: [(&str, &[Column]); 7] = [
 /// Draws the table for a response label. Returns `None` for an unknown label.
 pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
     let (_, columns) = LISTS.iter().find(|(of, _)| *of == label)?;
-    let is_shown = |(_, field, form): &&Column| {
-        !matches!(form, Form::Rows | Form::Dropped | Form::Lag)
-            || things.iter().any(|thing| thing.get(field).is_some())
+    let is_shown = |(_, field, form): &&Column| match form {
+        Form::Rows | Form::Dropped | Form::Lag => things.iter().any(|thing| thing.get(field).is_some()),
+        // The column would be noise where every query has the standard dialect.
+        _ if *field == "dialect" => {
+            things.iter().any(|thing| thing.get(field).and_then(Json::as_f64) == Some(1.0))
+        }
+        _ => true,
     };
     let columns: Vec<&Column> = columns.iter().filter(is_shown).collect();
     let rows = things.iter().map(|thing| {
@@ -258,6 +264,12 @@ mod tests {
         let notes =
             "+\nv: 5 rows dropped (late), last 1-2-3: its window has closed\nv: 1 row dropped (expression)";
         assert!(table_of("views", &views).unwrap().ends_with(notes));
+    }
+
+    #[test]
+    fn the_dialect_is_shown_if_a_query_has_the_first() {
+        assert_eq!(cells("queries", json!({"id": "q", "dialect": 1}))[3], "1");
+        assert!(!table_of("views", &[json!({"viewId": "v", "dialect": 2})]).unwrap().contains("Dialect"));
     }
 
     #[test]

@@ -127,8 +127,12 @@ outside:
 # Public host names under which browsers reach port 6572, such as those of an Ingress. With tokens or TLS any name works.
 httpHosts: []
 
-# The log format of the nodes: text, or json for one object per line. Nodes of earlier releases support only text.
+# The log format of the nodes: text, or json for one object per line. Nodes before ecff041c support only text.
 logFormat: text
+
+# The SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release bcdba41e. Nodes before
+# release 0.7 do not start with 1.
+sqlDialect: 2
 
 # Restricts the internal ports to the release's pods: 6571 on the nodes, and 4222, 6222 and 8222 on NATS. It has no effect unless
 # the network plugin enforces NetworkPolicy.

@@ -36,6 +36,7 @@ def documented_values() -> Dict[str, Object]:
 #: Values that change the nodes' configuration and that no example has.
 OTHERS = {
     "logFormat": "json",
+    "sqlDialect": 1,
     "httpHosts": ["console.example.com"],
     "tls": {"secret": "hstream-tls", "clientCertificates": True},
     "store": {"streamReplicas": 1, "minStreamReplicas": 1},

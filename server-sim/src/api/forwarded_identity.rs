@@ -12,6 +12,7 @@ use crate::cluster::NodeId;
 use crate::cluster::ownership::{CallKey, SIGNATURE};
 use crate::error::{Class, ServerError};
 use crate::node::context::NodeContext;
+use hstream_query::engine::Dialect;
 use hstream_streams::status::status;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,9 +22,12 @@ use tonic::{Request, Status};
 
 /// Metadata key for the caller's identity, followed by the signature.
 const CALLER: &str = "x-hstream-caller-bin";
+/// Metadata key for the default SQL dialect of the node that the client called. It is absent if that is the latest.
+const SQL_DIALECT: &str = "x-hstream-sql-dialect";
 const AUTHORIZATION: &str = "authorization";
 
-/// Replaces the token with the caller's signed identity in the metadata of a call to another node.
+/// Replaces the token with the caller's signed identity in the metadata of a call to another node. It also adds the
+/// default SQL dialect, so that a statement means the same on both nodes.
 ///
 /// # Errors
 /// The reason why the call cannot be made, as a clause.
@@ -36,6 +40,10 @@ pub(crate) fn attach_identity(
 ) -> Result<(), String> {
     let unknown = || "this node does not see its lease in the store yet".to_owned();
     let (address, key) = node.ownership.process(to).ok_or_else(unknown)?;
+    match default_dialect(node, keys) {
+        Some(Dialect(dialect)) => keys.insert(SQL_DIALECT, dialect.into()),
+        None => keys.remove(SQL_DIALECT),
+    };
     match key {
         Some(key) => {
             keys.remove(AUTHORIZATION);
@@ -50,6 +58,15 @@ pub(crate) fn attach_identity(
 /// Returns whether another node has forwarded the call. This does not verify the identity.
 pub(super) fn is_forwarded(keys: &MetadataMap) -> bool {
     keys.contains_key(CALLER)
+}
+
+/// Returns the default SQL dialect of the node that the client called. `None` is the latest.
+pub(super) fn default_dialect(node: &NodeContext, keys: &MetadataMap) -> Option<Dialect> {
+    if !is_forwarded(keys) {
+        return node.as_server().queries.default_dialect();
+    }
+    let number = keys.get(SQL_DIALECT)?.to_str().ok()?.parse().ok()?;
+    Some(Dialect(number).max(Dialect::FIRST))
 }
 
 /// Builds metadata with full rights for a call between nodes of this process.

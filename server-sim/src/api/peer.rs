@@ -19,7 +19,7 @@ use tonic::{Code, Request, Response, Status};
 #[derive(Clone)]
 pub(super) struct Peer {
     pub(super) node: Access,
-    id: NodeId,
+    pub(super) id: NodeId,
     generation: u64,
     internal: SocketAddr,
     /// The node's role in the call, for error messages, such as "serves the subscription".

@@ -1,6 +1,7 @@
 //! The query RPCs: validates names and converts messages.
 
 use super::detached::run_detached;
+use super::forwarded_identity::default_dialect;
 use super::peer::{Peer, forward_as_client};
 use super::placement;
 use super::query_progress::live_query;
@@ -38,7 +39,7 @@ pub(super) async fn create(
     request: Request<wire::CreateQueryRequest>,
 ) -> Result<Response<wire::Query>, Status> {
     let wire::CreateQueryRequest { sql, query_name } = request.get_ref().clone();
-    let new = NewQuery { id: query_name, sql, namespace: String::new(), parameters: String::new() };
+    let new = new_query(node, &request, query_name, sql, String::new());
     match replaced_elsewhere(node, &new).await.map_err(status)? {
         Some(to) => {
             forward_as_client(&to, request, |mut client, request| async move {
@@ -55,7 +56,7 @@ pub(super) async fn create_in_namespace(
     request: Request<wire::CreateQueryWithNamespaceRequest>,
 ) -> Result<Response<wire::Query>, Status> {
     let wire::CreateQueryWithNamespaceRequest { sql, query_name, namespace } = request.get_ref().clone();
-    let new = NewQuery { id: query_name, sql, namespace, parameters: String::new() };
+    let new = new_query(node, &request, query_name, sql, namespace);
     match replaced_elsewhere(node, &new).await.map_err(status)? {
         Some(to) => {
             let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
@@ -67,6 +68,11 @@ pub(super) async fn create_in_namespace(
     }
 }
 
+fn new_query<T>(node: &Access, request: &Request<T>, id: String, sql: String, namespace: String) -> NewQuery {
+    let default_dialect = default_dialect(node, request.metadata());
+    NewQuery { id, sql, namespace, parameters: String::new(), default_dialect }
+}
+
 /// Returns the peer that must handle a `CREATE OR REPLACE`, if any. The statement applies to the query that
 /// writes the stream, regardless of the requested query name, so that query's owner handles it.
 async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer>> {
@@ -75,11 +81,17 @@ async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer
     if new.sql.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
-    let Some(replaced) = queries.replaced_by(&new.sql, &new.namespace, &new.parameters) else {
-        placement::here(node, Kind::Query, &new.id).await?;
-        return Ok(None);
+    let Some(replaced) = queries.replaced_by(new.text()) else {
+        let outcome = placement::here(node, Kind::Query, &new.id).await;
+        // The service forwards a call that is refused with this error.
+        if outcome.as_ref().is_err_and(|error| error.class() == Some(Class::WrongServer)) {
+            queries.check_forwarding(placement::owner(node, Kind::Query, &new.id).await?, new.text())?;
+        }
+        return outcome.map(|()| None);
     };
-    owner_elsewhere(node, &replaced).await
+    let owner = owner_elsewhere(node, &replaced).await?;
+    owner.iter().try_for_each(|owner| queries.check_forwarding(owner.id, new.text()))?;
+    Ok(owner)
 }
 
 /// Returns the peer that serves a query, or `None` if this node does.
@@ -96,7 +108,7 @@ pub(super) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Qu
 async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails> {
     let created = run_detached(node, async move |node| {
         let queries = queries(&node)?;
-        let replaced = queries.replaced_by(&new.sql, &new.namespace, &new.parameters);
+        let replaced = queries.replaced_by(new.text());
         queries.create(node.caller(), NewQuery { id: replaced.unwrap_or(new.id), ..new }).await
     });
     created.await

@@ -2,6 +2,7 @@
 
 use super::detached::run_detached;
 use super::encoded_rows::{EncodedRows, decoded};
+use super::forwarded_identity::default_dialect;
 use super::peer::{Peer, forward_as_client};
 use super::placement;
 use super::query::{queries, state};
@@ -9,7 +10,7 @@ use super::select::{ReadOrigin, Selection, Streams, whole_result};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::QueryDetails;
+use crate::query::{QueryDetails, SqlText};
 use crate::stream::check_name;
 use hstream_query::engine::{Command, Statement};
 use hstream_streams::status::status;
@@ -18,11 +19,16 @@ use tonic::{Request, Response, Status};
 
 /// Lists views in name order.
 pub(super) async fn list(node: &Access, _: wire::ListViewsRequest) -> Result<wire::ListViewsResponse> {
+    Ok(wire::ListViewsResponse { views: visible(node).await?.iter().map(to_wire).collect() })
+}
+
+/// Returns the queries of the views that the caller may see, in the order of the views' names.
+pub(super) async fn visible(node: &Access) -> Result<Vec<QueryDetails>> {
     queries(node)?;
-    let mut views: Vec<wire::View> =
-        node.visible_queries().await.iter().filter(|shown| shown.definition.is_view).map(to_wire).collect();
-    views.sort_by(|one, other| one.view_id.cmp(&other.view_id));
-    Ok(wire::ListViewsResponse { views })
+    let mut views = node.visible_queries().await;
+    views.retain(|shown| shown.definition.is_view);
+    views.sort_by(|one, other| one.definition.result.name.cmp(&other.definition.result.name));
+    Ok(views)
 }
 
 pub(super) async fn get(node: &Access, request: wire::GetViewRequest) -> Result<wire::View> {
@@ -91,9 +97,10 @@ pub(super) async fn execute_encoded(
     node: &Access,
     request: Request<wire::ExecuteViewQueryWithNamespaceRequest>,
 ) -> Result<Response<EncodedRows>, Status> {
-    let call = ReadOrigin::of(&request);
+    let (call, default_dialect) = (ReadOrigin::of(&request), default_dialect(node, request.metadata()));
     let wire::ExecuteViewQueryWithNamespaceRequest { sql, namespace } = request.into_inner();
-    let (command, context) = queries(node).and_then(|queries| queries.parse(&sql, "")).map_err(status)?;
+    let text = SqlText::new(&sql, default_dialect);
+    let (command, context) = queries(node).and_then(|queries| queries.parse_text(text)).map_err(status)?;
     let Command::Statement(Statement::Select { query, emits: false, .. }) = command else {
         let text = "a view is read by SELECT … FROM view, without EMIT CHANGES";
         return Err(status(ServerError::new(Class::InvalidSqlStatement, text)));

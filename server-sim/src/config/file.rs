@@ -78,6 +78,7 @@ section! {
         listeners_security_protocol_map: String,
         max_record_size: u32,
         max_connections: u32,
+        sql_dialect: u32,
         tokens: Vec<Token>,
         token_path: PathBuf,
         enable_tls: bool,

@@ -128,6 +128,10 @@ pub struct Arguments {
     /// Maximum open connections; further connections are closed immediately [default: 10000]
     #[arg(long, value_name = "NUMBER")]
     pub(super) max_connections: Option<u32>,
+    /// SQL dialect of statements without WITH (DIALECT = …): 2 is standard SQL, and 1 is the SQL of release
+    /// bcdba41e [default: 2]
+    #[arg(long, value_name = "1|2", env = "HSTREAM_SQL_DIALECT")]
+    pub(super) sql_dialect: Option<u32>,
     /// Start even if the log is damaged; readers are told which batches are lost
     #[arg(long)]
     pub(super) serve_damaged_log: bool,

@@ -20,6 +20,8 @@ use crate::node::NodeConfig;
 use crate::tls::TlsFiles;
 use file::File;
 use flags::Subcommand;
+use hstream_query::engine::Dialect;
+use hstream_query::internal::WithDefaultDialect;
 use http::HostName;
 use std::path::{Path, PathBuf};
 use tracing::Level;
@@ -194,6 +196,16 @@ impl Arguments {
             return Err("--max-connections: it must be at least 1".to_owned());
         }
 
+        let sql = match self.sql_dialect.or(server.sql_dialect).map(Dialect) {
+            None | Some(Dialect::STANDARD) => default.sql,
+            Some(Dialect::FIRST) => {
+                default.sql.map(|engine| WithDefaultDialect::wrap(engine, Dialect::FIRST))
+            }
+            Some(Dialect(other)) => {
+                return Err(format!("--sql-dialect: {other} is not a dialect; use 1 or 2"));
+            }
+        };
+
         let command = self.command.and_then(Subcommand::for_backups);
         if command.is_none() && (self.folder.is_some() || self.backup != BackupFlags::default()) {
             return Err(
@@ -263,7 +275,7 @@ impl Arguments {
                 http_hosts: http_hosts.into_iter().map(HostName::into_text).collect(),
                 connectors,
                 store,
-                sql: default.sql,
+                sql,
             },
             nodes,
             log: LogSettings { level, color: self.log_with_color.or(server.log_with_color), file: log_file },

@@ -1,6 +1,7 @@
 //! An in-memory mirror of all stored queries, regardless of their owner.
 
 use super::definition::{DEFINITIONS, Definition, is_push};
+use super::release::StoredRelease;
 use super::report::Report;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Fitness};
@@ -58,6 +59,9 @@ pub(super) struct SqlCapability {
     /// The highest format of definitions that the node can read.
     #[serde(default = "first_version")]
     pub format: u32,
+    /// The release whose functions the node has. Release 0.6 publishes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<StoredRelease>,
 }
 
 fn first_version() -> u32 {
@@ -196,7 +200,9 @@ impl Catalog {
     /// Returns whether a node can run a query, only answer calls about it, or neither.
     pub(super) fn fitness(&self, id: &str, node: Candidate) -> Fitness {
         let is_too_new = |capability: SqlCapability, query: &Arc<Definition>| {
-            query.dialect().0 > capability.dialect || query.format() > capability.format
+            query.dialect().0 > capability.dialect
+                || query.format() > capability.format
+                || query.release > capability.release
         };
         match self.capability(node) {
             None => Fitness::Useless,

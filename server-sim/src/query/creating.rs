@@ -141,7 +141,7 @@ impl Queries {
         let resolved = self.resolve(caller, &read.query, read.context.dialect).await?;
         let mut definition = Definition::new(new.id.clone(), read.sql.clone(), &read.context, now_ms());
         resolved.store_in(&mut definition);
-        self.check_plan(&definition, &new.sql)?;
+        self.check_plan(&mut definition)?;
         definition.dead_letters = self.dead_letters(caller, read).await?;
         Ok((definition, resolved))
     }

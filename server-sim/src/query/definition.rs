@@ -1,6 +1,7 @@
 //! The stored definition of a query: its statement, sources, outputs and desired state.
 
 use super::inputs::{Input, StreamInput, ViewCopy, context_sources, parse_stored};
+use super::release::StoredRelease;
 use crate::store::{FIRST_LSN, Lsn, ShardId, StoreError};
 use crate::stream::StreamId;
 use crate::task::{DesiredState, Intent, TaskDefinition, decode_definition, new_task, producer};
@@ -51,6 +52,12 @@ pub struct Definition {
     /// The values of the statement's parameters, as in [`Context::parameters`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     parameters: String,
+    /// See [`Context::chose_first_dialect`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    chose_first_dialect: bool,
+    /// The first release that has all functions of the statement and of its views. `None` is release 0.6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) release: Option<StoredRelease>,
     /// An effect of the last `CREATE OR REPLACE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
@@ -143,6 +150,8 @@ impl Definition {
             sql: String::new(),
             dialect: None,
             parameters: String::new(),
+            chose_first_dialect: false,
+            release: None,
             notice: None,
             sources: Vec::new(),
             inputs: Vec::new(),
@@ -166,7 +175,9 @@ impl Definition {
     /// Sets the statement. Its dialect must not be earlier than the current one.
     pub(super) fn set_statement(&mut self, sql: String, context: &Context) {
         (self.sql, self.parameters) = (sql, context.parameters.clone());
+        self.chose_first_dialect |= context.chose_first_dialect;
         if context.dialect > Dialect::FIRST {
+            self.chose_first_dialect = false;
             (self.format, self.dialect) = (DIALECT_FORMAT, Some(context.dialect.0));
         }
     }
@@ -178,7 +189,10 @@ impl Definition {
 
     /// Returns the settings with which the statement must be parsed.
     pub fn context(&self) -> Context {
-        Context::new(self.dialect()).with_parameters(&self.parameters)
+        let mut context = Context::new(self.dialect()).with_parameters(&self.parameters);
+        // A node of release 0.6 leaves the field as it is when it moves the query to a later dialect.
+        context.chose_first_dialect = self.chose_first_dialect && context.dialect == Dialect::FIRST;
+        context
     }
 
     /// Parses the statement in its own context, and returns its `SELECT` and options. Names lack the query's namespace.
@@ -221,6 +235,7 @@ impl Definition {
             sql: self.sql.clone(),
             dialect: self.dialect().0,
             parameters: self.parameters.clone(),
+            chose_first_dialect: self.context().chose_first_dialect,
             generation: self.generation,
             inputs: self.inputs(),
         }

@@ -1,125 +1,179 @@
-//! Chooses the dialect in which a statement is parsed.
+//! Chooses the dialect in which a statement is parsed. `docs/decisions/0052-sql-dialects.md` gives the reasons.
 //!
-//! New statements get the lowest dialect of the present nodes, so that any node can take over their query. A stored query keeps
-//! its dialect.
+//! | The statement | Its dialect |
+//! | --- | --- |
+//! | has the option `DIALECT` | that of the option |
+//! | is a `CREATE OR REPLACE` that repeats a stored `SELECT` | that of the stored query |
+//! | computes no rows, and needs a later dialect than the default | the latest that all nodes have |
+//! | any other | the default of the node that the client called, or the latest that all nodes have if that is earlier |
 
 use super::definition::Definition;
 use super::manager::Queries;
-use super::statement::{NewStatement, invalid_sql};
+use super::statement::{NewQuery, NewStatement, invalid_sql};
 use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
-use hstream_query::engine::{Command, Context, Dialect, Query, SqlError};
+use hstream_query::engine::{Command, Context, Dialect, Query, SqlError, Statement};
+use hstream_query::internal::Release;
+use std::borrow::Cow;
 use std::sync::Arc;
 
+/// The first release that has the option `DIALECT`, and that reads a forwarded statement in the dialect of its sender.
+const CHOICE_RELEASE: Release = Release::new(0, 7);
+
+/// A statement as a client sent it.
+#[derive(Debug, Clone, Copy)]
+pub struct SqlText<'a> {
+    pub text: &'a str,
+    /// As in [`Context::parameters`].
+    pub parameters: &'a str,
+    /// Prefix for the stream names in the statement.
+    pub namespace: &'a str,
+    /// The default dialect of the node that the client called. `None` is the latest.
+    pub default_dialect: Option<Dialect>,
+}
+
+impl<'a> SqlText<'a> {
+    /// A statement without parameters and without a namespace.
+    pub fn new(text: &'a str, default_dialect: Option<Dialect>) -> SqlText<'a> {
+        SqlText { text, parameters: "", namespace: "", default_dialect }
+    }
+
+    /// The statement for which [`Queries::parse`] has returned this context. It gets that context again.
+    pub fn parsed_as(text: &'a str, context: &'a Context) -> SqlText<'a> {
+        let default_dialect = context.chose_first_dialect.then_some(Dialect::FIRST);
+        SqlText { parameters: &context.parameters, ..SqlText::new(text, default_dialect) }
+    }
+}
+
+impl NewQuery {
+    /// Returns the statement of the query.
+    pub fn text(&self) -> SqlText<'_> {
+        let NewQuery { sql, namespace, parameters, default_dialect, .. } = self;
+        SqlText { text: sql, parameters, namespace, default_dialect: *default_dialect }
+    }
+}
+
+/// A statement without its option `DIALECT`, and the context that the option or the default gives it.
+pub(super) struct Choice<'a> {
+    pub text: Cow<'a, str>,
+    pub context: Context,
+    has_option: bool,
+}
+
 impl Queries {
-    /// Returns the dialect of new statements.
-    pub fn dialect(&self) -> Dialect {
-        // A node without capabilities is starting or has no SQL. `check_nodes` refuses new queries in both cases.
-        let others = self.node_dialects().into_iter().filter_map(|(_, dialect)| dialect);
-        others.fold(self.context.dialect(), Dialect::min)
+    /// Returns the dialect that this node's configuration gives to statements. `None` is the latest.
+    pub fn default_dialect(&self) -> Option<Dialect> {
+        let engine = self.context.engine.as_ref()?;
+        Some(engine.default_dialect()).filter(|default| *default < engine.dialect())
     }
 
-    /// Returns a present node of an earlier release. Push queries and work queues came with the same release.
-    pub(crate) fn earlier_node(&self) -> Option<NodeId> {
-        let ownership = &self.context.ownership;
-        if ownership.session().is_exclusive() {
-            return None;
-        }
-        let present = ownership.present();
-        let catalog = self.context.catalog.read();
-        let earlier =
-            present.into_iter().find(|node| catalog.capability(*node).is_some_and(|known| !known.push));
-        earlier.map(|node| node.node)
-    }
-
-    /// Like [`Queries::earlier_node`], but includes nodes that have published no capabilities: they are starting, or
-    /// run a release without SQL.
-    pub(crate) fn possibly_earlier_node(&self) -> Option<NodeId> {
-        let me = self.context.ownership.me();
-        let silent =
-            self.node_dialects().into_iter().find(|(node, dialect)| *node != me && dialect.is_none());
-        self.earlier_node().or(silent.map(|(node, _)| node))
-    }
-
-    /// Returns the dialect of each present node that has published one. A node with an exclusive store has no peers.
-    fn node_dialects(&self) -> Vec<(NodeId, Option<Dialect>)> {
-        let ownership = &self.context.ownership;
-        if ownership.session().is_exclusive() {
-            return Vec::new();
-        }
-        let present = ownership.present();
-        let catalog = self.context.catalog.read();
-        let dialect = |node| catalog.capability(node).map(|capability| Dialect(capability.dialect));
-        present.into_iter().map(|node| (node.node, dialect(node))).collect()
-    }
-
-    /// Lists the present nodes whose dialect passes `is_listed`, separated by commas.
-    fn nodes_where(&self, is_listed: impl Fn(Option<Dialect>) -> bool) -> Option<String> {
-        let nodes = self.node_dialects().into_iter().filter(|(_, dialect)| is_listed(*dialect));
-        let nodes: Vec<String> = nodes.map(|(node, _)| node.to_string()).collect();
-        (!nodes.is_empty()).then(|| nodes.join(", "))
-    }
-
-    /// Rejects a new query that some node could not run. Nodes without SQL would also let clients trim its journal.
-    pub(super) fn check_nodes(&self, needed: Dialect) -> Result<()> {
-        let Some(nodes) = self.nodes_where(|dialect| dialect.is_none_or(|dialect| dialect < needed)) else {
-            return Ok(());
-        };
-        let text = format!(
-            "nodes of an earlier release are in the cluster: {nodes}; queries can be created once they are upgraded"
-        );
-        Err(ServerError::new(Class::WrongExecutionPlan, text))
-    }
-
-    /// Converts an error of the engine for the client. If the statement needs a later dialect, it names the nodes to upgrade.
+    /// Converts an error of the engine for the client. If the statement needs a later dialect, it says how to get that.
     pub fn sql_error(&self, error: &SqlError) -> ServerError {
-        let is_earlier =
-            |dialect: Option<Dialect>| dialect.is_some_and(|known| known < self.context.dialect());
-        match (error.class == SqlError::DIALECT).then(|| self.nodes_where(is_earlier)).flatten() {
-            Some(nodes) => {
-                let text = format!("{error}; upgrade these nodes, which run an earlier release: {nodes}");
-                ServerError::new(Class::InvalidQuerySql, text)
-            }
-            None => invalid_sql(error),
+        let latest = self.context.dialect();
+        if error.class != SqlError::DIALECT || latest == Dialect::FIRST {
+            return invalid_sql(error);
         }
+        let advice = match self.nodes_where(|dialect| dialect.is_some_and(|known| known < latest)) {
+            Some(nodes) => format!("upgrade these nodes, which run an earlier release: {nodes}"),
+            None => format!("to use dialect {0}, end the statement with WITH (DIALECT = {0})", latest.0),
+        };
+        ServerError::new(Class::InvalidQuerySql, format!("{error}; {advice}"))
     }
 
-    /// Parses a statement in the dialect of the cluster. A `CREATE OR REPLACE` that repeats a stored statement keeps its dialect.
+    /// Parses a statement that a client has sent to this node.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`]; `UNIMPLEMENTED` if the node has no engine.
     pub fn parse(&self, text: &str, parameters: &str) -> Result<(Command, Context)> {
-        self.parse_in("", text, parameters)
+        self.parse_text(SqlText { parameters, ..SqlText::new(text, self.default_dialect()) })
     }
 
-    /// Like [`Queries::parse`], for a statement whose stream names get the prefix `namespace`.
-    pub(super) fn parse_in(
-        &self,
-        namespace: &str,
-        text: &str,
-        parameters: &str,
-    ) -> Result<(Command, Context)> {
+    /// Like [`Queries::parse`], for a statement that another node may have forwarded.
+    ///
+    /// # Errors
+    /// As [`Queries::parse`].
+    pub fn parse_text(&self, sql: SqlText<'_>) -> Result<(Command, Context)> {
+        self.parse_chosen(sql).map(|(command, choice)| (command, choice.context))
+    }
+
+    /// Applies the option `DIALECT` of a statement, or else its default.
+    pub(super) fn choose<'a>(&self, sql: SqlText<'a>) -> Result<Choice<'a>> {
+        let option = self.context.engine()?.take_dialect(sql.text).map_err(|error| invalid_sql(&error))?;
+        let (latest, has_option) = (self.dialect(), option.is_some());
+        let (wanted, text) = match option {
+            Some((dialect, _)) if dialect > latest => {
+                let text = format!("some nodes lack SQL dialect {}", dialect.0);
+                return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
+            }
+            Some((dialect, text)) => (Some(dialect), text.into()),
+            None => (sql.default_dialect, sql.text.into()),
+        };
+        let mut context = Context::new(wanted.map_or(latest, |wanted| wanted.min(latest)));
+        context.chose_first_dialect = wanted == Some(Dialect::FIRST);
+        Ok(Choice { text, context: context.with_parameters(sql.parameters), has_option })
+    }
+
+    pub(super) fn parse_chosen<'a>(&self, sql: SqlText<'a>) -> Result<(Command, Choice<'a>)> {
         let engine = self.context.engine()?;
-        if text.trim().is_empty() {
+        if sql.text.trim().is_empty() {
             return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
         }
-        let context = |dialect| Context::new(dialect).with_parameters(parameters);
-        let current = self.dialect();
+        let choice = self.choose(sql)?;
+        let (text, chosen) = (&*choice.text, choice.context.dialect);
+        let context = |dialect| Context::new(dialect).with_parameters(sql.parameters);
         // This test spares all other statements a second parse.
-        if text.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"replace")) {
-            for dialect in (Dialect::FIRST.0..=engine.dialect().0).map(Dialect).filter(|one| *one != current)
-            {
+        if !choice.has_option && text.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"replace"))
+        {
+            for dialect in (Dialect::FIRST.0..=engine.dialect().0).map(Dialect).filter(|one| *one != chosen) {
                 let context = context(dialect);
                 if let Ok(command) = engine.parse(text, &context)
-                    && let Some(new) = NewStatement::of(command.clone(), text, &context, namespace)
+                    && let Some(new) = NewStatement::of(command.clone(), text, &context, sql.namespace)
                     && self.replaced(&new).is_some_and(|stored| new.repeats(&**engine, &stored))
                 {
-                    return Ok((command, context));
+                    return Ok((command, Choice { context, ..choice }));
                 }
             }
         }
-        let context = context(current);
-        Ok((engine.parse(text, &context).map_err(|error| self.sql_error(&error))?, context))
+        let error = match engine.parse(text, &choice.context) {
+            Ok(command) => return Ok((command, choice)),
+            Err(error) => error,
+        };
+        // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one meaning.
+        let latest = context(self.dialect());
+        if !choice.has_option
+            && latest.dialect > chosen
+            && let Ok(command) = engine.parse(text, &latest)
+            && !computes_rows(&command)
+        {
+            return Ok((command, Choice { context: latest, ..choice }));
+        }
+        Err(self.sql_error(&error))
+    }
+
+    /// Refuses to forward a statement to a node that would give it another meaning, because its release cannot choose a dialect.
+    ///
+    /// # Errors
+    /// [`Class::InvalidQuerySql`].
+    pub fn check_forwarding(&self, to: NodeId, sql: SqlText<'_>) -> Result<()> {
+        if !self.nodes_before(CHOICE_RELEASE).contains(&to) {
+            return Ok(());
+        }
+        let (command, ours) = self.parse_chosen(sql)?;
+        let is_same = |(their_command, theirs): (Command, Context)| match &command {
+            _ if ours.context.dialect == theirs.dialect => true,
+            Command::Statement(Statement::Select { query, .. }) => {
+                self.context.engine().is_ok_and(|engine| engine.is_same_read(query, [&ours.context, &theirs]))
+            }
+            command => !computes_rows(command) && *command == their_command,
+        };
+        if !ours.has_option && self.parse_text(SqlText { default_dialect: None, ..sql }).is_ok_and(is_same) {
+            return Ok(());
+        }
+        let text = format!(
+            "node {to} must run this statement, and its release cannot choose SQL dialect {}; upgrade that node",
+            ours.context.dialect.0
+        );
+        Err(ServerError::new(Class::InvalidQuerySql, text))
     }
 
     /// Returns the query whose statement `new` replaces.
@@ -145,5 +199,22 @@ impl Queries {
         let stored =
             definition.parse(engine).and_then(|(query, _)| Ok((query, definition.plan_context(engine)?)));
         stored.map_err(|error| invalid_sql(&error))
+    }
+}
+
+/// Whether a statement has a query, or values to insert.
+fn computes_rows(command: &Command) -> bool {
+    match command {
+        Command::Statement(statement) | Command::IfNotExists(statement) => matches!(
+            statement,
+            Statement::CreateStreamAs { .. }
+                | Statement::CreateView { .. }
+                | Statement::Insert { .. }
+                | Statement::InsertSelect { .. }
+                | Statement::Select { .. }
+                | Statement::Explain(_)
+        ),
+        Command::Describe(..) | Command::ShowFunctions | Command::AlterStream { .. } => false,
+        _ => true,
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct ViewCopy {
     pub dialect: u32,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub parameters: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub chose_first_dialect: bool,
     pub generation: u16,
     /// The streams start at the positions that belong to the copied state.
     pub inputs: Vec<Input>,
@@ -90,14 +92,17 @@ impl ViewCopy {
             let [one, other] = [self, other].map(|view| parse_stored(engine, &view.sql, &view.context()));
             one.is_ok_and(|(one, _)| other.is_ok_and(|(other, _)| is_same_select(&one, &other)))
         };
-        (&self.task, self.generation, self.context()) == (&other.task, other.generation, other.context())
+        (&self.task, self.generation, self.dialect, &self.parameters)
+            == (&other.task, other.generation, other.dialect, &other.parameters)
             && (self.sql == other.sql || has_same_select())
             && self.inputs.len() == other.inputs.len()
             && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other, engine))
     }
 
     fn context(&self) -> Context {
-        Context::new(Dialect(self.dialect)).with_parameters(&self.parameters)
+        let mut context = Context::new(Dialect(self.dialect)).with_parameters(&self.parameters);
+        context.chose_first_dialect = self.chose_first_dialect;
+        context
     }
 
     fn to_source(&self, engine: &dyn Engine, streams: &[&str]) -> Result<Source, SqlError> {

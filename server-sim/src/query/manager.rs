@@ -5,6 +5,7 @@ use super::context::QueryContext;
 use super::definition::{Definition, NEWEST_FORMAT, Source, is_push};
 use super::handle::{QueryHandle, not_found};
 use super::inputs::{Input, flatten};
+use super::release::StoredRelease;
 use super::report::Report;
 use super::run_loop::flush_results;
 use super::stopped_views::StoppedViews;
@@ -16,6 +17,7 @@ use crate::store::{Expect, Lag, Lsn, Measured, MetaMirror, MetaStore, ShardId, S
 use crate::task::{DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
 use async_trait::async_trait;
 use futures::future::join_all;
+use hstream_query::internal::Release;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -159,6 +161,7 @@ impl Queries {
             push: true,
             dialect: self.context.dialect().0,
             format: NEWEST_FORMAT,
+            release: StoredRelease::of(engine.as_ref().map_or(Release::CURRENT, |engine| engine.release())),
         };
         let said = catalog.read().capability(Candidate { node: me, session: Some(term.generation()) });
         if said != Some(capability) {

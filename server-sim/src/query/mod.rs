@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `manager` | lookups, cleanup and shutdown |
 //! | `dialects` | the dialect in which a statement is parsed |
+//! | `nodes`, `release` | the dialects and releases of the present nodes, and the queries that they can run |
 //! | `statement`, `validation` | statements that create a query, and their checks |
 //! | `resolving`, `inputs` | the streams and views that a statement names; their stored form |
 //! | `view_copies` | copies views into the queries that read them |
@@ -36,8 +37,10 @@ mod dialects;
 mod handle;
 mod inputs;
 mod manager;
+mod nodes;
 mod push;
 mod quiesce;
+mod release;
 mod replacing;
 mod report;
 mod resolving;
@@ -61,6 +64,7 @@ pub(crate) mod warnings;
 pub(crate) use catalog::QueryReaders;
 pub(crate) use context::QueryContext;
 pub(crate) use definition::Definition;
+pub(crate) use dialects::SqlText;
 pub(crate) use manager::{Queries, QueryDetails};
 pub(crate) use push::{PushId, PushResults};
 pub(crate) use quiesce::{QuiesceRequest, journals};

@@ -78,7 +78,9 @@ impl Queries {
         }
         self.check_push_support()?;
         self.check_push_limit(caller)?;
-        let new = NewQuery { id: id.clone(), sql: select, namespace: String::new(), parameters };
+        let default_dialect = self.default_dialect();
+        let new =
+            NewQuery { id: id.clone(), sql: select, namespace: String::new(), parameters, default_dialect };
         match self.create(caller, new).await {
             Err(error) if error.class() != Some(Class::QueryExists) => Err(error),
             _ => Ok(()),

@@ -53,7 +53,9 @@ impl Queries {
         let is_upgrade = statement.context.dialect > before.dialect();
         self.check_nodes(if is_upgrade { statement.context.dialect } else { Dialect::FIRST })?;
         if statement.context.dialect < before.dialect() {
-            let text = format!("query {} cannot return to the SQL of an earlier release", before.id);
+            let (id, from, to) = (&before.id, before.dialect().0, statement.context.dialect.0);
+            let text =
+                format!("query {id} has SQL dialect {from}, and gets dialect {to} only if you drop it first");
             return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
         }
         before.check_create(caller)?;
@@ -61,7 +63,7 @@ impl Queries {
         after.set_statement(statement.sql.clone(), &statement.context);
         let mut resolved = self.resolve(caller, &statement.query, statement.context.dialect).await?;
         resolved.store_in(&mut after);
-        self.check_plan(&after, &statement.sql)?;
+        self.check_plan(&mut after)?;
         after.dead_letters = self.dead_letters(caller, &statement).await?;
         after.check_create(caller)?;
         after.belongs_to(caller);

@@ -104,7 +104,7 @@ impl Queries {
         let name = &view.result.name;
         if dialect < Dialect::STANDARD {
             let text =
-                format!("{name} is a view, and a continuous query of an earlier release reads only streams");
+                format!("{name} is a view, and a continuous query of SQL dialect 1 reads only streams");
             return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
         }
         self.context.streams.catch_up().await?;

@@ -1,10 +1,11 @@
 //! Parses and plans the statement of a new query, so that a query that cannot run fails at creation.
 
 use super::definition::{Definition, is_push};
+use super::dialects::{Choice, SqlText};
 use super::manager::Queries;
 use super::statement::{NewQuery, NewStatement};
 use crate::error::{Class, Result, ServerError};
-use hstream_query::engine::{Command, Context, Dialect, SqlError, Statement};
+use hstream_query::engine::{Command, Dialect, SqlError, Statement};
 
 /// Makes a continuous query of any `SELECT`, with or without `EMIT`. The name of the stream is not used.
 const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
@@ -15,38 +16,34 @@ impl Queries {
     /// # Errors
     /// Fails if the statement is invalid or creates no query.
     pub(super) fn validate(&self, new: &NewQuery) -> Result<NewStatement> {
-        if is_push(&new.id) { self.parse_push(new) } else { self.parse_new(new) }
+        if is_push(&new.id) { self.parse_push(new.text()) } else { self.parse_new(new.text()) }
     }
 
-    /// Plans a new definition, whose sources are resolved. `written` is the statement as the user wrote it.
-    pub(super) fn check_plan(&self, definition: &Definition, written: &str) -> Result<()> {
-        // A push query may have got a prefix.
-        let prefix = definition.sql.len().saturating_sub(written.len());
-        self.context
-            .plan(definition)
-            .map(drop)
-            .map_err(|error| self.sql_error(&without_prefix(error, prefix)))
+    /// Plans a new definition, whose sources are resolved, and checks that all nodes have its functions.
+    pub(super) fn check_plan(&self, definition: &mut Definition) -> Result<()> {
+        let has_prefix = definition.is_push() && definition.sql.starts_with(PUSH_PREFIX);
+        let prefix = if has_prefix { PUSH_PREFIX.len() } else { 0 };
+        self.context.plan(definition).map_err(|error| self.sql_error(&without_prefix(error, prefix)))?;
+        self.require_functions(definition)
     }
 
-    fn parse_new(&self, new: &NewQuery) -> Result<NewStatement> {
-        let (command, context) = self.parse_in(&new.namespace, &new.sql, &new.parameters)?;
-        NewStatement::of(command, &new.sql, &context, &new.namespace).ok_or_else(no_query)
+    fn parse_new(&self, sql: SqlText<'_>) -> Result<NewStatement> {
+        let (command, Choice { text, context, .. }) = self.parse_chosen(sql)?;
+        NewStatement::of(command, &text, &context, sql.namespace).ok_or_else(no_query)
     }
 
     /// From [`Dialect::STANDARD`] on, a push query is stored as it is, because `CREATE STREAM` refuses `LIMIT`.
-    fn parse_push(&self, new: &NewQuery) -> Result<NewStatement> {
+    fn parse_push(&self, select: SqlText<'_>) -> Result<NewStatement> {
         let engine = self.context.engine()?;
-        let context = Context::new(self.dialect()).with_parameters(&new.parameters);
-        let mut plain_error = None;
-        if context.dialect >= Dialect::STANDARD {
-            match engine.parse(&new.sql, &context) {
-                Ok(Command::Statement(Statement::Select { query, emits: true, options })) => {
-                    return Ok(NewStatement::of_push(query, options, &new.sql, context));
-                }
-                other => plain_error = other.err(),
+        let Choice { text, context, .. } = self.choose(select)?;
+        let is_standard = context.dialect >= Dialect::STANDARD;
+        let plain_error = match engine.parse(&text, &context) {
+            Ok(Command::Statement(Statement::Select { query, emits: true, options })) if is_standard => {
+                return Ok(NewStatement::of_push(query, options, &text, context));
             }
-        }
-        let sql = format!("{PUSH_PREFIX}{}", new.sql);
+            other => other.err().filter(|error| is_standard || error.class == SqlError::DIALECT),
+        };
+        let sql = format!("{PUSH_PREFIX}{text}");
         let command = engine.parse(&sql, &context).map_err(|error| {
             self.sql_error(&plain_error.unwrap_or_else(|| without_prefix(error, PUSH_PREFIX.len())))
         })?;
@@ -55,15 +52,13 @@ impl Queries {
 
     /// Returns the sources of a `SELECT` that is valid as a push query.
     pub fn push_sources(&self, select: &str, parameters: &str) -> Option<Vec<String>> {
-        let (sql, parameters) = (select.to_owned(), parameters.to_owned());
-        let new = NewQuery { id: String::new(), sql, namespace: String::new(), parameters };
-        Some(self.parse_push(&new).ok()?.query.sources)
+        let select = SqlText { parameters, ..SqlText::new(select, self.default_dialect()) };
+        Some(self.parse_push(select).ok()?.query.sources)
     }
 
     /// Returns the query that an `OR REPLACE` statement replaces: the one that writes its stream or view.
-    pub fn replaced_by(&self, sql: &str, namespace: &str, parameters: &str) -> Option<String> {
-        let (command, context) = self.parse_in(namespace, sql, parameters).ok()?;
-        Some(self.replaced(&NewStatement::of(command, sql, &context, namespace)?)?.id.clone())
+    pub fn replaced_by(&self, sql: SqlText<'_>) -> Option<String> {
+        Some(self.replaced(&self.parse_new(sql).ok()?)?.id.clone())
     }
 }
 

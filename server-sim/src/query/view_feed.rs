@@ -58,7 +58,9 @@ impl Queries {
         let sql = format!(
             "CREATE STREAM `{feed}` AS SELECT *{constant} FROM `{view}` WITH (CHANGE_COLUMN = {CHANGE_COLUMN});"
         );
-        Ok(NewQuery { id: feed.to_owned(), sql, namespace: String::new(), parameters: String::new() })
+        // The statement needs the latest dialect, whatever the node's default is.
+        let (namespace, parameters, default_dialect) = (String::new(), String::new(), None);
+        Ok(NewQuery { id: feed.to_owned(), sql, namespace, parameters, default_dialect })
     }
 
     /// Explains why a feed does not follow the view. Returns `None` if it does, or if the store fails.

@@ -4,6 +4,7 @@
 mod wire;
 
 mod catalog;
+mod dialects;
 mod faults;
 mod joins;
 mod lookups;

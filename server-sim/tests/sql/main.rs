@@ -2,6 +2,7 @@
 
 mod audit_log;
 mod dead_letter_streams;
+mod dialects;
 mod join_recovery;
 mod large_views;
 mod lifecycle;

@@ -23,6 +23,11 @@ pub struct Server {
 impl Server {
     /// Starts the server with these lines in the token file.
     pub fn start(tokens: &str) -> Server {
+        Server::with_flags(tokens, &[])
+    }
+
+    /// Like [`Server::start`], with further flags.
+    pub fn with_flags(tokens: &str, further: &[&str]) -> Server {
         let (folder, http) = (TempDir::new().unwrap(), Port::keep());
         write_tokens(&folder, tokens);
         let path = |name: &str| folder.path().join(name).display().to_string();
@@ -33,10 +38,11 @@ impl Server {
             ["--io-connector".into(), format!("source fixture {} -S -E {FIXTURES}/source.py", python())],
             ["--io-connector".into(), format!("sink fixture {} -S -E {FIXTURES}/destination.py", python())],
         ];
+        let flags =
+            flags.into_iter().flatten().chain(further.iter().map(|flag| (*flag).to_owned())).collect();
         let binary = env!("CARGO_BIN_EXE_hstream-server").into();
         let log = Some(path("log").into());
-        let options =
-            ServerOptions { binary, flags: flags.concat(), log, ..ServerOptions::new(path("data")) };
+        let options = ServerOptions { binary, flags, log, ..ServerOptions::new(path("data")) };
         Server {
             process: ServerProcess::start(&options).unwrap_or_else(|error| panic!("{error:#}")),
             http,

@@ -270,6 +270,39 @@ async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, at_ms: u64, view
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queries_that_chose_the_first_dialect_run_on_earlier_nodes() {
+    let Some(old) = old_server_with(&[Feature::StandardSql]).await else { return };
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let (mut seats, new) = (seats(&nats, logs.path()), server_binary());
+    seats[0].options.flags.extend(["--sql-dialect".into(), "1".into()]);
+    std::thread::scope(|scope| {
+        for (seat, release) in seats.iter_mut().zip([&new, &old, &old]) {
+            scope.spawn(move || seat.start(release));
+        }
+    });
+    until_all_run(&seats).await;
+    execute_at(&seats[0], "CREATE STREAM rides;").await.unwrap();
+    for sql in [
+        "CREATE OR REPLACE VIEW by_flag AS SELECT COUNT(*) AS n FROM rides GROUP BY 1;",
+        "CREATE OR REPLACE VIEW by_option AS SELECT COUNT(*) AS n FROM rides GROUP BY 1 WITH (DIALECT = 1);",
+    ] {
+        poll(sql, async || execute_at(&seats[0], sql).await.is_ok()).await;
+    }
+    append_and_check(&seats[0], 0..5, 0, &["by_flag", "by_option"]).await;
+
+    seats[0].process.take().unwrap().stop().unwrap();
+    append_and_check(&seats[1], 5..10, 0, &["by_flag", "by_option"]).await;
+    seats[0].start(&new);
+    until_all_run(&seats).await;
+    append_and_check(&seats[0], 10..15, 0, &["by_flag", "by_option"]).await;
+    // The length is 2 in the first dialect, and 3 in the dialect that release 0.6 would apply.
+    match execute_at(&seats[0], "SELECT ARRAY_LENGTH([n, n, n, n][0:2]) AS n FROM by_flag;").await {
+        Ok(length) => assert_eq!(length, 2),
+        Err(refusal) => assert!(refusal.contains("cannot choose SQL dialect 1"), "{refusal}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
     let Some(old) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());

@@ -3,15 +3,17 @@
 use super::pages::Pages;
 use super::selection::{ReadOrigin, Selection};
 use super::statement::Streams;
+use crate::api::forwarded_identity::default_dialect;
 use crate::api::query::queries;
 use crate::api::subscription::first_of;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Charge, hand_over};
 use crate::node::access::Access;
+use crate::query::SqlText;
 use crate::store::background;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use hstream_query::engine::{Command, Statement};
+use hstream_query::engine::{Command, Dialect, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::extension::{SelectRequest, SelectResponse};
 use prost::Message as _;
@@ -25,12 +27,12 @@ pub(in crate::api) async fn select(
     node: &Access,
     request: Request<Streaming<SelectRequest>>,
 ) -> Result<Response<Responses>, Status> {
-    let call = ReadOrigin::of(&request);
+    let (call, default_dialect) = (ReadOrigin::of(&request), default_dialect(node, request.metadata()));
     let mut requests = request.into_inner();
     let first = first_of(&mut requests).await.map_err(status)?;
     let (credit, streams) =
         (first.credit, if first.detect_push_query { Streams::Advise } else { Streams::Scan });
-    let Some(selection) = classify(node, first).await.map_err(status)? else {
+    let Some(selection) = classify(node, first, default_dialect).await.map_err(status)? else {
         let response = SelectResponse { is_push_query: true, end: true, ..SelectResponse::default() };
         return Ok(Response::new(stream::iter([Ok(response)]).boxed()));
     };
@@ -61,7 +63,11 @@ pub(in crate::api) async fn select(
 }
 
 /// Parses the statement. Returns `None` for a push query that the client wants to have detected.
-async fn classify(node: &Access, request: SelectRequest) -> Result<Option<Selection>> {
+async fn classify(
+    node: &Access,
+    request: SelectRequest,
+    default_dialect: Option<Dialect>,
+) -> Result<Option<Selection>> {
     let SelectRequest { sql, parameters, detect_push_query, .. } = request;
     let queries = queries(node)?;
     if detect_push_query && let Some(sources) = queries.push_sources(&sql, &parameters) {
@@ -75,7 +81,8 @@ async fn classify(node: &Access, request: SelectRequest) -> Result<Option<Select
             }
         }
     }
-    let text = match queries.parse(&sql, &parameters)? {
+    let statement = SqlText { parameters: &parameters, ..SqlText::new(&sql, default_dialect) };
+    let text = match queries.parse_text(statement)? {
         (Command::Statement(Statement::Select { query, emits: false, .. }), context) => {
             return Ok(Some(Selection { sql, query, context, namespace: String::new() }));
         }

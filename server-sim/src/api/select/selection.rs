@@ -11,7 +11,7 @@ use crate::api::{placement, response};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::Definition;
+use crate::query::{Definition, SqlText};
 use hstream_query::engine::{Context, Dialect, Query};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{ErrorCode, ExecuteViewQueryWithNamespaceRequest};
@@ -138,6 +138,8 @@ impl Selection {
         if call.is_forwarded {
             return Err(status(placement::wrong_node(Kind::View)));
         }
+        let queries = queries(node).map_err(status)?;
+        queries.check_forwarding(owner, SqlText::parsed_as(&self.sql, &self.context)).map_err(status)?;
         let owner = Peer::find(node, owner, "serves the view").ok_or_else(|| {
             let text = format!("its node {owner} is down, and no other node has taken it over yet");
             status(ServerError::new(Class::ServerNotAvailable, text))
@@ -158,15 +160,15 @@ impl Selection {
             }
         }
         let request = ExecuteViewQueryWithNamespaceRequest {
-            sql: self.terminated_sql(),
+            sql: self.terminated_sql(queries.dialect()),
             namespace: self.namespace.clone(),
         };
         Ok((remote::single_page(&owner, &call.origin, request).await?, None))
     }
 
-    /// Returns the statement with the semicolon that earlier releases require.
-    fn terminated_sql(&self) -> String {
-        match self.context.dialect == Dialect::FIRST && !self.query.text.trim_end().ends_with(';') {
+    /// Returns the statement with the semicolon that earlier releases require, if the cluster has such a node.
+    fn terminated_sql(&self, cluster_dialect: Dialect) -> String {
+        match cluster_dialect == Dialect::FIRST && !self.query.text.trim_end().ends_with(';') {
             true => format!("{}\n;", self.query.text),
             false => self.sql.clone(),
         }

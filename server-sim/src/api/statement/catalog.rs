@@ -6,7 +6,7 @@ use crate::api::query_progress::{live_queries, live_query};
 use crate::api::{connector, stream, view};
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::Definition;
+use crate::query::{Definition, QueryDetails};
 use hstream_query::engine::Kind;
 use hstreamdb_proto::api::{self as wire, TaskStatusPb};
 use serde_json::{Value, json};
@@ -18,10 +18,7 @@ pub(super) async fn show(node: &Access, kind: Kind) -> Result<Value> {
             ("streams", streams.iter().map(stream_json).collect())
         }
         Kind::Query => ("queries", live_queries(node).await.iter().map(query::to_json).collect()),
-        Kind::View => {
-            let views = view::list(node, wire::ListViewsRequest {}).await?.views;
-            ("views", views.iter().map(view_json).collect())
-        }
+        Kind::View => ("views", view::visible(node).await?.iter().map(view_json).collect()),
         Kind::Connector => {
             let connectors = connector::list(node, wire::ListConnectorsRequest {}).await?.connectors;
             ("connectors", connectors.iter().map(connector_json).collect())
@@ -74,7 +71,7 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Value> {
         }
         Kind::View => {
             let shown = node.visible_query(&queries(node)?.view(name).await?.id).await?;
-            let settings = view_json(&view::to_wire(&shown));
+            let settings = view_json(&shown);
             json!({"kind": "view", "name": name, "settings": settings, "columns": columns(node, &shown.definition)?})
         }
         Kind::Query => {
@@ -111,7 +108,8 @@ pub(super) fn stream_json(stream: &wire::Stream) -> Value {
     })
 }
 
-fn view_json(view: &wire::View) -> Value {
+fn view_json(shown: &QueryDetails) -> Value {
+    let view = view::to_wire(shown);
     let status = TaskStatusPb::try_from(view.status).unwrap_or(TaskStatusPb::TaskUnknown);
     json!({
         "viewId": view.view_id,
@@ -120,6 +118,7 @@ fn view_json(view: &wire::View) -> Value {
         "sql": view.sql,
         "schema": view.schema,
         "queryName": view.query_name,
+        "dialect": shown.definition.dialect().0,
     })
 }
 

@@ -9,6 +9,7 @@ mod insert;
 
 use super::audit::Entry;
 use super::encoded_rows::{EncodedRows, decoded};
+use super::forwarded_identity::default_dialect;
 use super::peer::{Peer, forward_as_client};
 use super::query::{create_named, queries};
 use super::select::{ReadOrigin, Selection, Streams, whole_result};
@@ -17,7 +18,7 @@ use super::{connector, placement, query, stream, stream_changes, view};
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::NewQuery;
+use crate::query::{NewQuery, SqlText};
 use crate::stream::RetentionChange;
 use bytes::Bytes;
 use catalog::{is_missing, stream_json};
@@ -46,7 +47,8 @@ pub(super) async fn execute_encoded(
     request: Request<wire::CommandQuery>,
 ) -> Result<Response<EncodedRows>, Status> {
     let sql = &request.get_ref().stmt_text;
-    let (command, context) = queries(node).and_then(|queries| queries.parse(sql, "")).map_err(status)?;
+    let text = SqlText::new(sql, default_dialect(node, request.metadata()));
+    let (command, context) = queries(node).and_then(|queries| queries.parse_text(text)).map_err(status)?;
     let entry = Entry::begin(node, changes::change(&command, sql)).requested_with(request.metadata());
     entry.end(execute_parsed(node, request, command, context).await)
 }
@@ -72,28 +74,30 @@ async fn execute_parsed(
                 .await
                 .map_err(|_| status(late()))??
         }
-        command => match elsewhere(node, &command, &sql).await.map_err(status)? {
-            Some(to) => {
-                let forwarded = forward_as_client(&to, request, |mut client, request| async move {
-                    client.execute_query(request).await
-                });
-                return Ok(forwarded.await?.map(|response| EncodedRows::of(&response.result_set)));
-            }
-            None => match command {
-                Command::Statement(Statement::CreateConnector {
-                    name,
-                    is_source,
-                    target,
-                    if_not_exists,
-                    config,
-                }) => {
-                    let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
-                    let request = wire::CreateConnectorRequest { name, r#type, target, config };
-                    return create_connector(node, request, if_not_exists).await;
+        command => {
+            match elsewhere(node, &command, SqlText::parsed_as(&sql, &context)).await.map_err(status)? {
+                Some(to) => {
+                    let forwarded = forward_as_client(&to, request, |mut client, request| async move {
+                        client.execute_query(request).await
+                    });
+                    return Ok(forwarded.await?.map(|response| EncodedRows::of(&response.result_set)));
                 }
-                command => run(node, command, sql, &context).await?,
-            },
-        },
+                None => match command {
+                    Command::Statement(Statement::CreateConnector {
+                        name,
+                        is_source,
+                        target,
+                        if_not_exists,
+                        config,
+                    }) => {
+                        let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
+                        let request = wire::CreateConnectorRequest { name, r#type, target, config };
+                        return create_connector(node, request, if_not_exists).await;
+                    }
+                    command => run(node, command, sql, &context).await?,
+                },
+            }
+        }
     };
     Ok(Response::new(EncodedRows::of(&rows.into_iter().filter_map(structure).collect::<Vec<_>>())))
 }
@@ -137,7 +141,7 @@ fn in_view_row(row: Bytes) -> Bytes {
 }
 
 /// Returns the peer that owns the statement's target, or `None` if this node runs the statement.
-async fn elsewhere(node: &Access, command: &Command, text: &str) -> Result<Option<Peer>> {
+async fn elsewhere(node: &Access, command: &Command, text: SqlText<'_>) -> Result<Option<Peer>> {
     let Command::Statement(statement) = command else { return Ok(None) };
     let (kind, id) = match statement {
         Statement::Drop { kind: Kind::Query, name, .. }
@@ -149,7 +153,7 @@ async fn elsewhere(node: &Access, command: &Command, text: &str) -> Result<Optio
         | Statement::Pause(Kind::Connector, name)
         | Statement::Resume(Kind::Connector, name) => (Owned::Connector, name.clone()),
         Statement::CreateStreamAs { or_replace: true, .. }
-        | Statement::CreateView { or_replace: true, .. } => match queries(node)?.replaced_by(text, "", "") {
+        | Statement::CreateView { or_replace: true, .. } => match queries(node)?.replaced_by(text) {
             Some(id) => (Owned::Query, id),
             None => return Ok(None),
         },
@@ -161,6 +165,9 @@ async fn elsewhere(node: &Access, command: &Command, text: &str) -> Result<Optio
         _ => return Ok(None),
     };
     let owner = placement::owner(node, kind, &id).await?;
+    if owner != node.me() {
+        queries(node)?.check_forwarding(owner, text)?;
+    }
     Ok(Peer::find(node, owner, "serves it").filter(|_| owner != node.me()))
 }
 
@@ -223,9 +230,11 @@ async fn run_statement(
             Ok(vec![json!({"created_stream": stream_json(&created)})])
         }
         Statement::CreateStreamAs { name, .. } | Statement::InsertSelect { stream: name, .. } => {
-            create_query(node, text, name, "stream_query_id").await
+            create_query(node, SqlText::parsed_as(&text, context), name, "stream_query_id").await
         }
-        Statement::CreateView { name, .. } => create_query(node, text, name, "view_query_id").await,
+        Statement::CreateView { name, .. } => {
+            create_query(node, SqlText::parsed_as(&text, context), name, "view_query_id").await
+        }
         Statement::Insert { stream, record } => insert::insert(node, &stream, &[record]).await,
         Statement::Show(kind) => Ok(vec![catalog::show(node, kind).await?]),
         Statement::Drop { kind, name, if_exists } => done(match drop_resource(node, kind, name).await {
@@ -270,8 +279,10 @@ fn stream_of(name: String, options: &Options) -> wire::Stream {
 }
 
 /// Creates a query that is named after its result. A second row warns if a replaced query has lost its groups.
-async fn create_query(node: &Access, sql: String, result: String, label: &str) -> Result<Vec<Value>> {
-    let new = NewQuery { id: result, sql, namespace: String::new(), parameters: String::new() };
+async fn create_query(node: &Access, sql: SqlText<'_>, result: String, label: &str) -> Result<Vec<Value>> {
+    let (sql, default_dialect) = (sql.text.to_owned(), sql.default_dialect);
+    let new =
+        NewQuery { id: result, sql, namespace: String::new(), parameters: String::new(), default_dialect };
     let created = create_named(node, new).await?.definition;
     let warning = created.notice.as_ref().map(|notice| json!({"warning": notice}));
     Ok([json!({label: created.id})].into_iter().chain(warning).collect())

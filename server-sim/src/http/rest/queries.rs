@@ -52,6 +52,8 @@ struct QueryInfo {
     name: String,
     /// The statement, as it was written.
     sql: String,
+    /// The SQL dialect of the statement: 1 or 2.
+    dialect: u32,
     /// The source streams.
     sources: Vec<String>,
     /// The result stream.
@@ -102,6 +104,7 @@ impl From<QueryDetails> for QueryInfo {
         QueryInfo {
             name: definition.id.clone(),
             sql: definition.sql.clone(),
+            dialect: definition.dialect().0,
             sources: definition.sources.iter().map(|source| source.name.clone()).collect(),
             result: definition.result.name.clone(),
             creation_time: format_time(Some(timestamp(definition.created_ms))),

@@ -10,6 +10,9 @@
 {{- if eq (toString .Values.logFormat) "json" -}}
 {{- $_ := set $server "log-format" "json" -}}
 {{- end -}}
+{{- if eq (toString .Values.sqlDialect) "1" -}}
+{{- $_ := set $server "sql-dialect" 1 -}}
+{{- end -}}
 {{- if .Values.tokens.secret -}}
 {{- $_ := set $server "token-path" "/etc/hstream/tokens" -}}
 {{- end -}}
