@@ -7,6 +7,7 @@ use super::{
     ShardId, ShardSpec, TailWatch,
 };
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 
@@ -50,6 +51,14 @@ pub trait Layer: Send + Sync + fmt::Debug + 'static {
 pub struct Layered<L>(pub L);
 
 impl<L: Layer> Layered<L> {
+    /// Boxes [`Layer::call`]. Rust 1.91 cannot prove that a future which awaits it directly is `Send`.
+    fn call<T: Send + 'static>(
+        &self,
+        call: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> BoxFuture<'_, Result<T>> {
+        Box::pin(self.0.call(call))
+    }
+
     /// Converts an LSN that is either that of a batch or the tail plus one.
     fn public_position(&self, shard: ShardId, found: Lsn) -> Lsn {
         let map = self.0.lsn_map(shard);
@@ -62,12 +71,12 @@ impl<L: Layer> Layered<L> {
 impl<L: Layer> LogStore for Layered<L> {
     async fn create_shards(&self, shards: &[ShardSpec]) -> Result<()> {
         let (log, shards) = (self.0.log().clone(), shards.to_vec());
-        self.0.call(async move { log.create_shards(&shards).await }).await
+        self.call(async move { log.create_shards(&shards).await }).await
     }
 
     async fn delete_shards(&self, shards: &[ShardId]) -> Result<()> {
         let (log, shards) = (self.0.log().clone(), shards.to_vec());
-        self.0.call(async move { log.delete_shards(&shards).await }).await
+        self.call(async move { log.delete_shards(&shards).await }).await
     }
 
     fn shards(&self) -> Vec<ShardSpec> {
@@ -76,7 +85,7 @@ impl<L: Layer> LogStore for Layered<L> {
 
     async fn set_retention(&self, shards: &[ShardId], secs: u32, revision: u64) -> Result<Option<u32>> {
         let (log, shards) = (self.0.log().clone(), shards.to_vec());
-        self.0.call(async move { log.set_retention(&shards, secs, revision).await }).await
+        self.call(async move { log.set_retention(&shards, secs, revision).await }).await
     }
 
     fn replicas(&self, shard: ShardId) -> Option<u32> {
@@ -89,12 +98,12 @@ impl<L: Layer> LogStore for Layered<L> {
 
     async fn raise_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<()> {
         let (log, shards) = (self.0.log().clone(), shards.to_vec());
-        self.0.call(async move { log.raise_replicas(&shards, replicas).await }).await
+        self.call(async move { log.raise_replicas(&shards, replicas).await }).await
     }
 
     async fn lower_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<Vec<ShardId>> {
         let (log, shards) = (self.0.log().clone(), shards.to_vec());
-        self.0.call(async move { log.lower_replicas(&shards, replicas).await }).await
+        self.call(async move { log.lower_replicas(&shards, replicas).await }).await
     }
 
     fn copies(&self, chosen: Option<u32>) -> u32 {
@@ -107,7 +116,7 @@ impl<L: Layer> LogStore for Layered<L> {
 
     async fn peers(&self) -> Result<Vec<crate::StorePeer>> {
         let log = self.0.log().clone();
-        self.0.call(async move { log.peers().await }).await
+        self.call(async move { log.peers().await }).await
     }
 
     fn missing_copies(&self) -> Vec<MissingReplicas> {
@@ -121,12 +130,12 @@ impl<L: Layer> LogStore for Layered<L> {
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {
         let log = self.0.log().clone();
-        self.0.call(async move { log.fence(shard, producer, epoch).await }).await
+        self.call(async move { log.fence(shard, producer, epoch).await }).await
     }
 
     async fn named_positions(&self, shard: ShardId) -> Result<Vec<NamedPosition>> {
         let log = self.0.log().clone();
-        self.0.call(async move { log.named_positions(shard).await }).await
+        self.call(async move { log.named_positions(shard).await }).await
     }
 
     fn stamps_lost_ms(&self, shard: ShardId) -> Option<u64> {
@@ -158,18 +167,18 @@ impl<L: Layer> LogStore for Layered<L> {
 
     async fn trim(&self, shard: ShardId, up_to: Lsn) -> Result<()> {
         let (log, up_to) = (self.0.log().clone(), self.0.lsn_map(shard).stored_up_to(up_to));
-        self.0.call(async move { log.trim(shard, up_to).await }).await
+        self.call(async move { log.trim(shard, up_to).await }).await
     }
 
     async fn find_time(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
         let log = self.0.log().clone();
-        let found = self.0.call(async move { log.find_time(shard, time_ms).await }).await?;
+        let found = self.call(async move { log.find_time(shard, time_ms).await }).await?;
         Ok(self.public_position(shard, found))
     }
 
     async fn find_kept(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
         let log = self.0.log().clone();
-        let found = self.0.call(async move { log.find_kept(shard, time_ms).await }).await?;
+        let found = self.call(async move { log.find_kept(shard, time_ms).await }).await?;
         Ok(self.public_position(shard, found))
     }
 
@@ -191,12 +200,12 @@ impl<L: Layer> LogStore for Layered<L> {
 
     async fn catch_up(&self, shards: &[ShardId]) -> Result<()> {
         let (log, shards) = (self.0.log().clone(), shards.to_vec());
-        self.0.call(async move { log.catch_up(&shards).await }).await
+        self.call(async move { log.catch_up(&shards).await }).await
     }
 
     async fn outgrow(&self, given_out: &[(ShardId, Lsn)]) -> Result<()> {
         let stored = |&(shard, lsn): &(ShardId, Lsn)| (shard, self.0.lsn_map(shard).stored_up_to(lsn));
         let (log, given_out) = (self.0.log().clone(), Vec::from_iter(given_out.iter().map(stored)));
-        self.0.call(async move { log.outgrow(&given_out).await }).await
+        self.call(async move { log.outgrow(&given_out).await }).await
     }
 }
