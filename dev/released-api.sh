@@ -2,6 +2,8 @@
 # Checks that this tree still has the public Rust API of each release, by comparing rustdoc's JSON output. Accepted breaks are
 # listed in dev/released-api/allowed.txt. cargo-semver-checks does not follow re-exports across crates, which the server relies on.
 #
+# It also checks the additions since the newest release: the server's internals must be hidden, and public types must be able to grow.
+#
 # The JSON of a release is generated once per compiler version, below .setup/released/.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -3,7 +3,7 @@
 
 version.py          lists the lines that have another version, and exits with 1 if there are any
 version.py show     prints the version
-version.py 0.7.0    writes a version everywhere
+version.py X.Y.Z    writes a version everywhere
 """
 
 import re
@@ -17,7 +17,7 @@ WORKSPACE = r'^\[workspace\.package\]\nversion = "([^"]+)"'
 # File patterns (for `git ls-files`) and the expression that finds the version. A file without a match is an error.
 LOCATIONS = [
     (SOURCE, WORKSPACE),
-    (SOURCE, r'^[\w-]+ = \{ path = "[^"]+", version = "([^"]+)"'),
+    (SOURCE, r'^[\w-]+ = \{ path = "[^"]+", version = "=([^"]+)"'),
     ("package.json", r'^  "version": "([^"]+)"'),
     ("bindings-node/package.json", r'^  "version": "([^"]+)"'),
     # The first two are the package's own.

@@ -1,6 +1,6 @@
 """Compares folders of rustdoc JSON: released-api CURRENT RELEASE=FOLDER...
 
-dev/released-api.sh generates the folders and runs this program.
+The last release is the newest. dev/released-api.sh generates the folders and runs this program.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import allow_list
+from additions import find_additions
 from compare import find_breaks
 from workspace import Workspace
 
@@ -27,7 +28,8 @@ def main(current: str, *released: str) -> int:
         if release in folders:
             old = Workspace(Path(folders[release]))
             checked |= {(release, crate) for crate in old.crates}
-            details = {str(found): found.detail for found in find_breaks(old, new)}
+            additions = find_additions(old, new) if release == list(folders)[-1] else []
+            details = {str(found): found.detail for found in find_breaks(old, new) + additions}
         breaks, unused = allow_list.check(list(details), [entry for entry in entries if entry.release == release])
         for line in breaks:
             print(f"{release} {line}" + (f"\n    {details[line]}" if details[line] else ""))

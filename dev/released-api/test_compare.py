@@ -8,13 +8,14 @@ import unittest
 from pathlib import Path
 
 import allow_list
+from additions import find_additions
 from compare import find_breaks
 from workspace import Workspace
 
 RUSTDOC = [str(Path(__file__).with_name("rustdoc.sh")), "-Zunstable-options", "--output-format=json"]
 
 
-def document(app: str, base: str = "") -> Workspace:
+def document(app: str, base: str = "", app_name: str = "app") -> Workspace:
     """Documents the crate `app` and its dependency `base`."""
     with tempfile.TemporaryDirectory() as folder:
 
@@ -25,8 +26,39 @@ def document(app: str, base: str = "") -> Workspace:
         rustdoc = [*RUSTDOC, "--document-hidden-items", "--out-dir=."]
         run(["rustc", "--emit=metadata"], "base", base)
         run(rustdoc, "base", base)
-        run([*rustdoc, "--extern=base=libbase.rmeta"], "app", app)
+        run([*rustdoc, "--extern=base=libbase.rmeta"], app_name, app)
         return Workspace(Path(folder))
+
+
+class Additions(unittest.TestCase):
+    def test_new_internals_must_be_hidden_and_new_types_must_be_able_to_grow(self) -> None:
+        old = document(
+            "pub mod node { pub struct Node(()); } pub use base::Log;", "pub struct Log(());", "hstream_server"
+        )
+        new = document(
+            """
+            pub mod node { pub struct Node(()); impl Node { pub fn port(&self) {} } }
+            pub mod local_cluster {
+                pub struct Plan { pub nodes: u32 }
+                pub enum Fault { Kill }
+                pub struct Handle { nodes: u32 }
+                #[non_exhaustive] pub enum State { Up }
+            }
+            pub use base::Log;""",
+            """
+            pub struct Log(());
+            impl Log { pub fn trim(&self) {} #[doc(hidden)] pub fn sync(&self) {} }
+            pub fn open() {}
+            #[doc(hidden)] pub mod internal { pub struct Lane { pub id: u32 } }""",
+            "hstream_server",
+        )
+        expected = [
+            "base::Log::trim: new public internal",
+            "base::open: new public internal",
+            "hstream_server::local_cluster::Fault: new type that cannot grow",
+            "hstream_server::local_cluster::Plan: new type that cannot grow",
+        ]
+        self.assertEqual([str(found) for found in find_additions(old, new)], expected)
 
 
 class Compare(unittest.TestCase):
