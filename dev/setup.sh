@@ -112,6 +112,10 @@ if .setup/py/bin/python -c 'import sys; sys.exit(sys.version_info < (3, 11))' &&
     .setup/py/bin/pip install -q "duckdb==$duckdb" pytz
 fi
 
+# protoc and the reflection client, for tests/protocol.
+.setup/py/bin/python -c 'import grpc_tools, grpc_reflection' 2>/dev/null ||
+    .setup/py/bin/pip install -q 'grpcio-tools>=1.60,<2' 'grpcio-reflection>=1.60,<2'
+
 # cargo-nextest runs the Rust tests in parallel, each in its own process, and reports their durations.
 nextest=$(sed -nE 's/^[a-z-]+==([0-9.]+).*/\1/p' dev/nextest.txt)
 case $(.setup/py/bin/cargo-nextest nextest --version 2>/dev/null) in

@@ -182,6 +182,7 @@ part_gossip() {
 part_python() {
     suite python bash bindings-python/test.sh
     suite published tests/compat/python/test.sh
+    suite protocol tests/protocol/test.sh
     install_python
     suite soak "$HSTREAM_CONFORMANCE_PYTHON" bindings-python/tests/soak.py --cycles "$(size 5000 100000)"
 }

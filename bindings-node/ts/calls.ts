@@ -85,7 +85,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * size deletes stored records immediately. The result says whether a longer time applies only to new records.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large; `UnimplementedError`
-   * on an upstream server or an earlier release; `OutcomeUnknownError`.
+   * on an upstream server or before `ecff041c`; `OutcomeUnknownError`.
    */
   alterStream(
     name: string,
@@ -97,8 +97,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /**
    * Returns the size of a stream and its size limit.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an earlier
-   * release.
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+   * `ecff041c`.
    */
   streamStorage(name: string, options?: CallOptions): Promise<StreamStorage> {
     return this.call('stream_storage', { name }, options)
@@ -111,7 +111,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
    * `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an upstream server or
-   * an earlier release; `OutcomeUnknownError`.
+   * before `ecff041c`; `OutcomeUnknownError`.
    */
   raiseReplicas(
     options?: { stream?: string | undefined; replicationFactor?: number | undefined } & CallOptions,
@@ -125,7 +125,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * those that the store keeps together with `stream`.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that many
-   * replicas; `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`.
+   * replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`.
    */
   lowerReplicas(
     options?: { stream?: string | undefined; replicationFactor?: number | undefined } & CallOptions,
@@ -277,7 +277,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    *
    * Rejects with `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
    * `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an upstream server
-   * or an earlier release; `OutcomeUnknownError`.
+   * or before `ecff041c`; `OutcomeUnknownError`.
    */
   redriveSubscription(subscription: string, options?: CallOptions): Promise<number> {
     return this.call('redrive_subscription', { subscription }, options)

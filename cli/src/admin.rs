@@ -33,7 +33,7 @@ impl Admin {
                 let nodes = client.describe_cluster().await?.nodes;
                 let node = nodes.iter().find(|node| node.id == id);
                 let node = node.with_context(|| format!("there is no node {id} in this cluster"))?;
-                client.admin_command_at(&node.address, &command).await
+                client.admin_command_on(node, &command).await
             }
         };
         let answer = match answer {

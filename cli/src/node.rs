@@ -6,7 +6,7 @@ use crate::table::table;
 use crate::text::plain;
 use anyhow::{Result, bail};
 use clap::Subcommand;
-use hstreamdb::{AdminAnswer, Client, Node as Member, NodeState, bindings::Value};
+use hstreamdb::{Client, Node as Member, NodeState, bindings::Value};
 use serde_json::Value as Json;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -75,13 +75,7 @@ impl Node {
 
 /// Warnings about under-replicated streams. Empty if the server does not report them.
 async fn missing_replicas(client: &Client) -> Vec<String> {
-    let answer = timeout(NOTICES_TIMEOUT, client.admin_command("server stream check")).await;
-    match answer.ok().and_then(Result::ok).map(|answer| answer.parse()) {
-        Some(Ok(AdminAnswer::Table { rows, .. })) => {
-            rows.into_iter().filter_map(|mut row| row.pop()).collect()
-        }
-        _ => Vec::new(),
-    }
+    timeout(NOTICES_TIMEOUT, client.replica_notices()).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Adds the cluster-wide replication warnings to each node.

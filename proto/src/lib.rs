@@ -19,6 +19,8 @@ pub mod directives;
 pub mod error_body;
 pub mod id_runs;
 pub mod label;
+#[doc(hidden)]
+pub mod management;
 pub mod metadata;
 pub mod parse;
 pub mod partition;
@@ -35,8 +37,10 @@ pub mod api {
     include!("generated/hstream.server.rs");
 }
 
-/// Messages of the calls that extend the upstream protocol. `docs/protocol.md` describes them.
-#[allow(missing_docs, clippy::all, rust_2018_idioms)]
+/// Messages of the service `hstream.extension.Extensions`. `docs/protocol.md` describes its calls.
+///
+/// The paths below are those under which releases before 0.7 serve these calls. Later servers serve them too.
+#[allow(missing_docs, missing_debug_implementations, clippy::all, rust_2018_idioms)]
 pub mod extension {
     include!("generated/hstream.extension.rs");
 
@@ -77,13 +81,19 @@ pub mod extension {
     pub const CONNECTOR_DESCRIPTORS: &[u8] = include_bytes!("generated/connector_descriptors.bin");
 }
 
-/// The node-to-node service `hstream.internal.Node`.
+/// Internal: the services that nodes call on each other, and helpers for the client and the server.
+#[doc(hidden)]
 #[allow(missing_docs, missing_debug_implementations, clippy::all, rust_2018_idioms)]
 pub mod internal {
     include!("generated/hstream.internal.rs");
+
+    pub use crate::unary::{Transport, call_unary, is_missing_call};
+
+    /// The serialised `FileDescriptorSet` of the services that clients call, with comments.
+    pub const PUBLIC_DESCRIPTORS: &[u8] = include_bytes!("generated/public_descriptors.bin");
 }
 
-/// The serialised `FileDescriptorSet` of the `.proto` files, for reflection and for comparing releases.
+/// The serialised `FileDescriptorSet` of the upstream protocol.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
 /// The port that clients connect to if a URL has none.

@@ -15,6 +15,10 @@ pub const CAPABILITIES: &str = "x-hstream-capabilities";
 /// [`OTHER_CLUSTER`].
 pub const CLUSTER_ID: &str = "x-hstream-cluster-id";
 
+/// Request metadata of `SendAdminCommand` and the statistics calls: the decimal id of the node that is to answer.
+/// Another node forwards the call to it.
+pub const NODE_ID: &str = "x-hstream-node-id";
+
 /// The `message` field of the error body (UNAVAILABLE, code 0) from a node that is not in the requested cluster. The
 /// call had no effect.
 pub const OTHER_CLUSTER: &str = "OtherCluster";

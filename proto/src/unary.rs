@@ -3,13 +3,17 @@
 //! tonic's code is monomorphised for each pair of request and response types, and the protocol has 66 unary calls.
 //! With this module the generated clients and servers share one copy. `tests/generated.rs` rewrites them to use it.
 
+use crate::error_body::ErrorBody;
 use bytes::{Buf as _, Bytes};
 use prost::{EncodeError, Message};
 use std::future::ready;
+use tonic::body::Body;
+use tonic::client::{Grpc, GrpcService};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::codegen::BoxFuture;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::codegen::{Body as HttpBody, BoxFuture, StdError};
 use tonic::server::UnaryService;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 /// An outgoing message of any type.
 pub(crate) type Outgoing = Box<dyn Encode>;
@@ -71,6 +75,35 @@ pub(crate) fn request<M: Message + 'static>(request: Request<M>) -> Request<Outg
 pub(crate) fn response<M: Message + Default>(response: Response<Bytes>) -> Result<Response<M>, Status> {
     let (metadata, encoded, extensions) = response.into_parts();
     Ok(Response::from_parts(metadata, decode(encoded)?, extensions))
+}
+
+/// A connection on which gRPC calls can be made.
+pub trait Transport:
+    GrpcService<Body, ResponseBody: HttpBody<Data = Bytes, Error: Into<StdError> + Send> + Send + 'static>
+{
+}
+
+impl<T> Transport for T where
+    T: GrpcService<Body, ResponseBody: HttpBody<Data = Bytes, Error: Into<StdError> + Send> + Send + 'static>
+{
+}
+
+/// Makes the unary call with this path.
+///
+/// # Errors
+/// The server's status, or that of the transport.
+pub async fn call_unary<T: Transport, Q: Message + 'static, R: Message + Default>(
+    grpc: &mut Grpc<T>,
+    path: &'static str,
+    message: Request<Q>,
+) -> Result<Response<R>, Status> {
+    grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+    response(grpc.unary(request(message), PathAndQuery::from_static(path), Untyped).await?)
+}
+
+/// Returns whether the server lacks the call. A server that has it refuses with an error body.
+pub fn is_missing_call(status: &Status) -> bool {
+    status.code() == Code::Unimplemented && ErrorBody::parse(status.message()).is_none()
 }
 
 /// The type-erased server handler of one call, for [`Untyped`].

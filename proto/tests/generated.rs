@@ -5,29 +5,32 @@
 use prost::Message as _;
 use std::path::Path;
 
+const UPSTREAM: &str = "hstream/server/api.proto";
+const EXTENSIONS: &str = "hstream/extension/service.proto";
+
 /// Generates the expected files in `folder`.
 fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
-    let published = protox::compile(["hstream/server/api.proto"], ["."])?;
+    let published = protox::compile([UPSTREAM], ["."])?;
     std::fs::write(folder.join("descriptors.bin"), published.encode_to_vec())?;
     // Payloads stay slices of the received buffer instead of being copied into vectors.
     let written = || tonic_prost_build::configure().bytes(".").out_dir(folder).emit_rerun_if_changed(false);
     written().compile_fds(published)?;
     // Compile our extensions separately, to keep them out of the upstream descriptors.
     let ours = || written().extern_path(".hstream.server", "crate::api");
-    ours().compile_fds(protox::compile(["hstream/internal/node.proto"], ["."])?)?;
-    ours().compile_fds(protox::compile(
-        [
-            "hstream/extension/append.proto",
-            "hstream/extension/connector.proto",
-            "hstream/extension/push_query.proto",
-            "hstream/extension/read.proto",
-            "hstream/extension/select.proto",
-        ],
-        ["."],
-    )?)?;
+    ours().compile_fds(protox::compile(["hstream/internal/statistics.proto"], ["."])?)?;
+    let management = ["hstream/management/stream.proto", "hstream/management/subscription.proto"];
+    ours().compile_fds(protox::compile(management, ["."])?)?;
+    // The stubs are hidden, because each new RPC would break implementations of the server trait.
+    ours()
+        .extern_path(".hstream.management", "crate::management")
+        .client_mod_attribute("hstream.extension", "#[doc(hidden)]")
+        .server_mod_attribute("hstream.extension", "#[doc(hidden)]")
+        .compile_fds(protox::compile([EXTENSIONS], ["."])?)?;
+    let public = protox::compile([UPSTREAM, EXTENSIONS], ["."])?;
+    std::fs::write(folder.join("public_descriptors.bin"), public.encode_to_vec())?;
     let connectors = protox::compile(["hstream/extension/connector.proto"], ["."])?;
     std::fs::write(folder.join("connector_descriptors.bin"), connectors.encode_to_vec())?;
-    for service in ["hstream.server.rs", "hstream.internal.rs"] {
+    for service in ["hstream.server.rs", "hstream.extension.rs", "hstream.internal.rs"] {
         let file = folder.join(service);
         std::fs::write(&file, with_shared_unary_calls(&std::fs::read_to_string(&file)?))?;
     }

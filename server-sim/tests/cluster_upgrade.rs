@@ -7,6 +7,8 @@ mod support;
 
 #[path = "upgrade/attempts.rs"]
 mod attempts;
+#[path = "upgrade/management.rs"]
+mod management;
 #[path = "upgrade/moving.rs"]
 mod moving;
 #[path = "upgrade/named_producers.rs"]

@@ -201,16 +201,20 @@ async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
     let (node, shard) = start(&dir).await;
     let before = state(&node).await;
     let (guest, stranger) = (Caller::new(&node, GUEST).await, Caller::new(&node, "Basic wrong").await);
-    let pool = DescriptorPool::decode(hstreamdb_proto::DESCRIPTORS).unwrap();
-    let service = pool.get_service_by_name("hstream.server.HStreamApi").unwrap();
-    let mut calls: Vec<(String, Bytes)> = service
-        .methods()
+    let pool = DescriptorPool::decode(hstreamdb_proto::internal::PUBLIC_DESCRIPTORS).unwrap();
+    let services = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
+    // The streaming extensions need valid requests, which follow below.
+    let mut calls: Vec<(String, Bytes)> = services
+        .filter(|method| method.parent_service().name() == "HStreamApi" || !method.is_server_streaming())
         .map(|method| {
             let message = about(&method.input(), shard, 0);
-            (format!("/{}/{}", service.full_name(), method.name()), message.encode_to_vec().into())
+            (
+                format!("/{}/{}", method.parent_service().full_name(), method.name()),
+                message.encode_to_vec().into(),
+            )
         })
         .collect();
-    assert!(calls.len() > 60, "{calls:?}");
+    assert!(calls.len() > 80, "{calls:?}");
     let batch = ShardBatch { shard_id: shard, records: Bytes::from_static(b"private"), ..Default::default() };
     let read = ReadShardStreamRequest { shard_id: shard, ..Default::default() };
     calls.push((APPEND_BATCHES.into(), AppendBatchesRequest { batches: vec![batch] }.encode_to_vec().into()));

@@ -636,7 +636,7 @@ alter_stream(Client, Name) -> alter_stream(Client, Name, #{}).
 %% Options: `backlog_duration_secs', `retention_bytes'.
 %%
 %% Errors: `not_found'; `invalid_argument' if no limit is given or one is too large; `unimplemented' on an upstream
-%% server or an earlier release; `outcome_unknown'.
+%% server or before `ecff041c'; `outcome_unknown'.
 -spec alter_stream(client(), text(), options()) -> {ok, stream_retention()} | {error, error()}.
 alter_stream(Client, Name, Options) ->
     manage(Client, alter_stream, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -647,7 +647,7 @@ stream_storage(Client, Name) -> stream_storage(Client, Name, #{}).
 
 %% @doc Returns the size of a stream and its size limit.
 %%
-%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or an earlier release.
+%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or before `ecff041c'.
 -spec stream_storage(client(), text(), options()) -> {ok, stream_storage()} | {error, error()}.
 stream_storage(Client, Name, Options) ->
     manage(Client, stream_storage, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -663,7 +663,7 @@ raise_replicas(Client) -> raise_replicas(Client, #{}).
 %% Options: `stream', `replication_factor'.
 %%
 %% Errors: `not_found'; `invalid_argument' if the store cannot keep that many replicas; `failed_precondition' if the
-%% replicas do not fit into the store; `unimplemented' on an upstream server or an earlier release; `outcome_unknown'.
+%% replicas do not fit into the store; `unimplemented' on an upstream server or before `ecff041c'; `outcome_unknown'.
 -spec raise_replicas(client(), options()) -> {ok, [stream_replicas()]} | {error, error()}.
 raise_replicas(Client, Options) ->
     manage(Client, raise_replicas, [], named, Options).
@@ -679,7 +679,7 @@ lower_replicas(Client) -> lower_replicas(Client, #{}).
 %% Options: `stream', `replication_factor'.
 %%
 %% Errors: `not_found'; `invalid_argument' if the store or the named stream cannot have that many replicas;
-%% `unimplemented' on an upstream server or an earlier release; `outcome_unknown'.
+%% `unimplemented' on an upstream server or before 0.7; `outcome_unknown'.
 -spec lower_replicas(client(), options()) -> {ok, [stream_replicas()]} | {error, error()}.
 lower_replicas(Client, Options) ->
     manage(Client, lower_replicas, [], named, Options).
@@ -928,7 +928,7 @@ redrive_subscription(Client, Subscription) -> redrive_subscription(Client, Subsc
 %% them again. They remain in the dead-letter stream, and later calls skip them.
 %%
 %% Errors: `not_found' also if the dead-letter stream was deleted; `invalid_argument'; `failed_precondition' if the
-%% subscription has no dead-letter stream; `unimplemented' on an upstream server or an earlier release;
+%% subscription has no dead-letter stream; `unimplemented' on an upstream server or before `ecff041c';
 %% `outcome_unknown'.
 -spec redrive_subscription(client(), text(), options()) -> {ok, integer()} | {error, error()}.
 redrive_subscription(Client, Subscription, Options) ->

@@ -74,7 +74,7 @@ class ClientCalls:
         Result: `StreamRetention`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
-        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+        `UnimplementedError` on an upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like
         every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
@@ -83,8 +83,8 @@ class ClientCalls:
 
         Result: `StreamStorage`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an
-        earlier release; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+        `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def raise_replicas(
@@ -102,7 +102,7 @@ class ClientCalls:
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
         `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
-        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
@@ -120,8 +120,8 @@ class ClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
-        many replicas; `UnimplementedError` on an upstream server or an earlier release;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        many replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> Awaitable[bool]:
@@ -344,7 +344,7 @@ class ClientCalls:
 
         Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
         `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
-        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
@@ -1035,7 +1035,7 @@ class SyncClientCalls:
         Result: `StreamRetention`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
-        `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+        `UnimplementedError` on an upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like
         every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
@@ -1044,8 +1044,8 @@ class SyncClientCalls:
 
         Result: `StreamStorage`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an
-        earlier release; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+        `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def raise_replicas(
@@ -1063,7 +1063,7 @@ class SyncClientCalls:
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
         `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
-        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
@@ -1081,8 +1081,8 @@ class SyncClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
-        many replicas; `UnimplementedError` on an upstream server or an earlier release;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        many replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def stream_exists(self, name: str, *, timeout: Optional[float] = None) -> bool:
@@ -1282,7 +1282,7 @@ class SyncClientCalls:
 
         Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
         `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
-        upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 

@@ -71,7 +71,7 @@ impl ClientBase {
     /// Result: `StreamRetention`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
-    /// `UnimplementedError` on an upstream server or an earlier release; `OutcomeUnknownError`; or, like
+    /// `UnimplementedError` on an upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like
     /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, backlog_duration_secs = None, retention_bytes = None, timeout = None))]
     fn alter_stream<'py>(
@@ -89,8 +89,8 @@ impl ClientBase {
     ///
     /// Result: `StreamStorage`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or an
-    /// earlier release; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+    /// `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn stream_storage<'py>(
         &self,
@@ -109,7 +109,7 @@ impl ClientBase {
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
     /// `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
-    /// upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+    /// upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
     /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, stream = None, replication_factor = None, timeout = None))]
     fn raise_replicas<'py>(
@@ -129,8 +129,8 @@ impl ClientBase {
     /// Result: `List[StreamReplicas]`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
-    /// many replicas; `UnimplementedError` on an upstream server or an earlier release;
-    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// many replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, stream = None, replication_factor = None, timeout = None))]
     fn lower_replicas<'py>(
         &self,
@@ -414,7 +414,7 @@ impl ClientBase {
     ///
     /// Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
     /// `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
-    /// upstream server or an earlier release; `OutcomeUnknownError`; or, like every call,
+    /// upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
     /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn redrive_subscription<'py>(

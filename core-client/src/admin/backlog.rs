@@ -1,13 +1,16 @@
 //! Measures and changes what a subscription has left to deliver: lag, seek and redrive.
 
-use super::sub_command::CommandRow;
 use crate::{
     client::Client,
     cluster::{Resource, Target},
-    error::{ErrorKind, Result},
+    error::Result,
     record::{Offset, RecordId},
     retry::Operation,
     value::{Count, described},
+};
+use hstreamdb_proto::{
+    api::SpecialOffset,
+    management::{self as wire, seek_subscription_request::To},
 };
 use std::time::Duration;
 
@@ -50,43 +53,27 @@ described! {
     }
 }
 
-impl ShardLag {
-    fn from_row(row: &CommandRow) -> Result<Self> {
-        Ok(ShardLag {
-            shard_id: row.get("Shard ID")?,
-            records: row.get("Records Behind")?,
-            unacked_records: row.get("Unacked Records")?,
-            oldest_ms: row.optional("Oldest Ms")?,
-            is_estimate: row.optional("Estimate")?.unwrap_or(true),
-        })
-    }
+fn shard_lag(lag: wire::ShardLag) -> ShardLag {
+    let wire::ShardLag { shard_id, records, unacked_records, oldest_ms, is_estimate, .. } = lag;
+    ShardLag { shard_id, records, unacked_records, oldest_ms, is_estimate }
 }
 
 impl Client {
     /// Returns the number and the age of the records that a subscription has not acknowledged yet.
     ///
-    /// Nodes of the previous release do not report `oldest_ms`, and their lag counts as an estimate.
+    /// Nodes before release `ecff041c` do not report `oldest_ms`, and their lag counts as an estimate.
     ///
     /// # Errors
     /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server.
     pub async fn subscription_lag(&self, id: &str) -> Result<SubscriptionLag> {
-        // Only the owner knows the records in flight. A former owner would respond too, with the stored position.
+        // Only the owner knows the records in flight. A former owner before 0.7 would respond with the stored position.
         self.cluster.forget_owner(&Resource::Subscription(id.to_owned()));
         let operation = Operation::read("get subscription lag");
-        let ask = |flags| self.sub_command(operation, Target::Subscription(id), ("lag", Some(id), flags));
-        let rows = match ask("--oldest").await {
-            Err(error) if error.kind() == ErrorKind::Unimplemented => ask("").await,
-            rows => rows,
-        };
-        let shards = rows?.iter().map(ShardLag::from_row).collect::<Result<Vec<_>>>()?;
-        let sum = |of: fn(&ShardLag) -> u64| shards.iter().map(of).fold(0, u64::saturating_add);
-        Ok(SubscriptionLag {
-            records: sum(|shard| shard.records),
-            unacked_records: sum(|shard| shard.unacked_records),
-            oldest_ms: shards.iter().filter_map(|shard| shard.oldest_ms).min(),
-            is_estimate: shards.iter().any(|shard| shard.is_estimate),
-            shards,
-        })
+        let request = wire::GetSubscriptionLagRequest { subscription_id: id.to_owned() };
+        let wire::SubscriptionLag { records, unacked_records, oldest_ms, is_estimate, shards } =
+            self.manage(operation, Some(id), Target::Subscription(id), request).await?;
+        let shards = shards.into_iter().map(shard_lag).collect();
+        Ok(SubscriptionLag { records, unacked_records, oldest_ms, is_estimate, shards })
     }
 
     /// Moves a subscription to another position and discards its acknowledgements. Returns each shard's new position
@@ -103,23 +90,14 @@ impl Client {
     pub async fn seek_subscription(&self, id: &str, to: Offset, force: bool) -> Result<Vec<RecordId>> {
         let operation = Operation::once("seek subscription");
         let to = match to.check().map_err(|error| error.with_operation(operation.name).with_resource(id))? {
-            Offset::Earliest | Offset::Timestamp(..=0) => "earliest".to_owned(),
-            Offset::Latest => "latest".to_owned(),
-            Offset::Timestamp(ms) => ms.to_string(),
-            Offset::Record(record) => record.to_string(),
+            Offset::Earliest => To::SpecialOffset(SpecialOffset::Earliest.into()),
+            Offset::Latest => To::SpecialOffset(SpecialOffset::Latest.into()),
+            Offset::Timestamp(ms) => To::TimeMs(ms),
+            Offset::Record(record) => To::RecordId(record.to_wire()),
         };
-        let flags = format!("--to {to}{}", if force { " --force" } else { "" });
-        let rows = self.sub_command(operation, Target::Subscription(id), ("seek", Some(id), &flags)).await?;
-        let next = |row: &CommandRow| match row.optional("First Record")? {
-            Some(record) => Ok(record),
-            // The first releases seek to whole batches.
-            None => Ok(RecordId {
-                shard_id: row.get("Shard ID")?,
-                batch_id: row.get("First Batch")?,
-                batch_index: 0,
-            }),
-        };
-        rows.iter().map(next).collect()
+        let request = wire::SeekSubscriptionRequest { subscription_id: id.to_owned(), to: Some(to), force };
+        let sought = self.manage(operation, Some(id), Target::Subscription(id), request).await?;
+        Ok(sought.next.into_iter().map(RecordId::from).collect())
     }
 
     /// Returns the dead letters of a subscription to it, and returns their number.
@@ -131,22 +109,12 @@ impl Client {
     /// - `NotFound` if the subscription or its dead-letter stream does not exist.
     /// - `FailedPrecondition` if the subscription has no dead-letter stream.
     /// - `PermissionDenied` unless the token may read both streams and write to the subscription's stream.
-    /// - `Unimplemented` if the subscription's node is an upstream server or runs an earlier release.
+    /// - `Unimplemented` if the subscription's node is an upstream server or runs a release before `ecff041c`.
     /// - `InvalidArgument`, `OutcomeUnknown` as for [`seek_subscription`](Client::seek_subscription).
     pub async fn redrive_subscription(&self, id: &str) -> Result<u64> {
         let operation = Operation::once("redrive subscription").with_min_timeout(REDRIVE_TIMEOUT);
-        let mut records = 0_u64;
-        loop {
-            let mut is_complete = true;
-            for row in
-                self.sub_command(operation, Target::Subscription(id), ("redrive", Some(id), "")).await?
-            {
-                records = records.saturating_add(row.get("Records")?);
-                is_complete = row.get("Complete")?;
-            }
-            if is_complete {
-                return Ok(records);
-            }
-        }
+        let request = wire::RedriveSubscriptionRequest { subscription_id: id.to_owned() };
+        wire::redrive_all(|| self.manage(operation, Some(id), Target::Subscription(id), request.clone()))
+            .await
     }
 }

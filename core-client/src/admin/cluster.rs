@@ -2,12 +2,15 @@
 
 use crate::{
     client::Client,
-    cluster::{Node, NodeAddress, Target, nodes_of, unary},
+    cluster::{ForNode, Node, NodeAddress, Target, nodes_of, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
     value::{Count, described},
 };
-use hstreamdb_proto::api::{AdminCommandRequest, EchoRequest};
+use hstreamdb_proto::{
+    api::{AdminCommandRequest, EchoRequest},
+    management::is_usage_text,
+};
 
 described! {
     /// A cluster, as one of its nodes reports it.
@@ -61,7 +64,7 @@ impl Client {
     /// # Errors
     /// `Internal` with the usage text if the command is unknown, `OutcomeUnknown`, or the command's own errors.
     pub async fn admin_command(&self, command: &str) -> Result<String> {
-        self.run_admin_command(command, Target::Any).await
+        self.run_admin_command(command, Target::Any, None).await
     }
 
     /// Runs an admin command on the given node. Statistics commands report on that node only.
@@ -69,14 +72,25 @@ impl Client {
     /// # Errors
     /// As [`admin_command`](Client::admin_command).
     pub async fn admin_command_at(&self, node: &NodeAddress, command: &str) -> Result<String> {
-        self.run_admin_command(command, Target::Node(node.clone())).await
+        self.run_admin_command(command, Target::Node(node.clone()), None).await
     }
 
-    async fn run_admin_command(&self, command: &str, target: Target<'_>) -> Result<String> {
+    /// Internal, for the command line: like [`admin_command_at`](Client::admin_command_at), also if nodes share an address.
+    #[doc(hidden)]
+    pub async fn admin_command_on(&self, node: &Node, command: &str) -> Result<String> {
+        self.run_admin_command(command, Target::Node(node.address.clone()), Some(node.id)).await
+    }
+
+    async fn run_admin_command(
+        &self,
+        command: &str,
+        target: Target<'_>,
+        node_id: Option<u32>,
+    ) -> Result<String> {
         let request = AdminCommandRequest { command: command.to_owned() };
         let response = unary!(
             self.cluster,
-            send_admin_command(request),
+            send_admin_command(ForNode(node_id, request)),
             Operation::once("admin command"),
             Some(command),
             target
@@ -88,11 +102,8 @@ impl Client {
 }
 
 /// Whether the server could not parse an admin command. It then responds with INTERNAL and the usage text.
-pub(super) fn is_usage_error(error: &Error) -> bool {
-    let text = error.message();
-    error.kind() == ErrorKind::Internal
-        && error.code().is_none()
-        && (text.starts_with("error: ") || text.contains("Usage: "))
+fn is_usage_error(error: &Error) -> bool {
+    error.kind() == ErrorKind::Internal && error.code().is_none() && is_usage_text(error.message())
 }
 
 /// Marks a usage error as not applied.

@@ -1,6 +1,5 @@
 //! The redelivery policy of a subscription: the settings that the upstream protocol lacks.
 
-use super::sub_command::CommandRow;
 use crate::{
     client::Client,
     cluster::{Capabilities, Target},
@@ -8,7 +7,7 @@ use crate::{
     retry::Operation,
     value::described,
 };
-use hstreamdb_proto::metadata;
+use hstreamdb_proto::{management as wire, metadata};
 use std::collections::HashMap;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 
@@ -74,15 +73,20 @@ impl SubscriptionPolicy {
         )
     }
 
-    fn from_row(row: &CommandRow) -> Result<Self> {
-        Ok(SubscriptionPolicy {
-            redeliver_on_disconnect: row.get("Redeliver On Disconnect")?,
-            max_deliveries: row.get("Max Deliveries")?,
-            dead_letter_stream: row.optional("Dead Letter Stream")?,
-            backoff_base_ms: row.get("Backoff Base Ms")?,
-            backoff_max_ms: row.get("Backoff Max Ms")?,
-            strict_order: row.get("Strict Order")?,
-        })
+    /// Returns the id of the subscription, and its policy.
+    fn from_wire(policy: wire::SubscriptionPolicy) -> (String, Self) {
+        let (redelivery, queue) = (policy.redelivery.unwrap_or_default(), policy.queue.unwrap_or_default());
+        // The server accepts at most one day.
+        let milliseconds = |ms| u32::try_from(ms).unwrap_or(u32::MAX);
+        let settings = SubscriptionPolicy {
+            redeliver_on_disconnect: redelivery.redeliver_on_disconnect,
+            max_deliveries: redelivery.max_deliveries,
+            dead_letter_stream: redelivery.dead_letter_stream,
+            backoff_base_ms: milliseconds(queue.backoff_base_ms),
+            backoff_max_ms: milliseconds(queue.backoff_max_ms),
+            strict_order: queue.strict_order,
+        };
+        (policy.subscription_id, settings)
     }
 }
 
@@ -99,7 +103,7 @@ impl Client {
     /// subscription.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server or an earlier release.
+    /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server or a release before `ecff041c`.
     pub async fn subscription_policy(&self, id: &str) -> Result<SubscriptionPolicy> {
         self.policies(Selection::One(id)).await?.remove(id).ok_or_else(|| {
             Error::new(ErrorKind::Unimplemented, "get subscription policy")
@@ -113,16 +117,22 @@ impl Client {
         if !self.cluster.any_node_has(|node| node.work_queues).await? {
             return Ok(HashMap::new());
         }
-        let (name, flags) = match of {
-            Selection::One(id) => (Some(id), "--exact"),
-            Selection::Prefix(prefix) => (prefix, ""),
-        };
         let operation = Operation::read("get subscription policy");
-        let rows = match self.sub_command(operation, Target::Any, ("policies", name, flags)).await {
-            // The node has not been upgraded yet.
-            Err(error) if error.kind() == ErrorKind::Unimplemented => Vec::new(),
-            rows => rows?,
+        let policies = match of {
+            Selection::One(id) => {
+                let request = wire::GetSubscriptionPolicyRequest { subscription_id: id.to_owned() };
+                self.manage(operation, Some(id), Target::Any, request).await.map(|policy| vec![policy])
+            }
+            Selection::Prefix(prefix) => {
+                let request =
+                    wire::ListSubscriptionPoliciesRequest { prefix: prefix.unwrap_or_default().to_owned() };
+                self.manage(operation, prefix, Target::Any, request).await.map(|listed| listed.policies)
+            }
         };
-        rows.iter().map(|row| Ok((row.get("Subscription ID")?, SubscriptionPolicy::from_row(row)?))).collect()
+        match policies {
+            // The node has not been upgraded yet.
+            Err(error) if error.kind() == ErrorKind::Unimplemented => Ok(HashMap::new()),
+            policies => Ok(policies?.into_iter().map(SubscriptionPolicy::from_wire).collect()),
+        }
     }
 }

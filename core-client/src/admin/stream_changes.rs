@@ -1,13 +1,13 @@
 //! Changes the retention and the replicas of existing streams, and reports their size.
 
-use super::sub_command::CommandRow;
 use crate::{
     client::Client,
     cluster::Target,
-    error::{Error, ErrorKind, Result},
+    error::Result,
     retry::Operation,
     value::{Count, described},
 };
+use hstreamdb_proto::management as wire;
 use std::time::Duration;
 
 /// Timeout of a change of replica counts. The server measures the store's space, and may wait for an election in it.
@@ -102,10 +102,12 @@ described! {
     }
 }
 
-/// Formats the flags that have a value.
-fn flags(given: &[(&str, Option<u64>)]) -> String {
-    let flags = given.iter().filter_map(|(flag, value)| Some(format!("--{flag} {}", (*value)?)));
-    flags.collect::<Vec<_>>().join(" ")
+fn changed_streams(changed: wire::ChangedReplicas) -> Vec<StreamReplicas> {
+    let stream = |wire::StreamReplicas { stream_name: name, replication_factor }| StreamReplicas {
+        name,
+        replication_factor,
+    };
+    changed.streams.into_iter().map(stream).collect()
 }
 
 impl Client {
@@ -114,33 +116,27 @@ impl Client {
     /// # Errors
     /// - `NotFound` if the stream does not exist.
     /// - `InvalidArgument` for a malformed name, or if no limit is set or one is too large.
-    /// - `Unimplemented` on an upstream server or an earlier release, and for a longer time while such a node is in the
+    /// - `Unimplemented` on an upstream server or a release before `ecff041c`, and for a longer time while such a node is in the
     ///   cluster.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
     pub async fn alter_stream(&self, name: &str, options: AlterStreamOptions) -> Result<StreamRetention> {
-        let secs = options.backlog_duration_secs.map(u64::from);
-        let flags = flags(&[("backlog-duration", secs), ("retention-bytes", options.retention_bytes)]);
-        let row = self.stream_row(Operation::once("alter stream"), "stream alter", name, &flags).await?;
-        Ok(StreamRetention {
-            backlog_duration_secs: row.get("Backlog Duration")?,
-            retention_bytes: row.get("Retention Bytes")?,
-            new_records_only: row.get("New Records Only")?,
-            notice: row.optional("Notice")?,
-        })
+        let AlterStreamOptions { backlog_duration_secs, retention_bytes } = options;
+        let request =
+            wire::AlterStreamRequest { stream_name: name.to_owned(), backlog_duration_secs, retention_bytes };
+        let wire::StreamRetention { backlog_duration_secs, retention_bytes, new_records_only, notice } =
+            self.manage(Operation::once("alter stream"), Some(name), Target::Any, request).await?;
+        Ok(StreamRetention { backlog_duration_secs, retention_bytes, new_records_only, notice })
     }
 
     /// Returns the size of a stream and its size limit.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` on an upstream server or an earlier release.
+    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` on an upstream server or a release before `ecff041c`.
     pub async fn stream_storage(&self, name: &str) -> Result<StreamStorage> {
-        let row = self.stream_row(Operation::read("get stream storage"), "stream storage", name, "").await?;
-        Ok(StreamStorage {
-            bytes: row.get("Bytes")?,
-            records: row.get("Records")?,
-            is_estimate: row.get("Estimate")?,
-            retention_bytes: row.get("Retention Bytes")?,
-        })
+        let request = wire::GetStreamStorageRequest { stream_name: name.to_owned() };
+        let wire::StreamStorage { bytes, records, is_estimate, retention_bytes } =
+            self.manage(Operation::read("get stream storage"), Some(name), Target::Any, request).await?;
+        Ok(StreamStorage { bytes, records, is_estimate, retention_bytes })
     }
 
     /// Adds replicas to one stream or to all, up to `replication_factor` or the server's default for new streams.
@@ -153,14 +149,17 @@ impl Client {
     /// - `InvalidArgument` if the store cannot keep that many replicas.
     /// - `FailedPrecondition` if the replicas do not fit into the store. Nothing was changed.
     /// - `PermissionDenied` unless the token may manage all streams.
-    /// - `Unimplemented` on an upstream server or an earlier release.
+    /// - `Unimplemented` on an upstream server or a release before `ecff041c`.
     /// - `OutcomeUnknown` as for [`alter_stream`](Client::alter_stream).
     pub async fn raise_replicas(
         &self,
         stream: Option<&str>,
         replication_factor: Option<u32>,
     ) -> Result<Vec<StreamReplicas>> {
-        self.change_replicas("raise replicas", "stream raise-replicas", stream, replication_factor).await
+        let operation = Operation::once("raise replicas").with_min_timeout(REPLICAS_TIMEOUT);
+        let request =
+            wire::RaiseReplicasRequest { stream_name: stream.map(str::to_owned), replication_factor };
+        self.manage(operation, stream, Target::Any, request).await.map(changed_streams)
     }
 
     /// Removes replicas of one stream or of all, down to `replication_factor`. No stream gets fewer replicas than it
@@ -172,48 +171,24 @@ impl Client {
     /// - `NotFound` if the stream does not exist.
     /// - `InvalidArgument` if the store cannot keep that many replicas, or the named stream was created with more.
     /// - `PermissionDenied` unless the token may manage all streams.
-    /// - `Unimplemented` on an upstream server or an earlier release.
+    /// - `Unimplemented` on an upstream server or a release before 0.7.
     /// - `OutcomeUnknown` as for [`alter_stream`](Client::alter_stream).
     pub async fn lower_replicas(
         &self,
         stream: Option<&str>,
         replication_factor: Option<u32>,
     ) -> Result<Vec<StreamReplicas>> {
-        self.change_replicas("lower replicas", "stream lower-replicas", stream, replication_factor).await
+        let operation = Operation::once("lower replicas").with_min_timeout(REPLICAS_TIMEOUT);
+        let request =
+            wire::LowerReplicasRequest { stream_name: stream.map(str::to_owned), replication_factor };
+        self.manage(operation, stream, Target::Any, request).await.map(changed_streams)
     }
 
-    async fn change_replicas(
-        &self,
-        operation: &'static str,
-        command: &str,
-        stream: Option<&str>,
-        replication_factor: Option<u32>,
-    ) -> Result<Vec<StreamReplicas>> {
-        let operation = Operation::once(operation).with_min_timeout(REPLICAS_TIMEOUT);
-        let flags = flags(&[("replication-factor", replication_factor.map(u64::from))]);
-        let rows = self.table_command(operation, Target::Any, (command, stream, &flags)).await?;
-        let changed = |row: &CommandRow| {
-            Ok(StreamReplicas {
-                name: row.get("Stream Name")?,
-                replication_factor: row.get("Replication Factor")?,
-            })
-        };
-        rows.iter().map(changed).collect()
-    }
-
-    async fn stream_row(
-        &self,
-        operation: Operation,
-        command: &str,
-        name: &str,
-        flags: &str,
-    ) -> Result<CommandRow> {
-        let mut rows = self.table_command(operation, Target::Any, (command, Some(name), flags)).await?;
-        let empty = || {
-            Error::new(ErrorKind::Codec, operation.name)
-                .with_resource(name)
-                .with_message("the response has no row")
-        };
-        rows.pop().ok_or_else(empty)
+    /// Internal, for the command line: describes the unreachable and under-replicated streams.
+    #[doc(hidden)]
+    pub async fn replica_notices(&self) -> Result<Vec<String>> {
+        let checked =
+            self.manage(Operation::read("check streams"), None, Target::Any, wire::CheckStreamsRequest {});
+        Ok(checked.await?.notices.into_iter().map(|notice| notice.text).collect())
     }
 }

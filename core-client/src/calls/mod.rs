@@ -257,7 +257,7 @@ calls! {
         alter_stream(name: String; backlog_duration_secs: Option<u32>, retention_bytes: Option<Count>) -> StreamRetention,
         [
             NotFound, InvalidArgument "if no limit is given or one is too large",
-            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+            Unimplemented "on an upstream server or before `ecff041c`", OutcomeUnknown
         ],
         |client| client.alter_stream(
             &name,
@@ -266,7 +266,7 @@ calls! {
 
         /// Returns the size of a stream and its size limit.
         stream_storage(name: String) -> StreamStorage,
-        [NotFound, InvalidArgument, Unimplemented "on an upstream server or an earlier release"],
+        [NotFound, InvalidArgument, Unimplemented "on an upstream server or before `ecff041c`"],
         |client| client.stream_storage(&name);
 
         /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default. Returns
@@ -276,7 +276,7 @@ calls! {
         [
             NotFound, InvalidArgument "if the store cannot keep that many replicas",
             FailedPrecondition "if the replicas do not fit into the store",
-            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+            Unimplemented "on an upstream server or before `ecff041c`", OutcomeUnknown
         ],
         |client| client.raise_replicas(stream.as_deref(), replication_factor);
 
@@ -286,7 +286,7 @@ calls! {
         lower_replicas(; stream: Option<String>, replication_factor: Option<u32>) -> Vec<StreamReplicas>,
         [
             NotFound, InvalidArgument "if the store or the named stream cannot have that many replicas",
-            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+            Unimplemented "on an upstream server or before 0.7", OutcomeUnknown
         ],
         |client| client.lower_replicas(stream.as_deref(), replication_factor);
 
@@ -386,7 +386,7 @@ calls! {
         [
             NotFound "also if the dead-letter stream was deleted", InvalidArgument,
             FailedPrecondition "if the subscription has no dead-letter stream",
-            Unimplemented "on an upstream server or an earlier release", OutcomeUnknown
+            Unimplemented "on an upstream server or before `ecff041c`", OutcomeUnknown
         ],
         |client| async { client.redrive_subscription(&subscription).await.map(Count::from) };
 

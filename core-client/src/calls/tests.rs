@@ -15,6 +15,8 @@ const WITHOUT_ROW: &[&str] = &[
     "query_with",
     "select",
     "admin_command_at",
+    "admin_command_on",
+    "replica_notices",
     "list_streams_with_prefix",
     "list_subscriptions_with_prefix",
     "subscription_policy",

@@ -9,11 +9,11 @@ use crate::{
     retry::{self, Decision, Effect, Operation},
     runtime::SideEffects,
 };
+use hstreamdb_proto::{internal::call_unary, metadata::NODE_ID};
 use parking_lot::Mutex;
 use std::{pin::Pin, time::Duration};
 use tokio::time::Instant;
-use tonic::{client::Grpc, codegen::http::uri::PathAndQuery};
-use tonic_prost::ProstCodec;
+use tonic::{IntoRequest, client::Grpc};
 use tracing::{Instrument as _, Span, field};
 
 /// One attempt. The response type is erased, so that the retry loop is compiled only once.
@@ -41,6 +41,20 @@ macro_rules! unary {
 }
 
 pub(crate) use unary;
+
+/// A request for the node with this id, if one is given. Behind a load balancer, an address does not identify a node.
+#[derive(Debug, Clone)]
+pub(crate) struct ForNode<Q>(pub(crate) Option<u32>, pub(crate) Q);
+
+impl<Q> IntoRequest<Q> for ForNode<Q> {
+    fn into_request(self) -> tonic::Request<Q> {
+        let mut request = tonic::Request::new(self.1);
+        if let Some(id) = self.0 {
+            request.metadata_mut().insert(NODE_ID, id.into());
+        }
+        request
+    }
+}
 
 impl Cluster {
     /// Runs a unary call with routing, timeouts and retries.
@@ -144,10 +158,7 @@ impl Cluster {
         let call = |node_client: &NodeClient| {
             let mut calls = Grpc::new(node_client.channel.clone()).max_decoding_message_size(max_bytes);
             let request = tonic::Request::new(request.clone());
-            async move {
-                calls.ready().await.map_err(tonic::Status::from_error)?;
-                calls.unary(request, PathAndQuery::from_static(path), ProstCodec::<Q, T>::default()).await
-            }
+            async move { call_unary(&mut calls, path, request).await }
         };
         match self.call_contact(operation, Some(resource), target, call).await {
             Ok((_, response)) => Ok(response.into_inner()),

@@ -39,7 +39,7 @@ pub use write_barrier::WriteBarrier;
 
 pub(crate) use admission::AdmissionKind;
 pub(crate) use background_runtime::{BoundCall, with_timers};
-pub(crate) use call::{unary, unresponsive_error};
+pub(crate) use call::{ForNode, unary, unresponsive_error};
 pub(crate) use coalescing::{CoalesceOutcome, MAX_COALESCED_BATCH_BYTES};
 pub(crate) use dns::Resolver;
 pub(crate) use event::EventSender;

@@ -26,9 +26,9 @@ pub(crate) enum Target<'a> {
     Node(NodeAddress),
     /// Preferably the node that the shard is assigned to; any other node also works.
     Shard(u64),
-    /// The owner of the subscription. Other nodes reject the call.
+    /// The owner of the subscription. Other nodes forward the call, or reject it before 0.7.
     Subscription(&'a str),
-    /// The owner of a query, view or connector. Other nodes reject the call or do not know the resource.
+    /// The owner of a query, view or connector. Other nodes treat the call likewise.
     Named(ResourceType, &'a str),
 }
 

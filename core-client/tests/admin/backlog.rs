@@ -4,7 +4,7 @@ use crate::node_under_test::{TestNode, soon};
 use crate::wire_peer::{Reply, WirePeer};
 use hstream_testkit::{Fault, RpcProxy};
 use hstreamdb::{Client, ErrorKind, Offset, RecordId, SubscriptionOptions, SubscriptionPolicy};
-use hstreamdb_proto::api;
+use hstreamdb_proto::{api, management::RedriveSubscriptionResponse};
 use prost::Message as _;
 use serde_json::{Value, json};
 use std::sync::{Arc, OnceLock};
@@ -94,13 +94,12 @@ async fn a_server_without_the_commands_is_refused_by_name() {
 #[tokio::test]
 async fn a_redrive_continues_until_the_server_has_reached_the_end() {
     let port = Arc::new(OnceLock::new());
-    let rows = std::sync::Mutex::new(vec![["2", "true"], ["0", "false"], ["40", "false"]]);
+    let steps = std::sync::Mutex::new(vec![(2, true), (0, false), (40, false)]);
     let own_port = Arc::clone(&port);
     let peer = WirePeer::start(move |method| match method {
-        "SendAdminCommand" => {
-            let content = json!({"headers": ["Records", "Complete"], "rows": [rows.lock().unwrap().pop()]});
-            let result = json!({"type": "table", "content": content}).to_string();
-            Reply::Message(api::AdminCommandResponse { result }.encode_to_vec())
+        "RedriveSubscription" => {
+            let (records, is_complete) = steps.lock().unwrap().pop().unwrap();
+            Reply::Message(RedriveSubscriptionResponse { records, is_complete }.encode_to_vec())
         }
         _ => {
             let (host, port) = ("127.0.0.1".to_owned(), *own_port.get().unwrap());
@@ -144,4 +143,25 @@ async fn create_get_and_list_report_the_policy() {
         error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("backoff_max_ms"),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn admin_command_replaces_an_rpc_that_a_server_or_a_proxy_refuses() {
+    let mut node = TestNode::start().await;
+    let shard = node.stream("s", 1).await[0];
+    node.subscription("sub", "s").await;
+    let ids = node.append_batches("s", shard, 2, 3).await;
+    let direct = node.client().await;
+    let proxy = RpcProxy::start_broken(node.address().port(), Fault::None).await.unwrap();
+    let client = Client::connect(&proxy.url()).await.unwrap();
+    for (code, first) in [(tonic::Code::Unimplemented, 4), (tonic::Code::PermissionDenied, 1)] {
+        proxy.answer("SeekSubscription", code as i32, "");
+        let next = client.seek_subscription("sub", Offset::Record(ids[first]), true).await.unwrap();
+        assert_eq!(next, [ids[first]]);
+        proxy.answer("GetSubscriptionLag", code as i32, "not on the allow-list");
+        let lag = client.subscription_lag("sub").await.unwrap();
+        assert_eq!((lag.records, &lag), (6 - first as u64, &direct.subscription_lag("sub").await.unwrap()));
+        proxy.answer("GetStreamStorage", code as i32, "");
+        assert_eq!(client.stream_storage("s").await.unwrap(), direct.stream_storage("s").await.unwrap());
+    }
 }

@@ -1,4 +1,4 @@
-//! Tests that unsupported calls fail immediately. Release 0.6 has no queries or views, and no release has
+//! Tests that unsupported calls fail immediately. Release c9aebe4 has no queries or views, and no release has
 //! schemas.
 
 use crate::node_under_test::{TestNode, soon};

@@ -34,7 +34,7 @@ impl TestNode {
         Self::start_configured(NodeConfig { limits, ..NodeConfig::default() }).await
     }
 
-    /// Starts a node that answers query calls as release 0.6 does.
+    /// Starts a node that answers query calls as release c9aebe4 does.
     pub async fn start_without_sql() -> Self {
         Self::start_configured(NodeConfig { sql: None, ..NodeConfig::default() }).await
     }

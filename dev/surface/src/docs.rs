@@ -62,8 +62,8 @@ With `hstreamdb.sync`, leave out `await` and `async`. In Rust, write `let mut ro
 - **Values** have no type labels. As plain JSON, numbers are numbers; dates, times and intervals are ISO 8601 strings; and bytes are Base64 strings. A decimal
   is a string if a double would lose digits. In Rust, `next_typed` returns typed values in column order.
 - **Parameters** are written `$1` or `?`, or `$name` or `:name`. The server binds them, so a value never becomes part of the statement. In Rust, use
-  `query_with` or `select`. Upstream servers and earlier releases fail with `Unimplemented`.
-- **Columns** lists the names in order. It is empty for a push query with `*`, and with upstream servers and earlier releases.
+  `query_with` or `select`. Upstream servers and releases before `ecff041c` fail with `Unimplemented`.
+- **Columns** lists the names in order. It is empty for a push query with `*`, and with upstream servers and releases before `ecff041c`.
 - **Warnings** report dropped rows and failed expressions by reason, and a view that is paused, terminated or aborted.
 - **Errors** in the statement give the line and column. After an error has ended a query, every further read returns that error.
 
@@ -97,7 +97,7 @@ Parameters take these values. Rows have them with the option `native`.
 - A read fails with `InvalidArgument` if the statement exceeds its memory limit, and with `Overloaded` if other statements hold the node's memory for 10 s.
 - If the node fails, the read fails with `Unavailable` and says that the result is incomplete.
 - `execute_query` also reads stored records, up to 30 MiB and within the timeout of the call.
-- Upstream servers and earlier releases report the stream as `NotFound`.
+- Upstream servers and releases before `ecff041c` report the stream as `NotFound`.
 
 ### Reading views
 
@@ -105,7 +105,7 @@ Parameters take these values. Rows have them with the option `native`.
 - During a failover the call waits up to 22 s for the view's next owner. If a node fails after the first page, the read fails with `Unavailable` and says that
   the result is incomplete.
 - The server releases the rest of a result if the client takes no rows for ten minutes, or for one minute while other reads wait for memory.
-- Upstream servers and earlier releases send the whole result in one response.
+- Upstream servers and releases before `ecff041c` send the whole result in one response.
 - `execute_query` and `execute_view_query` also read views, but return [type labels](protocol.md#type-labels) and at most 30 MiB. The client retries every
   `SELECT`, `SHOW`, `DESCRIBE` and `EXPLAIN`, and never reports one as possibly applied.
 
@@ -122,7 +122,7 @@ fails with `InvalidArgument`. If a stream and a view have the same name, `query`
 - The query needs only read permission on its sources, and is invisible to other clients.
 - The server retains rows until the client has received them, for up to seven days. It removes the query when you close the rows or the client, or within
   five minutes of a lost connection.
-- With upstream servers, or while a cluster has nodes of an earlier release, the client emulates a push query. It creates a query, a stream and a
+- With upstream servers, or while a cluster has nodes before `ecff041c`, the client emulates a push query. It creates a query, a stream and a
   subscription whose names start with `cli_`, and deletes them when you close the rows. Every three seconds, it trims the rows that you have
   received. If your program is killed, this server deletes the three resources within five minutes. Upstream servers keep them.
 "#;

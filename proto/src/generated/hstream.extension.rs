@@ -269,3 +269,1994 @@ pub struct ReadShardsRequest {
     #[prost(message, repeated, tag = "1")]
     pub reads: ::prost::alloc::vec::Vec<crate::api::ReadShardStreamRequest>,
 }
+/// Generated client implementations.
+#[doc(hidden)]
+pub mod extensions_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol.md has the details.
+    #[derive(Debug, Clone)]
+    pub struct ExtensionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ExtensionsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ExtensionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ExtensionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ExtensionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Appends batches to several shards.
+        pub async fn append_batches(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendBatchesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AppendBatchesResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/AppendBatches",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "AppendBatches"),
+                );
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Starts an instance of a named producer, and fences the earlier ones.
+        pub async fn open_producer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenProducerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/OpenProducer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "OpenProducer"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Reads several shards.
+        pub async fn read_shards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<crate::api::ReadStreamResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ReadShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "ReadShards"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Starts, reads, resumes and closes a push query.
+        pub async fn push_query(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PushQueryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::PushQueryResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/PushQuery",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "PushQuery"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Reads the finite result of a SELECT.
+        pub async fn select(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::SelectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SelectResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/Select",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "Select"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Checks the configuration of a connector.
+        pub async fn test_connector(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InspectConnectorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TestConnectorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/TestConnector",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "TestConnector"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Lists the streams that a source offers.
+        pub async fn list_source_streams(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InspectConnectorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSourceStreamsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ListSourceStreams",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "ListSourceStreams"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Discards the position of a source in one stream.
+        pub async fn reset_connector_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResetConnectorStreamRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ResetConnectorStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "ResetConnectorStream",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Starts the next run of a connector now.
+        pub async fn run_connector(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunConnectorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunConnectorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/RunConnector",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "RunConnector"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Returns the number and the age of the records that a subscription has not acknowledged.
+        pub async fn get_subscription_lag(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::GetSubscriptionLagRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::SubscriptionLag>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/GetSubscriptionLag",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "GetSubscriptionLag"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Moves a subscription to another position and discards its acknowledgements.
+        pub async fn seek_subscription(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::SeekSubscriptionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::SeekSubscriptionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/SeekSubscription",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "SeekSubscription"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Returns dead letters to their subscription, for up to 10 s. Repeat the call until it is complete.
+        pub async fn redrive_subscription(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::RedriveSubscriptionRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RedriveSubscriptionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/RedriveSubscription",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "RedriveSubscription",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Returns the redelivery settings of a subscription.
+        pub async fn get_subscription_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::GetSubscriptionPolicyRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::SubscriptionPolicy>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/GetSubscriptionPolicy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "GetSubscriptionPolicy",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Returns the redelivery settings of the subscriptions that the caller may see.
+        pub async fn list_subscription_policies(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::ListSubscriptionPoliciesRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListSubscriptionPoliciesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ListSubscriptionPolicies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "ListSubscriptionPolicies",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Changes the redelivery policy of a subscription.
+        pub async fn alter_subscription_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::AlterSubscriptionPolicyRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RedeliveryPolicy>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/AlterSubscriptionPolicy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "AlterSubscriptionPolicy",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Changes the back-off of a subscription.
+        pub async fn alter_subscription_backoff(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::AlterSubscriptionBackoffRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::QueueSettings>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/AlterSubscriptionBackoff",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "AlterSubscriptionBackoff",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Changes the retention of a stream. A shorter time or a lower size limit deletes stored records immediately.
+        pub async fn alter_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::AlterStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::StreamRetention>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/AlterStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "AlterStream"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Returns the size of a stream and its size limit.
+        pub async fn get_stream_storage(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::GetStreamStorageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::StreamStorage>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/GetStreamStorage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "GetStreamStorage"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Adds replicas to streams.
+        pub async fn raise_replicas(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::RaiseReplicasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ChangedReplicas>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/RaiseReplicas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "RaiseReplicas"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Removes replicas that were added to streams.
+        pub async fn lower_replicas(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::LowerReplicasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ChangedReplicas>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/LowerReplicas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "LowerReplicas"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Reports unreachable and under-replicated streams.
+        pub async fn check_streams(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::CheckStreamsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CheckStreamsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/CheckStreams",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "CheckStreams"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+    }
+}
+/// Generated server implementations.
+#[doc(hidden)]
+pub mod extensions_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ExtensionsServer.
+    #[async_trait]
+    pub trait Extensions: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the AppendBatches method.
+        type AppendBatchesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AppendBatchesResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Appends batches to several shards.
+        async fn append_batches(
+            &self,
+            request: tonic::Request<super::AppendBatchesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::AppendBatchesStream>,
+            tonic::Status,
+        >;
+        /// Starts an instance of a named producer, and fences the earlier ones.
+        async fn open_producer(
+            &self,
+            request: tonic::Request<super::OpenProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenProducerResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ReadShards method.
+        type ReadShardsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<crate::api::ReadStreamResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Reads several shards.
+        async fn read_shards(
+            &self,
+            request: tonic::Request<super::ReadShardsRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReadShardsStream>, tonic::Status>;
+        /// Server streaming response type for the PushQuery method.
+        type PushQueryStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::PushQueryResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Starts, reads, resumes and closes a push query.
+        async fn push_query(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PushQueryRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::PushQueryStream>, tonic::Status>;
+        /// Server streaming response type for the Select method.
+        type SelectStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SelectResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Reads the finite result of a SELECT.
+        async fn select(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SelectRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::SelectStream>, tonic::Status>;
+        /// Checks the configuration of a connector.
+        async fn test_connector(
+            &self,
+            request: tonic::Request<super::InspectConnectorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TestConnectorResponse>,
+            tonic::Status,
+        >;
+        /// Lists the streams that a source offers.
+        async fn list_source_streams(
+            &self,
+            request: tonic::Request<super::InspectConnectorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSourceStreamsResponse>,
+            tonic::Status,
+        >;
+        /// Discards the position of a source in one stream.
+        async fn reset_connector_stream(
+            &self,
+            request: tonic::Request<super::ResetConnectorStreamRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        /// Starts the next run of a connector now.
+        async fn run_connector(
+            &self,
+            request: tonic::Request<super::RunConnectorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunConnectorResponse>,
+            tonic::Status,
+        >;
+        /// Returns the number and the age of the records that a subscription has not acknowledged.
+        async fn get_subscription_lag(
+            &self,
+            request: tonic::Request<crate::management::GetSubscriptionLagRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::SubscriptionLag>,
+            tonic::Status,
+        >;
+        /// Moves a subscription to another position and discards its acknowledgements.
+        async fn seek_subscription(
+            &self,
+            request: tonic::Request<crate::management::SeekSubscriptionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::SeekSubscriptionResponse>,
+            tonic::Status,
+        >;
+        /// Returns dead letters to their subscription, for up to 10 s. Repeat the call until it is complete.
+        async fn redrive_subscription(
+            &self,
+            request: tonic::Request<crate::management::RedriveSubscriptionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RedriveSubscriptionResponse>,
+            tonic::Status,
+        >;
+        /// Returns the redelivery settings of a subscription.
+        async fn get_subscription_policy(
+            &self,
+            request: tonic::Request<crate::management::GetSubscriptionPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::SubscriptionPolicy>,
+            tonic::Status,
+        >;
+        /// Returns the redelivery settings of the subscriptions that the caller may see.
+        async fn list_subscription_policies(
+            &self,
+            request: tonic::Request<crate::management::ListSubscriptionPoliciesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListSubscriptionPoliciesResponse>,
+            tonic::Status,
+        >;
+        /// Changes the redelivery policy of a subscription.
+        async fn alter_subscription_policy(
+            &self,
+            request: tonic::Request<crate::management::AlterSubscriptionPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RedeliveryPolicy>,
+            tonic::Status,
+        >;
+        /// Changes the back-off of a subscription.
+        async fn alter_subscription_backoff(
+            &self,
+            request: tonic::Request<crate::management::AlterSubscriptionBackoffRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::QueueSettings>,
+            tonic::Status,
+        >;
+        /// Changes the retention of a stream. A shorter time or a lower size limit deletes stored records immediately.
+        async fn alter_stream(
+            &self,
+            request: tonic::Request<crate::management::AlterStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::StreamRetention>,
+            tonic::Status,
+        >;
+        /// Returns the size of a stream and its size limit.
+        async fn get_stream_storage(
+            &self,
+            request: tonic::Request<crate::management::GetStreamStorageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::StreamStorage>,
+            tonic::Status,
+        >;
+        /// Adds replicas to streams.
+        async fn raise_replicas(
+            &self,
+            request: tonic::Request<crate::management::RaiseReplicasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ChangedReplicas>,
+            tonic::Status,
+        >;
+        /// Removes replicas that were added to streams.
+        async fn lower_replicas(
+            &self,
+            request: tonic::Request<crate::management::LowerReplicasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ChangedReplicas>,
+            tonic::Status,
+        >;
+        /// Reports unreachable and under-replicated streams.
+        async fn check_streams(
+            &self,
+            request: tonic::Request<crate::management::CheckStreamsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CheckStreamsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol.md has the details.
+    #[derive(Debug)]
+    pub struct ExtensionsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ExtensionsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ExtensionsServer<T>
+    where
+        T: Extensions,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/hstream.extension.Extensions/AppendBatches" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendBatchesSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::ServerStreamingService<super::AppendBatchesRequest>
+                    for AppendBatchesSvc<T> {
+                        type Response = super::AppendBatchesResponse;
+                        type ResponseStream = T::AppendBatchesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendBatchesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::append_batches(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendBatchesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/OpenProducer" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenProducerSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<super::OpenProducerRequest>
+                    for OpenProducerSvc<T> {
+                        type Response = super::OpenProducerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenProducerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::open_producer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenProducerSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/ReadShards" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadShardsSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::ServerStreamingService<super::ReadShardsRequest>
+                    for ReadShardsSvc<T> {
+                        type Response = crate::api::ReadStreamResponse;
+                        type ResponseStream = T::ReadShardsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::read_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadShardsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/PushQuery" => {
+                    #[allow(non_camel_case_types)]
+                    struct PushQuerySvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::StreamingService<super::PushQueryRequest>
+                    for PushQuerySvc<T> {
+                        type Response = super::PushQueryResponse;
+                        type ResponseStream = T::PushQueryStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PushQueryRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::push_query(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PushQuerySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/Select" => {
+                    #[allow(non_camel_case_types)]
+                    struct SelectSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::StreamingService<super::SelectRequest>
+                    for SelectSvc<T> {
+                        type Response = super::SelectResponse;
+                        type ResponseStream = T::SelectStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SelectRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::select(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SelectSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/TestConnector" => {
+                    #[allow(non_camel_case_types)]
+                    struct TestConnectorSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<super::InspectConnectorRequest>
+                    for TestConnectorSvc<T> {
+                        type Response = super::TestConnectorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InspectConnectorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::test_connector(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TestConnectorSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/ListSourceStreams" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSourceStreamsSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<super::InspectConnectorRequest>
+                    for ListSourceStreamsSvc<T> {
+                        type Response = super::ListSourceStreamsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InspectConnectorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::list_source_streams(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSourceStreamsSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/ResetConnectorStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResetConnectorStreamSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<super::ResetConnectorStreamRequest>
+                    for ResetConnectorStreamSvc<T> {
+                        type Response = ();
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResetConnectorStreamRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::reset_connector_stream(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResetConnectorStreamSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/RunConnector" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunConnectorSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<super::RunConnectorRequest>
+                    for RunConnectorSvc<T> {
+                        type Response = super::RunConnectorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunConnectorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::run_connector(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunConnectorSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/GetSubscriptionLag" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSubscriptionLagSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::GetSubscriptionLagRequest,
+                    > for GetSubscriptionLagSvc<T> {
+                        type Response = crate::management::SubscriptionLag;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::GetSubscriptionLagRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::get_subscription_lag(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSubscriptionLagSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/SeekSubscription" => {
+                    #[allow(non_camel_case_types)]
+                    struct SeekSubscriptionSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::SeekSubscriptionRequest,
+                    > for SeekSubscriptionSvc<T> {
+                        type Response = crate::management::SeekSubscriptionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::SeekSubscriptionRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::seek_subscription(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SeekSubscriptionSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/RedriveSubscription" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveSubscriptionSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::RedriveSubscriptionRequest,
+                    > for RedriveSubscriptionSvc<T> {
+                        type Response = crate::management::RedriveSubscriptionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::RedriveSubscriptionRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::redrive_subscription(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveSubscriptionSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/GetSubscriptionPolicy" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSubscriptionPolicySvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::GetSubscriptionPolicyRequest,
+                    > for GetSubscriptionPolicySvc<T> {
+                        type Response = crate::management::SubscriptionPolicy;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::GetSubscriptionPolicyRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::get_subscription_policy(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSubscriptionPolicySvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/ListSubscriptionPolicies" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSubscriptionPoliciesSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::ListSubscriptionPoliciesRequest,
+                    > for ListSubscriptionPoliciesSvc<T> {
+                        type Response = crate::management::ListSubscriptionPoliciesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::ListSubscriptionPoliciesRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::list_subscription_policies(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSubscriptionPoliciesSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/AlterSubscriptionPolicy" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterSubscriptionPolicySvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::AlterSubscriptionPolicyRequest,
+                    > for AlterSubscriptionPolicySvc<T> {
+                        type Response = crate::management::RedeliveryPolicy;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::AlterSubscriptionPolicyRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::alter_subscription_policy(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterSubscriptionPolicySvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/AlterSubscriptionBackoff" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterSubscriptionBackoffSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::AlterSubscriptionBackoffRequest,
+                    > for AlterSubscriptionBackoffSvc<T> {
+                        type Response = crate::management::QueueSettings;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::AlterSubscriptionBackoffRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::alter_subscription_backoff(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterSubscriptionBackoffSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/AlterStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterStreamSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::AlterStreamRequest>
+                    for AlterStreamSvc<T> {
+                        type Response = crate::management::StreamRetention;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::AlterStreamRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::alter_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterStreamSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/GetStreamStorage" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetStreamStorageSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::GetStreamStorageRequest,
+                    > for GetStreamStorageSvc<T> {
+                        type Response = crate::management::StreamStorage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::GetStreamStorageRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::get_stream_storage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetStreamStorageSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/RaiseReplicas" => {
+                    #[allow(non_camel_case_types)]
+                    struct RaiseReplicasSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::RaiseReplicasRequest,
+                    > for RaiseReplicasSvc<T> {
+                        type Response = crate::management::ChangedReplicas;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::RaiseReplicasRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::raise_replicas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RaiseReplicasSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/LowerReplicas" => {
+                    #[allow(non_camel_case_types)]
+                    struct LowerReplicasSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::LowerReplicasRequest,
+                    > for LowerReplicasSvc<T> {
+                        type Response = crate::management::ChangedReplicas;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::LowerReplicasRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::lower_replicas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LowerReplicasSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/CheckStreams" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckStreamsSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::CheckStreamsRequest>
+                    for CheckStreamsSvc<T> {
+                        type Response = crate::management::CheckStreamsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::CheckStreamsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::check_streams(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckStreamsSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ExtensionsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "hstream.extension.Extensions";
+    impl<T> tonic::server::NamedService for ExtensionsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}

@@ -13,34 +13,33 @@ use hstreamdb_proto::extension::{
     InspectConnectorRequest, LIST_SOURCE_STREAMS, ListSourceStreamsResponse, TEST_CONNECTOR,
     TestConnectorResponse,
 };
-use http::uri::PathAndQuery;
+use hstreamdb_proto::internal::{call_unary, is_missing_call};
 use prost::Message;
-use tonic::{Code, Request, Response, Status};
-use tonic_prost::ProstCodec;
+use tonic::{Request, Response, Status};
 
 pub(super) async fn test(
-    node: Access,
+    node: &Access,
     request: Request<InspectConnectorRequest>,
 ) -> Result<Response<TestConnectorResponse>, Status> {
-    if let Some(response) = forwarded(&node, &request, TEST_CONNECTOR).await? {
+    if let Some(response) = forwarded(node, &request, TEST_CONNECTOR).await? {
         return Ok(response);
     }
     let request = request.into_inner();
-    let warnings = run_detached(&node, async move |node| {
+    let warnings = run_detached(node, async move |node| {
         node.programs()?.connectors.test(node.caller(), subject(&request)).await
     });
     Ok(Response::new(TestConnectorResponse { warnings: warnings.await.map_err(status)? }))
 }
 
 pub(super) async fn source_streams(
-    node: Access,
+    node: &Access,
     request: Request<InspectConnectorRequest>,
 ) -> Result<Response<ListSourceStreamsResponse>, Status> {
-    if let Some(response) = forwarded(&node, &request, LIST_SOURCE_STREAMS).await? {
+    if let Some(response) = forwarded(node, &request, LIST_SOURCE_STREAMS).await? {
         return Ok(response);
     }
     let request = request.into_inner();
-    let streams = run_detached(&node, async move |node| {
+    let streams = run_detached(node, async move |node| {
         node.programs()?.connectors.source_streams(node.caller(), subject(&request)).await
     });
     Ok(Response::new(ListSourceStreamsResponse { streams: streams.await.map_err(status)? }))
@@ -64,13 +63,9 @@ async fn forwarded<R: Message + Default + 'static>(
     let id = node.programs().map_err(status)?.connectors.elsewhere(target, r#type, target);
     let Some(id) = id.filter(|_| !is_forwarded(request.metadata())) else { return Ok(None) };
     let Some(peer) = Peer::find(node, id, "has the program") else { return Ok(None) };
-    let call = |mut calls: PeerCalls, request: Request<InspectConnectorRequest>| async move {
-        calls.ready().await.map_err(|error| Status::from_error(error.into()))?;
-        calls.unary(request, PathAndQuery::from_static(path), ProstCodec::default()).await
-    };
+    let call = |mut calls: PeerCalls, request| async move { call_unary(&mut calls, path, request).await };
     match peer.call(&Origin::of(request), request.get_ref().clone(), call).await {
-        // A node without this RPC sends no message.
-        Err(error) if error.code() == Code::Unimplemented && error.message().is_empty() => {
+        Err(error) if is_missing_call(&error) => {
             let text = format!(
                 "node {id}, which has the program, runs an earlier release without this call; upgrade it"
             );

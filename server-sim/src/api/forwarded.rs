@@ -1,18 +1,19 @@
-//! Serves client calls that other nodes forward to this node.
+//! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics.
 
 use super::fetch::fetch_forwarded;
 use super::forwarded_identity::verify_identity;
-use super::process_usage::ProcessUsage;
-use super::{audit, connector, node_stats};
+use super::{audit, connector, node_stats, query_progress, released_figures};
 use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
-use hstreamdb_proto::internal::{Figures, FiguresRequest};
+use hstreamdb_proto::internal::statistics_server::Statistics;
+use hstreamdb_proto::internal::{
+    Figures, FiguresRequest, NodeStatistics, QueryProgressRequest, QueryProgressResponse,
+};
 use std::sync::Arc;
-use tonic::metadata::MetadataMap;
-use tonic::{Extensions, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 /// The service for forwarded calls. Each call runs as the caller that the forwarding node identifies.
 #[derive(Debug)]
@@ -69,12 +70,28 @@ impl CallsForOthers for ForwardedCalls {
     }
 
     async fn get_figures(&self, request: Request<FiguresRequest>) -> Result<Response<Figures>, Status> {
+        Ok(released_figures::to_response(self.get_node_statistics(request).await?.into_inner()))
+    }
+}
+
+#[tonic::async_trait]
+impl Statistics for ForwardedCalls {
+    async fn get_node_statistics(
+        &self,
+        request: Request<FiguresRequest>,
+    ) -> Result<Response<NodeStatistics>, Status> {
         let node = self.check(&request)?;
-        let statistics = node_stats::for_peer(&node, &request.into_inner()).await;
-        let (statistics, estimated) = statistics.map_err(status)?;
-        let mut metadata = MetadataMap::new();
-        estimated.attach(&statistics, &mut metadata);
-        ProcessUsage::attach(&mut metadata);
-        Ok(Response::from_parts(metadata, statistics, Extensions::new()))
+        node_stats::for_peer(&node, request.get_ref()).await.map(Response::new).map_err(status)
+    }
+
+    async fn get_query_progress(
+        &self,
+        request: Request<QueryProgressRequest>,
+    ) -> Result<Response<QueryProgressResponse>, Status> {
+        let node = self.check(&request)?;
+        query_progress::as_message(&node, request.get_ref().query_id.as_deref())
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 }

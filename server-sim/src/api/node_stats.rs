@@ -1,6 +1,6 @@
 //! Collects this node's statistics for the console's cluster-wide views.
 
-use super::estimated_lags::EstimatedLags;
+use super::process_usage;
 use super::stats::series;
 use crate::auth::Right;
 use crate::error::Result;
@@ -11,7 +11,8 @@ use crate::stats::{StreamStats, SubscriptionStats};
 use crate::store::now_ms;
 use crate::subscription::SubscriptionLag;
 use hstreamdb_proto::internal::{
-    ConnectorFigures, Figures, FiguresRequest, ShardFigures, StreamFigures, SubscriptionFigures,
+    ConnectorFigures, Figures, FiguresRequest, NodeStatistics, ShardFigures, StreamFigures,
+    SubscriptionFigures,
 };
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,17 +30,15 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Any error from looking up the requested subscription.
-pub(crate) async fn of_node(
-    node: &NodeContext,
-    request: &FiguresRequest,
-) -> Result<(Figures, EstimatedLags)> {
+pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Result<NodeStatistics> {
     if !request.subscription.is_empty() {
         let (subscription, is_estimate) = subscription(node, &request.subscription).await?;
-        let estimated = EstimatedLags(is_estimate.then(|| subscription.id.clone()).into_iter().collect());
-        return Ok((Figures { subscriptions: vec![subscription], ..Figures::default() }, estimated));
+        let estimated_lags = is_estimate.then(|| subscription.id.clone()).into_iter().collect();
+        let figures = Figures { subscriptions: vec![subscription], ..Figures::default() };
+        return Ok(NodeStatistics { figures: Some(figures), usage: None, estimated_lags });
     }
     let up_ms = u64::try_from(node.stats.age().as_millis()).unwrap_or(u64::MAX);
-    let ((subscriptions, estimated), connectors) = tokio::join!(subscriptions(node), connectors(node));
+    let ((subscriptions, estimated_lags), connectors) = tokio::join!(subscriptions(node), connectors(node));
     let log = node.as_server().log.figures();
     let figures = Figures {
         streams: streams(node),
@@ -50,7 +49,7 @@ pub(crate) async fn of_node(
         log_bytes: log.bytes,
         free_bytes: log.free_bytes,
     };
-    Ok((figures, estimated))
+    Ok(NodeStatistics { figures: Some(figures), usage: process_usage::read(), estimated_lags })
 }
 
 /// Like [`of_node`], for another node, which filters the result by each user's rights.
@@ -58,7 +57,7 @@ pub(crate) async fn of_node(
 /// # Errors
 /// Those of [`of_node`]. [`Class::PermissionDenied`](crate::error::Class::PermissionDenied) for callers with
 /// fewer rights; earlier releases forward the user's own token.
-pub(super) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<(Figures, EstimatedLags)> {
+pub(super) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<NodeStatistics> {
     node.everything(Right::Describe)?;
     of_node(node, request).await
 }
@@ -86,12 +85,13 @@ fn streams(node: &NodeContext) -> Vec<StreamFigures> {
         .collect()
 }
 
-async fn subscriptions(node: &NodeContext) -> (Vec<SubscriptionFigures>, EstimatedLags) {
+/// Returns the statistics of the subscriptions, and the ids of those whose lag is an estimate.
+async fn subscriptions(node: &NodeContext) -> (Vec<SubscriptionFigures>, Vec<String>) {
     let stats: HashMap<String, Arc<SubscriptionStats>> =
         node.as_server().subscriptions.stats().into_iter().collect();
     let lags = node.as_server().subscriptions.measured_lags().await;
     let estimated = lags.iter().filter(|lag| lag.is_estimate).map(|lag| lag.value.id.clone()).collect();
-    (lags.into_iter().map(|lag| traffic(lag.value, &stats)).collect(), EstimatedLags(estimated))
+    (lags.into_iter().map(|lag| traffic(lag.value, &stats)).collect(), estimated)
 }
 
 fn traffic(behind: SubscriptionLag, stats: &HashMap<String, Arc<SubscriptionStats>>) -> SubscriptionFigures {

@@ -6,14 +6,20 @@ use crate::cluster::{Member, Members, NodeId};
 use crate::error::ServerError;
 use crate::node::access::Access;
 use hstream_streams::status::status;
+use hstreamdb_proto::api::EchoRequest;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::internal::node_client::NodeClient;
 use std::error::Error as _;
 use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
+
+/// Maximum wait for the liveness probe that precedes a forwarded call.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node, with the generation and address that it had when the call was forwarded.
 #[derive(Clone)]
@@ -32,6 +38,25 @@ impl Peer {
         let members = node.members();
         let member = members.get(id).filter(|member| !members.is_gone(member.id))?;
         Some(Peer::new(node, member, role))
+    }
+
+    /// Returns the peer with this id once it has answered a liveness probe. A call that is sent to a dead or frozen node
+    /// would end with an unknown outcome, whereas the client can repeat one that was never sent.
+    ///
+    /// # Errors
+    /// The reason why the peer is unreachable, as a sentence.
+    pub(super) async fn responding(node: &Access, id: NodeId, role: &'static str) -> Result<Peer, String> {
+        let peer = Peer::find(node, id, role).ok_or_else(|| format!("node {id}, which {role}, is down"))?;
+        let mut probe = Request::new(EchoRequest::default());
+        *probe.metadata_mut() = peer.identity_metadata(&Origin::of(&probe))?;
+        match timeout(PROBE_TIMEOUT, peer.as_client()?.echo(probe)).await {
+            Err(_) => Err(peer.unreachable_reason(&format!("it has not responded within {PROBE_TIMEOUT:?}"))),
+            Ok(Err(status)) if matches!(status.code(), Code::Unimplemented | Code::Unauthenticated) => {
+                Err(peer.unreachable_reason("it accepts no forwarded calls; call that node itself"))
+            }
+            Ok(Err(status)) => peer.transport_failure(&status).map_or(Ok(peer), Err),
+            Ok(Ok(_)) => Ok(peer),
+        }
     }
 
     pub(super) fn new(node: &Access, member: &Member, role: &'static str) -> Peer {
@@ -57,8 +82,7 @@ impl Peer {
     /// # Errors
     /// The reason why the peer is unreachable, as a sentence.
     fn as_client(&self) -> Result<HStreamApiClient<Channel>, String> {
-        let client = HStreamApiClient::new(self.channel()?);
-        Ok(client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX))
+        self.channel().map(api_client)
     }
 
     /// Makes a call that the generated clients do not have, on behalf of the caller.
@@ -71,9 +95,21 @@ impl Peer {
         message: T,
         call: impl FnOnce(PeerCalls, Request<T>) -> F,
     ) -> Result<R, Status> {
-        let calls = Grpc::new(self.channel().map_err(unavailable)?).max_decoding_message_size(usize::MAX);
-        let request = self.request(origin, message)?;
-        self.unless_lost(call(calls, request)).await
+        self.on_channel(origin, message, |channel, request| call(untyped_client(channel), request)).await
+    }
+
+    /// Makes a call of any service on behalf of the caller.
+    ///
+    /// # Errors
+    /// Those of [`forward`].
+    pub(super) async fn on_channel<T, R, F: Future<Output = Result<R, Status>>>(
+        &self,
+        origin: &Origin,
+        message: T,
+        call: impl FnOnce(Channel, Request<T>) -> F,
+    ) -> Result<R, Status> {
+        let channel = self.channel().map_err(unavailable)?;
+        self.unless_lost(call(channel, self.request(origin, message)?)).await
     }
 
     fn request<T>(&self, origin: &Origin, message: T) -> Result<Request<T>, Status> {
@@ -139,6 +175,16 @@ impl Peer {
 pub(super) type PeerClient = NodeClient<Channel>;
 /// An untyped client for the same port.
 pub(super) type PeerCalls = Grpc<Channel>;
+
+/// Returns a client for the public API of another node.
+pub(super) fn api_client(channel: Channel) -> HStreamApiClient<Channel> {
+    HStreamApiClient::new(channel).max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX)
+}
+
+/// Returns an untyped client for another node.
+pub(super) fn untyped_client(channel: Channel) -> PeerCalls {
+    Grpc::new(channel).max_decoding_message_size(usize::MAX)
+}
 
 /// Forwards a call with its client's metadata, and returns the peer's response.
 ///

@@ -40,7 +40,7 @@ pub(super) async fn owner(node: &NodeContext, kind: Kind, id: &str) -> Result<No
 /// Rejects a resource that another node serves.
 ///
 /// # Errors
-/// [`Class::WrongServer`], which makes clients repeat the lookup; those of [`owner`].
+/// [`Class::WrongServer`], on which the service forwards the call; those of [`owner`].
 pub(super) async fn here(node: &NodeContext, kind: Kind, id: &str) -> Result<()> {
     if node.is_isolated() {
         // An isolated node cannot know the current owner.
@@ -51,7 +51,16 @@ pub(super) async fn here(node: &NodeContext, kind: Kind, id: &str) -> Result<()>
 
 /// Builds the upstream error for a resource that another node serves.
 pub(super) fn wrong_node(kind: Kind) -> ServerError {
-    let what = match kind {
+    ServerError::new(Class::WrongServer, bound_elsewhere(kind))
+}
+
+/// Like [`wrong_node`], with the reason why the call was not forwarded.
+pub(super) fn unreachable_owner(kind: Kind, why: &str) -> ServerError {
+    ServerError::new(Class::WrongServer, format!("{}: {why}; try again", bound_elsewhere(kind)))
+}
+
+fn bound_elsewhere(kind: Kind) -> String {
+    let resource = match kind {
         Kind::Subscription => "Subscription",
         Kind::ShardReader => "ShardReader",
         Kind::Connector => "Connector",
@@ -60,7 +69,7 @@ pub(super) fn wrong_node(kind: Kind) -> ServerError {
         Kind::Stream => "Stream",
         Kind::Shard => "Shard",
     };
-    ServerError::new(Class::WrongServer, format!("{what} is bound to a different node"))
+    format!("{resource} is bound to a different node")
 }
 
 /// Returns whether this node may place resources and is itself a candidate for placement.

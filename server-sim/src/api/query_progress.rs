@@ -3,7 +3,8 @@
 //! An owner stores its report only every few seconds, and not at all while the store is full. An old position would also be
 //! compared with a new tail. The stored report is therefore used only if the owner does not answer.
 
-use super::peer::{Peer, forward_as_client};
+use super::origin::Origin;
+use super::peer::{Peer, api_client};
 use crate::cluster::NodeId;
 use crate::error::Result;
 use crate::node::access::Access;
@@ -12,6 +13,10 @@ use crate::store::Lag;
 use crate::task::DesiredState;
 use futures::future::join_all;
 use hstreamdb_proto::api::AdminCommandRequest;
+use hstreamdb_proto::internal::statistics_client::StatisticsClient;
+use hstreamdb_proto::internal::{
+    QueryProgress, QueryProgressRequest, QueryProgressResponse, is_missing_call,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +41,7 @@ type ProgressByTask = BTreeMap<String, Progress>;
 /// Lists the queries that the caller may see, in name order.
 pub(crate) async fn live_queries(node: &Access) -> Vec<QueryDetails> {
     let mut queries = node.visible_queries().await;
-    update(node, &mut queries, "server query progress").await;
+    update(node, &mut queries, None).await;
     queries
 }
 
@@ -46,13 +51,29 @@ pub(crate) async fn live_queries(node: &Access) -> Vec<QueryDetails> {
 /// As [`Access::visible_query`].
 pub(crate) async fn live_query(node: &Access, id: &str) -> Result<QueryDetails> {
     let mut query = node.visible_query(id).await?;
-    let command = format!("server query progress --id={}", shlex::try_quote(id).unwrap_or_default());
-    update(node, std::slice::from_mut(&mut query), &command).await;
+    update(node, std::slice::from_mut(&mut query), Some(id)).await;
     Ok(query)
 }
 
-/// Answers the admin command `query progress`, for one query or for all that this node serves.
-pub(super) async fn of_this_node(node: &Access, id: Option<&str>) -> Result<String> {
+/// Answers `GetQueryProgress`.
+pub(super) async fn as_message(node: &Access, id: Option<&str>) -> Result<QueryProgressResponse> {
+    let query = |(task, Progress { report, rows_behind, oldest_ms, is_estimate })| QueryProgress {
+        task,
+        report: serde_json::json!(report).to_string(),
+        rows_behind,
+        oldest_ms,
+        is_estimate,
+    };
+    Ok(QueryProgressResponse { queries: of_this_node(node, id).await?.into_iter().map(query).collect() })
+}
+
+/// Answers the admin command `query progress`, which nodes of `ecff041c` send instead.
+pub(super) async fn as_text(node: &Access, id: Option<&str>) -> Result<String> {
+    Ok(serde_json::json!(of_this_node(node, id).await?).to_string())
+}
+
+/// Returns the progress of one query, or of all that this node serves.
+async fn of_this_node(node: &Access, id: Option<&str>) -> Result<ProgressByTask> {
     let queries = match id {
         Some(id) => vec![node.visible_query(id).await?],
         None => node.visible_queries().await,
@@ -64,15 +85,15 @@ pub(super) async fn of_this_node(node: &Access, id: Option<&str>) -> Result<Stri
             Progress { report, rows_behind: behind.records, oldest_ms: behind.oldest_ms, is_estimate },
         )
     });
-    Ok(serde_json::json!(progress.collect::<ProgressByTask>()).to_string())
+    Ok(progress.collect())
 }
 
-async fn update(node: &Access, queries: &mut [QueryDetails], command: &str) {
+async fn update(node: &Access, queries: &mut [QueryDetails], id: Option<&str>) {
     let running = queries.iter().filter(|query| query.definition.intent.wanted == DesiredState::Running);
     let owners: BTreeSet<NodeId> =
         running.filter_map(|query| query.node).filter(|id| *id != node.me()).collect();
-    let answers = join_all(owners.iter().map(|owner| ask(node, *owner, command))).await;
-    let mut all: ProgressByTask = answers.into_iter().flatten().flatten().collect();
+    let answers = join_all(owners.iter().map(|owner| timeout(OWNER_TIMEOUT, ask(node, *owner, id)))).await;
+    let mut all: ProgressByTask = answers.into_iter().flatten().flatten().flatten().collect();
     for query in queries {
         // The owner may already run a revision that this node's catalog does not have yet.
         let is_same_revision = |one: &Progress| one.report.task.revision <= query.definition.intent.revision;
@@ -88,14 +109,36 @@ async fn update(node: &Access, queries: &mut [QueryDetails], command: &str) {
     }
 }
 
-/// Returns `None` if the owner does not answer, or if its release does not have the command.
-async fn ask(node: &Access, owner: NodeId, command: &str) -> Option<ProgressByTask> {
+/// Returns `None` if the owner fails, or if its release does not report progress.
+async fn ask(node: &Access, owner: NodeId, id: Option<&str>) -> Option<ProgressByTask> {
     let peer = Peer::find(node, owner, "serves the query")?;
-    let request = Request::new(AdminCommandRequest { command: command.to_owned() });
-    let asked = forward_as_client(&peer, request, |mut client, request| async move {
-        client.send_admin_command(request).await
+    let origin = Origin::of(&Request::new(()));
+    let request = QueryProgressRequest { query_id: id.map(str::to_owned) };
+    let asked = peer.on_channel(&origin, request, |channel, request| async move {
+        StatisticsClient::new(channel).max_decoding_message_size(usize::MAX).get_query_progress(request).await
     });
-    let answer = timeout(OWNER_TIMEOUT, asked).await.ok()?.ok()?.into_inner().result;
-    let answer: serde_json::Value = serde_json::from_str(&answer).ok()?;
+    let progress = |QueryProgress { task, report, rows_behind, oldest_ms, is_estimate }| {
+        Some((
+            task,
+            Progress { report: serde_json::from_str(&report).ok()?, rows_behind, oldest_ms, is_estimate },
+        ))
+    };
+    match asked.await {
+        Ok(response) => response.into_inner().queries.into_iter().map(progress).collect(),
+        Err(status) if is_missing_call(&status) => ask_by_command(&peer, &origin, id).await,
+        Err(_) => None,
+    }
+}
+
+/// Asks a node of `ecff041c`.
+async fn ask_by_command(peer: &Peer, origin: &Origin, id: Option<&str>) -> Option<ProgressByTask> {
+    let mut command = "server query progress".to_owned();
+    if let Some(id) = id {
+        command.extend([" --id=", &shlex::try_quote(id).ok()?]);
+    }
+    let asked = peer.on_channel(origin, AdminCommandRequest { command }, |channel, request| async move {
+        api_client(channel).send_admin_command(request).await
+    });
+    let answer: serde_json::Value = serde_json::from_str(&asked.await.ok()?.into_inner().result).ok()?;
     serde_json::from_str(answer.get("content")?.as_str()?).ok()
 }

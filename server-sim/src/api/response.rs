@@ -33,7 +33,8 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(2);
 const STORE_MARGIN_DIVISOR: u32 = 10;
 const STORE_MARGIN: Duration = Duration::from_millis(500);
 /// Calls that last as long as the client wants, or that wait for records or programs rather than the store.
-const LONG_RUNNING_CALLS: [&str; 18] = [
+const LONG_RUNNING_CALLS: [&str; 19] = [
+    "ServerReflectionInfo",
     "Select",
     "PushQuery",
     "ReadShard",

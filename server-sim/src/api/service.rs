@@ -1,9 +1,12 @@
 //! The `HStreamApi` service: maps each RPC to its handler.
 
+use super::forwarding::{OwnedCall, to_named_node};
+use super::peer::api_client;
 use super::{
     admin, append, audit, cluster, connector, counts, fetch, lookup, query, shard_reader, statement, stats,
     stream, streaming_read, subscription, trim, view,
 };
+use crate::cluster::ownership::Kind;
 use crate::error::Result;
 use crate::node::access::Access;
 use crate::node::context::NodeContext;
@@ -32,14 +35,38 @@ impl Api {
     }
 }
 
+/// Evaluates a handler, or forwards its call. `[named node]` marks a call that can name its node in the metadata, and
+/// `[Kind(field)]` one that only the owner of the resource in that field serves.
+macro_rules! routed {
+    ($node:ident, $request:ident, $call:ident, $here:expr) => {
+        $here
+    };
+    ($node:ident, $request:ident, $call:ident, $here:expr, named node) => {{
+        let send = |channel, request| async move { api_client(channel).$call(request).await };
+        match to_named_node(&$node, &$request, send).await {
+            Some(outcome) => outcome,
+            None => $here,
+        }
+    }};
+    ($node:ident, $request:ident, $call:ident, $here:expr, $kind:ident($id:ident)) => {{
+        let call = OwnedCall::new(Kind::$kind, &$request.get_ref().$id, &$request);
+        let send = |channel, request| async move { api_client(channel).$call(request).await };
+        call.forward_if_refused(&$node, $here, send).await
+    }};
+}
+
 macro_rules! service {
     (
-        messages { $($call:ident($request:ident) -> $response:ty = $handler:path;)* }
+        messages { $($call:ident($request:ident) -> $response:ty = $handler:path $([$($route:tt)*])?;)* }
         addressed { $($lookup:ident($lookup_request:ident) -> $lookup_response:ty = $lookup_handler:path;)* }
         whole {
-            $($whole:ident($whole_request:ty) -> $whole_response:ty = $whole_handler:path $(, $check:path)?;)*
+            $($whole:ident($whole_request:ty) -> $whole_response:ty
+                = $whole_handler:path $([$($whole_route:tt)*])? $(, $check:path)?;)*
         }
-        passed { $($passed:ident($passed_request:ident) -> $passed_response:ty = $passed_handler:path;)* }
+        passed {
+            $($passed:ident($passed_request:ident) -> $passed_response:ty
+                = $passed_handler:path $([$($passed_route:tt)*])?;)*
+        }
         streams { $($stream:ident: $stream_type:ident($stream_request:ty) -> $stream_response:ty = $stream_handler:path;)* }
         fetch = $fetch:path;
         missing { $($missing:ident($missing_request:ident) -> $missing_response:ty = $name:literal;)* }
@@ -50,7 +77,9 @@ macro_rules! service {
                 async fn $call(&self, request: Request<wire::$request>) -> Result<Response<$response>, Status> {
                     let node = self.of(&request);
                     let entry = audit::begin(&node, &request);
-                    entry.end($handler(&node, request.into_inner()).await.map(Response::new).map_err(status))
+                    entry.end(routed!(node, request, $call, {
+                        $handler(&node, request.into_inner()).await.map(Response::new).map_err(status)
+                    } $(, $($route)*)?))
                 }
             )*
             $(
@@ -75,7 +104,9 @@ macro_rules! service {
                     $(if let Err(error) = $check(request.get_ref()) {
                         return entry.end(Err(status(error)));
                     })?
-                    entry.end($whole_handler(&node, request).await.map_err(status))
+                    entry.end(routed!(node, request, $whole, {
+                        $whole_handler(&node, request).await.map_err(status)
+                    } $(, $($whole_route)*)?))
                 }
             )*
             $(
@@ -86,7 +117,9 @@ macro_rules! service {
                     // The handler returns a `Status`, which may come from another node.
                     let node = self.of(&request);
                     let entry = audit::begin(&node, &request);
-                    entry.end($passed_handler(&node, request).await)
+                    entry.end(routed!(node, request, $passed, {
+                        $passed_handler(&node, request).await
+                    } $(, $($passed_route)*)?))
                 }
             )*
             $(
@@ -139,37 +172,37 @@ service! {
         trim_stream(TrimStreamRequest) -> () = trim::stream;
         trim_shard(TrimShardRequest) -> () = trim::shard;
         list_shard_readers(ListShardReadersRequest) -> wire::ListShardReadersResponse = shard_reader::list;
-        delete_shard_reader(DeleteShardReaderRequest) -> () = shard_reader::delete;
-        get_stats(GetStatsRequest) -> wire::GetStatsResponse = stats::get;
+        delete_shard_reader(DeleteShardReaderRequest) -> () = shard_reader::delete [ShardReader(reader_id)];
+        get_stats(GetStatsRequest) -> wire::GetStatsResponse = stats::get [named node];
         per_stream_time_series_stats(PerStreamTimeSeriesStatsRequest) -> wire::PerStreamTimeSeriesStatsResponse
-            = stats::time_series;
+            = stats::time_series [named node];
         per_stream_time_series_stats_all(PerStreamTimeSeriesStatsAllRequest)
-            -> wire::PerStreamTimeSeriesStatsAllResponse = stats::time_series_of_all;
+            -> wire::PerStreamTimeSeriesStatsAllResponse = stats::time_series_of_all [named node];
         list_subscriptions(ListSubscriptionsRequest) -> wire::ListSubscriptionsResponse = subscription::list;
         list_subscriptions_with_prefix(ListSubscriptionsWithPrefixRequest) -> wire::ListSubscriptionsResponse
             = subscription::list_with_prefix;
-        list_consumers(ListConsumersRequest) -> wire::ListConsumersResponse = subscription::list_consumers;
+        list_consumers(ListConsumersRequest) -> wire::ListConsumersResponse
+            = subscription::list_consumers [Subscription(subscription_id)];
         check_subscription_exist(CheckSubscriptionExistRequest) -> wire::CheckSubscriptionExistResponse
             = subscription::check_exist;
-        delete_subscription(DeleteSubscriptionRequest) -> () = subscription::delete;
+        delete_subscription(DeleteSubscriptionRequest) -> () = subscription::delete [Subscription(subscription_id)];
         list_connectors(ListConnectorsRequest) -> wire::ListConnectorsResponse = connector::list;
         get_connector(GetConnectorRequest) -> wire::Connector = connector::get;
-        delete_connector(DeleteConnectorRequest) -> () = connector::delete;
-        pause_connector(PauseConnectorRequest) -> () = connector::pause;
-        resume_connector(ResumeConnectorRequest) -> () = connector::resume;
-        alter_connector_config(AlterConnectorConfigRequest) -> () = connector::alter;
+        delete_connector(DeleteConnectorRequest) -> () = connector::delete [Connector(name)];
+        pause_connector(PauseConnectorRequest) -> () = connector::pause [Connector(name)];
+        resume_connector(ResumeConnectorRequest) -> () = connector::resume [Connector(name)];
+        alter_connector_config(AlterConnectorConfigRequest) -> () = connector::alter [Connector(name)];
         list_queries(ListQueriesRequest) -> wire::ListQueriesResponse = query::list;
         get_query(GetQueryRequest) -> wire::Query = query::get;
-        terminate_query(TerminateQueryRequest) -> () = query::terminate;
-        delete_query(DeleteQueryRequest) -> () = query::delete;
-        resume_query(ResumeQueryRequest) -> () = query::resume;
-        pause_query(PauseQueryRequest) -> () = query::pause;
+        terminate_query(TerminateQueryRequest) -> () = query::terminate [Query(query_id)];
+        delete_query(DeleteQueryRequest) -> () = query::delete [Query(id)];
+        resume_query(ResumeQueryRequest) -> () = query::resume [Query(id)];
+        pause_query(PauseQueryRequest) -> () = query::pause [Query(id)];
         parse_sql(ParseSqlRequest) -> wire::ParseSqlResponse = query::parse;
         list_views(ListViewsRequest) -> wire::ListViewsResponse = view::list;
         get_view(GetViewRequest) -> wire::View = view::get;
     }
     addressed {
-        send_admin_command(AdminCommandRequest) -> wire::AdminCommandResponse = admin::command;
         lookup_shard(LookupShardRequest) -> wire::LookupShardResponse = lookup::shard;
         lookup_key(LookupKeyRequest) -> wire::ServerNode = lookup::key;
         lookup_resource(LookupResourceRequest) -> wire::ServerNode = lookup::resource;
@@ -182,20 +215,23 @@ service! {
         create_stream(wire::Stream) -> wire::Stream = stream::create;
         append(wire::AppendRequest) -> wire::AppendResponse = append::append_decoded;
         create_subscription(wire::Subscription) -> wire::Subscription = subscription::create_at, counts::check_subscription;
-        get_subscription(wire::GetSubscriptionRequest) -> wire::GetSubscriptionResponse = subscription::get;
+        get_subscription(wire::GetSubscriptionRequest) -> wire::GetSubscriptionResponse
+            = subscription::get [Subscription(id)];
         trim_shards(wire::TrimShardsRequest) -> wire::TrimShardsResponse = trim::shards;
         echo(wire::EchoRequest) -> wire::EchoResponse = cluster::echo;
         create_shard_reader(wire::CreateShardReaderRequest) -> wire::CreateShardReaderResponse
             = shard_reader::create;
-        read_shard(wire::ReadShardRequest) -> wire::ReadShardResponse = shard_reader::read;
+        read_shard(wire::ReadShardRequest) -> wire::ReadShardResponse = shard_reader::read [ShardReader(reader_id)];
         describe_cluster(()) -> wire::DescribeClusterResponse = cluster::describe;
     }
     passed {
-        create_connector(CreateConnectorRequest) -> wire::Connector = connector::create;
+        send_admin_command(AdminCommandRequest) -> wire::AdminCommandResponse = admin::command;
+        create_connector(CreateConnectorRequest) -> wire::Connector = connector::create [Connector(name)];
         get_connector_spec(GetConnectorSpecRequest) -> wire::GetConnectorSpecResponse = connector::spec;
         get_connector_logs(GetConnectorLogsRequest) -> wire::GetConnectorLogsResponse = connector::logs;
-        create_query(CreateQueryRequest) -> wire::Query = query::create;
-        create_query_with_namespace(CreateQueryWithNamespaceRequest) -> wire::Query = query::create_in_namespace;
+        create_query(CreateQueryRequest) -> wire::Query = query::create [Query(query_name)];
+        create_query_with_namespace(CreateQueryWithNamespaceRequest) -> wire::Query
+            = query::create_in_namespace [Query(query_name)];
         execute_query(CommandQuery) -> wire::CommandQueryResponse = statement::execute;
         delete_view(DeleteViewRequest) -> () = view::delete;
         execute_view_query(ExecuteViewQueryRequest) -> wire::ExecuteViewQueryResponse = view::execute;

@@ -4,8 +4,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use hstreamdb_proto::DESCRIPTORS;
-use hstreamdb_proto::extension;
+use hstreamdb_proto::internal::PUBLIC_DESCRIPTORS;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
@@ -41,18 +40,6 @@ const STATUSES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// The methods that the upstream descriptors lack.
-const EXTENSIONS: [&str; 9] = [
-    extension::APPEND_BATCHES,
-    extension::LIST_SOURCE_STREAMS,
-    extension::OPEN_PRODUCER,
-    extension::PUSH_QUERY,
-    extension::READ_SHARDS,
-    extension::RESET_CONNECTOR_STREAM,
-    extension::RUN_CONNECTOR,
-    extension::SELECT,
-    extension::TEST_CONNECTOR,
-];
 const HTTP_METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
 /// The method, route and status of an HTTP request.
@@ -70,10 +57,9 @@ impl CallCounts {
     /// Knows the upstream methods and the extensions. Any other method, such as a health check, is known from its
     /// first successful call.
     pub(super) fn new() -> Arc<CallCounts> {
-        let files = FileDescriptorSet::decode(DESCRIPTORS).unwrap_or_default().file;
-        let upstream = files.into_iter().flat_map(|file| file.service).flat_map(|service| service.method);
-        let extensions = EXTENSIONS.into_iter().map(method_of).chain([OTHER]);
-        let methods = upstream.filter_map(|method| method.name).chain(extensions.map(str::to_owned));
+        let files = FileDescriptorSet::decode(PUBLIC_DESCRIPTORS).unwrap_or_default().file;
+        let methods = files.into_iter().flat_map(|file| file.service).flat_map(|service| service.method);
+        let methods = methods.filter_map(|method| method.name).chain([OTHER.to_owned()]);
         let grpc = Mutex::new(methods.map(|method| (method, Default::default())).collect());
         Arc::new(CallCounts { grpc, http: Mutex::default() })
     }

@@ -10,6 +10,7 @@ const MAX_NAMED: usize = 5;
 
 /// The subscriptions and queries that have a stream as their dead-letter stream, as one caller sees them.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct DeadLetterUsers {
     /// Such as `subscription billing` or `query late`.
     named: Vec<String>,

@@ -1,8 +1,8 @@
 //! The `grpc.health.v1` service, for orchestrators and load balancers.
 
+use crate::api::SERVICES;
 use crate::cluster::Phase;
 use crate::limits::{CallLimits, Limited, Limits};
-use hstreamdb_proto::api::h_stream_api_server;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tonic_health::ServingStatus;
@@ -10,8 +10,8 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 use tower::Layer as _;
 
-/// The service names that can be checked: the whole server, and its API.
-const NAMES: [&str; 2] = ["", h_stream_api_server::SERVICE_NAME];
+/// The service names that can be checked: the whole server, and its APIs.
+const NAMES: [&str; 3] = ["", SERVICES[0], SERVICES[1]];
 /// Maximum concurrent checks, and maximum concurrent watches.
 const MAX_PROBES: u32 = 1024;
 /// Maximum request size. A request holds one name.

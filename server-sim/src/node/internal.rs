@@ -5,7 +5,7 @@ use super::listeners::ACCEPT_QUEUE_LEN;
 use super::startup_gate::MAX_REQUEST_BYTES;
 use crate::api::forwarded_identity::VerifyForwarded;
 use crate::api::response::ResponseLayer;
-use crate::api::{Api, RawService};
+use crate::api::{Api, ForwardedCalls, RawService, SERVICES, route};
 use crate::cluster::gossip::InternalService;
 use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use crate::connection::{Acceptor, ListenSocket};
@@ -13,6 +13,7 @@ use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
 use crate::store::background;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
+use hstreamdb_proto::internal::statistics_server::StatisticsServer;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -35,8 +36,8 @@ pub(super) struct InternalServer {
 }
 
 impl InternalServer {
-    /// Serves other nodes on this socket. They can also call the client API, to forward HTTP requests that
-    /// only this node can serve.
+    /// Serves other nodes on this socket. They can also call the client API, to forward calls that only this
+    /// node can serve.
     pub(super) fn start(
         socket: Listener,
         service: InternalService,
@@ -49,7 +50,10 @@ impl InternalServer {
         let listen_socket = ListenSocket { socket, key: None, tls: None };
         background::spawn(listen_socket.serve(Acceptor::new(&limits, sender)));
         let stop = CancellationToken::new();
-        let routes = Routes::new(service.into_server()).add_service(clients).prepare();
+        let statistics =
+            StatisticsServer::new(ForwardedCalls::new(node.clone())).max_encoding_message_size(usize::MAX);
+        let routes =
+            route(Routes::new(service.into_server()).add_service(statistics), &SERVICES, clients).prepare();
         // Relayed consumers are charged like direct ones.
         let limited = CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(routes);
         let services = Services::new(ResponseLayer { shared_store: false }.layer(limited));

@@ -16,6 +16,7 @@ mod listeners;
 mod membership;
 pub(crate) mod named_producer;
 pub(crate) mod progress;
+mod reflection;
 pub(crate) mod resources;
 pub(crate) mod shard_tail;
 mod start_error;

@@ -10,8 +10,9 @@ use super::health::Health;
 use super::identity::{ClusterCheck, Identity};
 use super::listeners::{ACCEPT_QUEUE_LEN, NodeSockets};
 use super::progress::Progress;
+use super::reflection;
 use crate::api::response::ResponseLayer;
-use crate::api::{Api, RawService};
+use crate::api::{Api, RawService, SERVICES, route};
 use crate::connection::Acceptor;
 use crate::error::{Class, ServerError};
 use crate::http::{Hosts, HttpContext, HttpPort, Loopback, ResponseMemory};
@@ -21,7 +22,6 @@ use crate::store::background;
 use futures::future::{BoxFuture, Either};
 use hstream_streams::status::status;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
-use hstreamdb_proto::api::h_stream_api_server::SERVICE_NAME;
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
@@ -31,7 +31,6 @@ use tokio::sync::{SetOnce, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
-use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tower::{Layer as _, Service};
@@ -77,7 +76,8 @@ impl ClientServer {
         let gate =
             StartupGate { opened: opened.clone(), progress: progress.clone(), identity: identity.clone() };
         let entrance = ClusterCheck { identity: identity.clone(), tokens: config.tokens.clone() };
-        let service = InterceptedService::new(gate, entrance);
+        let service = InterceptedService::new(gate, entrance.clone());
+        let reflection = InterceptedService::new(reflection::routes(), entrance);
         let (sender, connections) = mpsc::channel(ACCEPT_QUEUE_LEN);
         let node = Arc::new(SetOnce::new());
         background::spawn(sockets.renewal(config).watch(stop.clone()));
@@ -104,7 +104,8 @@ impl ClientServer {
         for listen_socket in sockets.clients() {
             background::spawn(listen_socket.serve(threshold.clone()));
         }
-        let routes = Routes::new(calls.layer(service)).add_service(health.service(&config.limits)).prepare();
+        let routes = route(Routes::new(health.service(&config.limits)), &SERVICES, calls.layer(service));
+        let routes = route(routes, &reflection::SERVICES, calls.layer(reflection)).prepare();
         let services = ResponseLayer { shared_store: config.store.is_some() }.layer(GrpcOnly.layer(routes));
         let services = CountedCalls { inner: services, counts: call_counts };
         let server = transport::serve(Services::new(services), connections, KEEPALIVE, stop.clone());
@@ -157,10 +158,6 @@ impl<S> fmt::Debug for StartupGate<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Gate").field("open", &self.opened.initialized()).finish_non_exhaustive()
     }
-}
-
-impl<S> NamedService for StartupGate<S> {
-    const NAME: &'static str = SERVICE_NAME;
 }
 
 impl<S> Service<http::Request<Body>> for StartupGate<S>

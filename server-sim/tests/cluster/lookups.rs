@@ -1,12 +1,11 @@
-//! Tests of lookups, and of calls that reach a node other than the owner.
+//! Tests of lookups.
 
 use crate::node_status::{client, command};
 use crate::wire::consumer::Consumer;
-use crate::wire::{Client, create, refusal};
+use crate::wire::{Client, create};
 use hstream_server::local_cluster::TestCluster;
 use hstreamdb_proto::api::*;
 use std::collections::BTreeSet;
-use tonic::Code;
 
 pub async fn clients(cluster: &TestCluster) -> Vec<Client> {
     let mut clients = Vec::new();
@@ -90,40 +89,6 @@ async fn lookups_agree_on_all_nodes_and_spread_resources() {
 }
 
 #[tokio::test]
-async fn non_owner_refuses_subscription_calls_with_wrong_server() {
-    let cluster = crate::support::cluster(3).await;
-    let mut clients = clients(&cluster).await;
-    create(&mut clients[0], "s", 1).await;
-    subscribe(&mut clients[0], "sub", "s").await;
-    let owner = owner(&mut clients[0], "sub").await;
-    let consumer = Consumer::attach(&clients[owner as usize - 1], "sub", "c").await.unwrap();
-    let expected = (
-        Code::FailedPrecondition,
-        Some((800, "WrongServer".to_owned(), "Subscription is bound to a different node".into())),
-    );
-    for (node, client) in (1..).zip(&mut clients) {
-        let get = client.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await;
-        let list = client.list_consumers(ListConsumersRequest { subscription_id: "sub".into() }).await;
-        if node == owner {
-            get.unwrap();
-            list.unwrap();
-            continue;
-        }
-        assert_eq!(refusal(get), expected);
-        assert_eq!(refusal(list), expected);
-        let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: true };
-        assert_eq!(refusal(client.delete_subscription(delete).await), expected);
-        // Every node returns NOT_FOUND for a missing subscription.
-        let missing = client.get_subscription(GetSubscriptionRequest { id: "none".into() }).await;
-        assert_eq!(refusal(missing).0, Code::NotFound);
-    }
-    consumer.finish().await;
-    let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: false };
-    clients[owner as usize - 1].delete_subscription(delete).await.unwrap();
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
 async fn unclaimed_subscription_can_be_deleted_on_any_node() {
     let cluster = crate::support::cluster(3).await;
     let mut clients = clients(&cluster).await;
@@ -132,38 +97,6 @@ async fn unclaimed_subscription_can_be_deleted_on_any_node() {
         subscribe(client, "sub", "s").await;
         let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: false };
         client.delete_subscription(delete).await.unwrap();
-    }
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
-async fn non_owner_refuses_reader_calls_with_wrong_server() {
-    let cluster = crate::support::cluster(3).await;
-    let mut clients = clients(&cluster).await;
-    let shard = create(&mut clients[0], "s", 1).await[0];
-    let reader = CreateShardReaderRequest {
-        stream_name: "s".into(),
-        shard_id: shard,
-        shard_offset: crate::wire::special(SpecialOffset::Earliest),
-        reader_id: "r".into(),
-        timeout: 0,
-    };
-    clients[0].create_shard_reader(reader).await.unwrap();
-    let request = LookupShardReaderRequest { reader_id: "r".into() };
-    let owner = clients[0].lookup_shard_reader(request).await.unwrap().into_inner().server_node.unwrap().id;
-    let expected = (
-        Code::FailedPrecondition,
-        Some((800, "WrongServer".to_owned(), "ShardReader is bound to a different node".into())),
-    );
-    for (node, client) in (1..).zip(&mut clients) {
-        let read = client.read_shard(ReadShardRequest { reader_id: "r".into(), max_records: 1 }).await;
-        if node == owner {
-            read.unwrap();
-            continue;
-        }
-        assert_eq!(refusal(read), expected);
-        let delete = client.delete_shard_reader(DeleteShardReaderRequest { reader_id: "r".into() }).await;
-        assert_eq!(refusal(delete), expected);
     }
     cluster.shutdown().await;
 }

@@ -6,6 +6,7 @@ mod wire;
 mod catalog;
 mod dialects;
 mod faults;
+mod forwarding;
 mod joins;
 mod lookups;
 mod mixed_config;

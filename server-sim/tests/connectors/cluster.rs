@@ -439,3 +439,26 @@ async fn nodes_of_the_previous_release_never_get_a_connector() {
     assert_eq!(theirs.len(), 20);
     check(&records, &cluster.notes, 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connector_calls_work_through_every_node() {
+    let cluster = Cluster::start(&[AllowedPrograms::Both; 2]).await;
+    for entrance in &cluster.seats {
+        let to = format!("127.0.0.1:{}", entrance.options.port);
+        let mut builder = Client::builder().url(format!("hstream://{to}"));
+        for node in &cluster.seats {
+            builder = builder.host_mapping(format!("127.0.0.1:{}", node.options.port), &to);
+        }
+        let client = builder.connect().await.unwrap();
+        let config = json!({"config": {"notes": cluster.notes.folder("c")}}).to_string();
+        client.create_connector("c", ConnectorKind::Source, TARGET, &config).await.unwrap();
+        client.test_connector("c").await.unwrap();
+        let streams = client.list_connector_streams("c").await.unwrap();
+        client.run_connector("c").await.unwrap();
+        client.pause_connector("c").await.unwrap();
+        assert_eq!(client.get_connector("c").await.unwrap().state, ConnectorState::Stopped);
+        client.reset_connector_stream("c", &streams[0].name).await.unwrap();
+        client.admin_command("server connector resume --id c").await.unwrap();
+        client.delete_connector("c").await.unwrap();
+    }
+}

@@ -6,7 +6,7 @@ use crate::with_tokens::{ADMIN, Server, logged};
 use hstream_testkit::{ServerOptions, ServerProcess, eventually};
 use hstreamdb::{Client, DeleteStreamOptions, Offset, Record, StreamOptions, SubscriptionOptions};
 use hstreamdb_proto::api::{AdminCommandRequest, CommandQuery};
-use hstreamdb_proto::extension;
+use hstreamdb_proto::internal::PUBLIC_DESCRIPTORS;
 use serde_json::json;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -14,7 +14,7 @@ use tonic::{Request, Status};
 const AUDIT: &str = "]audit ";
 
 /// The operation that each RPC is logged as. Those that begin with one of [`READS`] leave no line.
-const CHANGES: [(&str, &str); 24] = [
+const CHANGES: [(&str, &str); 31] = [
     ("CreateStream", "create_stream"),
     ("DeleteStream", "delete_stream"),
     ("TrimStream", "trim_stream"),
@@ -25,6 +25,13 @@ const CHANGES: [(&str, &str); 24] = [
     ("DeleteShardReader", "delete_reader"),
     ("CreateSubscription", "create_subscription"),
     ("DeleteSubscription", "delete_subscription"),
+    ("SeekSubscription", "seek_subscription"),
+    ("RedriveSubscription", "redrive_subscription"),
+    ("AlterSubscriptionPolicy", "alter_subscription"),
+    ("AlterSubscriptionBackoff", "alter_subscription"),
+    ("AlterStream", "alter_stream"),
+    ("RaiseReplicas", "raise_replicas"),
+    ("LowerReplicas", "lower_replicas"),
     ("CreateQuery", "create_query"),
     ("CreateQueryWithNamespace", "create_query"),
     ("PauseQuery", "pause_query"),
@@ -42,7 +49,7 @@ const CHANGES: [(&str, &str); 24] = [
 ];
 /// The beginnings of the RPCs that leave no line for an empty request.
 const READS: &str = "Get List Lookup Read Append StreamingFetch Check Describe Echo PerStream Parse Execute \
-    SendAdminCommand RegisterSchema UnregisterSchema";
+    SendAdminCommand RegisterSchema UnregisterSchema PushQuery Select TestConnector";
 
 async fn call(address: &str, path: &str, message: impl prost::Message + 'static) -> Result<(), Status> {
     let channel = Channel::from_shared(address.to_owned()).unwrap().connect().await.unwrap();
@@ -78,12 +85,11 @@ fn address(server: &Server) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_modifying_rpc_writes_one_audit_line_and_reads_write_no_line() {
     let server = Server::start("");
-    let pool = prost_reflect::DescriptorPool::decode(hstreamdb_proto::DESCRIPTORS).unwrap();
-    let service = pool.get_service_by_name("hstream.server.HStreamApi").unwrap();
-    let extensions = [extension::OPEN_PRODUCER, extension::RUN_CONNECTOR, extension::RESET_CONNECTOR_STREAM];
+    let pool = prost_reflect::DescriptorPool::decode(PUBLIC_DESCRIPTORS).unwrap();
     let mut expected = Vec::new();
-    for path in service.methods().map(|rpc| path(rpc.name())).chain(extensions.map(str::to_owned)) {
-        let rpc = path.rsplit('/').next().unwrap();
+    for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
+        let rpc = method.name();
+        let path = format!("/{}/{rpc}", method.parent_service().full_name());
         match CHANGES.iter().find(|(name, _)| *name == rpc) {
             Some((_, operation)) => expected.push(format!(r#"token="admin" operation={operation}"#)),
             None => assert!(READS.split(' ').any(|start| rpc.starts_with(start)), "{rpc} is not classified"),

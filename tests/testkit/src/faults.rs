@@ -254,7 +254,9 @@ impl Fault {
         match (method, self) {
             ("DeleteStream" | "DeleteSubscription", Fault::ForgetDeletes) => Some(Vec::new()),
             ("TrimStream" | "TrimShard" | "TrimShards", Fault::IgnoreTrims) => Some(Vec::new()),
-            ("SendAdminCommand", Fault::IgnoreCommands) => Some(Vec::new()),
+            ("SendAdminCommand" | "SeekSubscription" | "AlterStream", Fault::IgnoreCommands) => {
+                Some(Vec::new())
+            }
             _ => None,
         }
     }

@@ -23,7 +23,7 @@ use std::{
 };
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Code, Status, body::Body, codegen::http, server::NamedService, transport::Channel};
+use tonic::{Code, Status, body::Body, codegen::http, transport::Channel};
 use tower::Service;
 
 type Request = http::Request<Body>;
@@ -114,8 +114,7 @@ impl RpcProxy {
             let _ = tonic::transport::Server::builder()
                 // A client may cancel many calls at once, for example when a server is frozen.
                 .http2_max_pending_accept_reset_streams(Some(1024))
-                .add_service(service)
-                .serve_with_incoming(connections)
+                .serve_with_incoming(service, connections)
                 .await;
         });
         Ok(RpcProxy { port, shared, cut, task })
@@ -183,10 +182,6 @@ struct Proxy {
     shared: Arc<Shared>,
 }
 
-impl NamedService for Proxy {
-    const NAME: &'static str = "hstream.server.HStreamApi";
-}
-
 impl Service<Request> for Proxy {
     type Response = Response;
     type Error = Infallible;
@@ -211,6 +206,9 @@ impl Proxy {
         let canned = self.shared.canned.lock().clone();
         if let Some((_, status)) = canned.as_ref().filter(|(of, _)| *of == method) {
             return Ok(status.clone().into_http());
+        }
+        if self.shared.broken == Fault::Published && request.uri().path().starts_with("/hstream.extension.") {
+            return Ok(Status::unimplemented("").into_http());
         }
         let single = self.shared.broken.needs_single_appends()
             || self.shared.fault.lock().needs_single_appends()

@@ -8,7 +8,7 @@ pub use rates::{ClusterRates, StreamRate};
 
 use crate::{
     client::Client,
-    cluster::{NodeAddress, NodeState, Target, unary},
+    cluster::{ForNode, NodeAddress, NodeState, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
     value::{IntoValue, Shape, Value, described},
@@ -124,7 +124,12 @@ impl Client {
     /// `InvalidArgument` if `stats` is empty, `Unavailable`, `Timeout`, `Closed`. Errors for individual statistics
     /// are part of the result.
     pub async fn get_stats(&self, node: &NodeAddress, stats: &[Stat]) -> Result<NodeStats> {
-        let request = api::GetStatsRequest { stats: stats.iter().map(|stat| stat.to_wire()).collect() };
+        self.stats_of(node, None, stats).await
+    }
+
+    async fn stats_of(&self, node: &NodeAddress, id: Option<u32>, stats: &[Stat]) -> Result<NodeStats> {
+        let request =
+            ForNode(id, api::GetStatsRequest { stats: stats.iter().map(|stat| stat.to_wire()).collect() });
         let target = Target::Node(node.clone());
         let answer =
             unary!(self.cluster, get_stats(request), Operation::read("get statistics"), None, target).await?;
@@ -139,8 +144,10 @@ impl Client {
     /// # Errors
     /// `InvalidArgument` if `stats` is empty, `Unavailable` or `Timeout` if no node responds, `Closed`.
     pub async fn get_stats_all_nodes(&self, stats: &[Stat]) -> Result<ClusterStats> {
-        let (answers, failures) = self
-            .on_all_nodes("get statistics", |node| async move { self.get_stats(&node, stats).await })
+        let (answers, failures) =
+            self.on_all_nodes("get statistics", |node, id| async move {
+                self.stats_of(&node, Some(id), stats).await
+            })
             .await?;
         let mut sums: BTreeMap<Stat, BTreeMap<String, i64>> = BTreeMap::new();
         let mut all = ClusterStats { totals: Vec::new(), nodes: Vec::new(), refusals: Vec::new(), failures };
@@ -172,14 +179,14 @@ impl Client {
         ask: F,
     ) -> Result<(Vec<(NodeAddress, T)>, Vec<NodeFailure>)>
     where
-        F: Fn(NodeAddress) -> Fut,
+        F: Fn(NodeAddress, u32) -> Fut,
         Fut: Future<Output = Result<T>>,
     {
         let cluster = self.describe_cluster().await.map_err(|error| error.with_operation(operation))?;
         let ask = &ask;
         let asked = cluster.nodes.into_iter().map(|node| async move {
             let answer = match node.state {
-                NodeState::Running => ask(node.address.clone()).await,
+                NodeState::Running => ask(node.address.clone(), node.id).await,
                 state => Err(not_running(operation, &node.address, state)),
             };
             (node.address, answer)

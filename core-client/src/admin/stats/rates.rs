@@ -3,7 +3,7 @@
 use super::NodeFailure;
 use crate::{
     client::Client,
-    cluster::{NodeAddress, Target, unary},
+    cluster::{ForNode, NodeAddress, Target, unary},
     error::{Error, ErrorKind, Result},
     named_enum::named_enum,
     retry::Operation,
@@ -93,6 +93,16 @@ impl Client {
         rate: StreamRate,
         intervals: &[Duration],
     ) -> Result<BTreeMap<String, Vec<f64>>> {
+        self.rates_of(node, None, rate, intervals).await
+    }
+
+    async fn rates_of(
+        &self,
+        node: &NodeAddress,
+        id: Option<u32>,
+        rate: StreamRate,
+        intervals: &[Duration],
+    ) -> Result<BTreeMap<String, Vec<f64>>> {
         const NAME: &str = "get time series of all streams";
         let request = api::PerStreamTimeSeriesStatsAllRequest {
             method: rate.name().to_owned(),
@@ -101,7 +111,7 @@ impl Client {
         let target = Target::Node(node.clone());
         let answer = unary!(
             self.cluster,
-            per_stream_time_series_stats_all(request),
+            per_stream_time_series_stats_all(ForNode(id, request)),
             Operation::read(NAME),
             None,
             target
@@ -125,8 +135,8 @@ impl Client {
         intervals: &[Duration],
     ) -> Result<ClusterRates> {
         let (answers, failures) = self
-            .on_all_nodes("get time series of all streams", |node| async move {
-                self.stream_time_series_all(&node, rate, intervals).await
+            .on_all_nodes("get time series of all streams", |node, id| async move {
+                self.rates_of(&node, Some(id), rate, intervals).await
             })
             .await?;
         Ok(add_up(answers, failures))

@@ -39,6 +39,8 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "admin_command_at" => |client| async {
             client.admin_command_at(&some_node(&client), "server status").await
         };
+        "admin_command_on" => |client| async { client.admin_command_on(&client.nodes()[0], "server status").await };
+        "replica_notices" => |client| client.replica_notices();
         "create_stream" => |client| client.create_stream("s", StreamOptions::new());
         "delete_stream" => |client| client.delete_stream("s", DeleteStreamOptions::new());
         "get_stream" => |client| client.get_stream("s");

@@ -35,7 +35,7 @@
 //! | `process` | starts, monitors and stops child processes |
 //! | `task_log` | the log file of one connector |
 //!
-//! The hidden modules are public only because `hstream_server::io` exported them in release 0.6.
+//! The hidden modules are public only because `hstream_server::io` exported them in release c9aebe4.
 #![warn(missing_docs)]
 
 #[doc(hidden)]

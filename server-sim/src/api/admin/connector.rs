@@ -1,9 +1,9 @@
 //! The `connector` admin commands.
 
-use super::super::{cluster, placement};
+use super::super::placement;
 use super::output::CommandOutput;
 use crate::cluster::ownership::Kind;
-use crate::error::{Class, Result, ServerError};
+use crate::error::Result;
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node::access::Access;
 use crate::node::resources::Resources;
@@ -33,6 +33,14 @@ pub(super) struct ConnectorArg {
 const HEADERS: [&str; 7] = ["Connector Name", "Type", "Target", "Task ID", "Status", "CreatedTime", "Node"];
 
 impl Connector {
+    /// Returns the connector whose owner must run the command.
+    pub(super) fn owned(&self) -> Option<&str> {
+        match self {
+            Connector::Resume(ConnectorArg { id }) | Connector::Delete(ConnectorArg { id }) => Some(id),
+            Connector::List | Connector::Describe(_) => None,
+        }
+    }
+
     pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
             Connector::List => {
@@ -51,32 +59,19 @@ impl Connector {
             Connector::Resume(ConnectorArg { id }) => {
                 let Resources { connectors, .. } = node.connector(&id).await?;
                 connectors.get(&id).await?;
-                here(node, &id).await?;
+                placement::here(node, Kind::Connector, &id).await?;
                 connectors.resume(&id).await?;
                 Ok(CommandOutput::ok())
             }
             Connector::Delete(ConnectorArg { id }) => {
                 let Resources { connectors, .. } = node.connector(&id).await?;
                 connectors.get(&id).await?;
-                here(node, &id).await?;
+                placement::here(node, Kind::Connector, &id).await?;
                 connectors.delete(&id).await?;
                 Ok(CommandOutput::ok())
             }
         }
     }
-}
-
-/// Rejects a connector that another node owns. The error names that node, because clients do not repeat the
-/// lookup for admin commands.
-async fn here(node: &Access, id: &str) -> Result<()> {
-    let owner = placement::owner(node, Kind::Connector, id).await?;
-    if owner == node.me() {
-        return Ok(());
-    }
-    let there = cluster::reached(node, owner, None)?;
-    let text =
-        format!("connector {id} is on node {owner}: send the command to {}:{}", there.host, there.port);
-    Err(ServerError::new(Class::WrongServer, text))
 }
 
 fn row(shown: &ConnectorInfo) -> [String; 7] {

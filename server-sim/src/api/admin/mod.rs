@@ -16,20 +16,23 @@ mod stats;
 mod stream;
 mod sub;
 mod sub_extensions;
-mod sub_policies;
-mod sub_queue;
 mod view;
 
 use output::CommandOutput;
 
 use super::audit::{Change, Entry};
+use super::cluster::listener;
+use super::forwarding::{OwnedCall, to_named_node};
+use super::peer::api_client;
 use crate::cluster::NodeId;
+use crate::cluster::ownership::Kind;
 use crate::error::{Result, ServerError};
 use crate::listener::ListenerKey;
 use crate::node::access::Access;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
-use tonic::Code;
+use tonic::{Code, Request, Response, Status};
 
 /// Maximum command length in bytes.
 const MAX_COMMAND: usize = 16 * 1024;
@@ -83,22 +86,41 @@ enum Command {
     Ready,
 }
 
+impl Command {
+    /// Returns the resource whose owner must run the command.
+    fn owned(&self) -> Option<(Kind, &str)> {
+        match self {
+            Command::Sub(command) => Some((Kind::Subscription, command.owned()?)),
+            Command::Query(command) => Some((Kind::Query, command.owned()?)),
+            Command::Connector(command) => Some((Kind::Connector, command.owned()?)),
+            _ => None,
+        }
+    }
+}
+
+/// Runs a command on this node, on the node that the metadata names, or on the owner of its resource.
 pub(super) async fn command(
     node: &Access,
-    through: Option<ListenerKey>,
-    request: wire::AdminCommandRequest,
-) -> Result<wire::AdminCommandResponse> {
-    node.cluster()?;
-    let answer = match parse(&request.command)? {
-        Ok((command, change)) => {
-            let entry = Entry::begin(node, change);
-            let outcome = run(node, through, command).await;
-            entry.end_here(outcome.as_ref().err());
-            outcome?
-        }
-        Err(help) => CommandOutput::Plain(help),
+    request: Request<wire::AdminCommandRequest>,
+) -> Result<Response<wire::AdminCommandResponse>, Status> {
+    node.cluster().map_err(status)?;
+    let response =
+        |output: CommandOutput| Response::new(wire::AdminCommandResponse { result: output.to_json() });
+    let (command, change) = match parse(&request.get_ref().command).map_err(status)? {
+        Ok(parsed) => parsed,
+        Err(help) => return Ok(response(CommandOutput::Plain(help))),
     };
-    Ok(wire::AdminCommandResponse { result: answer.to_json() })
+    let entry = Entry::begin(node, change).requested_with(request.metadata());
+    let send = |channel, request| async move { api_client(channel).send_admin_command(request).await };
+    if let Some(outcome) = to_named_node(node, &request, send).await {
+        return entry.end(outcome);
+    }
+    let owned = command.owned().map(|(kind, id)| OwnedCall::new(kind, id, &request));
+    let outcome = run(node, listener(request.extensions()), command).await.map(response).map_err(status);
+    entry.end(match owned {
+        Some(call) => call.forward_if_refused(node, outcome, send).await,
+        None => outcome,
+    })
 }
 
 async fn run(node: &Access, through: Option<ListenerKey>, command: Command) -> Result<CommandOutput> {

@@ -2,7 +2,7 @@
 
 use super::output::CommandOutput;
 use crate::api::query::{self, state};
-use crate::api::query_progress::of_this_node;
+use crate::api::query_progress::as_text;
 use crate::error::{Class, Result};
 use crate::node::access::Access;
 use crate::query::QueryDetails;
@@ -19,7 +19,7 @@ pub(super) enum Query {
     Describe(QueryArg),
     /// Resume a query
     Resume(QueryArg),
-    /// Report the progress of this node's queries to another node, as JSON
+    /// Report the progress of this node's queries as JSON, for nodes before 0.7
     #[command(hide = true)]
     Progress {
         #[arg(long)]
@@ -35,6 +35,14 @@ pub(super) struct QueryArg {
 }
 
 impl Query {
+    /// Returns the query whose owner must run the command.
+    pub(super) fn owned(&self) -> Option<&str> {
+        match self {
+            Query::Resume(QueryArg { id }) => Some(id),
+            _ => None,
+        }
+    }
+
     pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
             Query::List => {
@@ -76,7 +84,7 @@ impl Query {
                 ];
                 Ok(CommandOutput::table(headers, [row]))
             }
-            Query::Progress { id } => of_this_node(node, id.as_deref()).await.map(CommandOutput::Plain),
+            Query::Progress { id } => as_text(node, id.as_deref()).await.map(CommandOutput::Plain),
             Query::Resume(QueryArg { id: name }) => {
                 find(node, &name).await?;
                 query::resume(node, ResumeQueryRequest { id: name.clone() }).await?;

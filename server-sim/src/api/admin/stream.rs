@@ -1,13 +1,12 @@
 //! The `stream` admin commands.
 
-use super::super::{stream as calls, stream_changes};
+use super::super::{management::streams, stream as calls};
 use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::stream::RetentionChange;
 use clap::Subcommand;
-use hstreamdb_proto::api as wire;
+use hstreamdb_proto::{api as wire, management};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Stream {
@@ -96,23 +95,26 @@ impl Stream {
                     .map(|_| CommandOutput::ok())
             }
             Stream::Alter { name, backlog_duration, retention_bytes } => {
-                let change = RetentionChange { backlog_secs: backlog_duration, retention_bytes };
-                let altered = stream_changes::alter(node, name.clone(), change).await?;
-                let (secs, bytes) =
-                    (altered.stream.backlog_secs.to_string(), altered.retention_bytes.to_string());
+                let request = management::AlterStreamRequest {
+                    stream_name: name.clone(),
+                    backlog_duration_secs: backlog_duration,
+                    retention_bytes,
+                };
+                let altered = streams::alter(node, request).await?;
                 let row = [
                     name,
-                    secs,
-                    bytes,
-                    altered.earlier_secs.is_some().to_string(),
-                    altered.notice().unwrap_or_default(),
+                    altered.backlog_duration_secs.to_string(),
+                    altered.retention_bytes.to_string(),
+                    altered.new_records_only.to_string(),
+                    altered.notice.unwrap_or_default(),
                 ];
                 let headers =
                     ["Stream Name", "Backlog Duration", "Retention Bytes", "New Records Only", "Notice"];
                 Ok(CommandOutput::table(headers, [row]))
             }
             Stream::Storage { name } => {
-                let found = stream_changes::storage(node, &name).await?;
+                let request = management::GetStreamStorageRequest { stream_name: name.clone() };
+                let found = streams::storage(node, request).await?;
                 let [bytes, records, limit] =
                     [found.bytes, found.records, found.retention_bytes].map(|count| count.to_string());
                 let headers = ["Stream Name", "Bytes", "Records", "Estimate", "Retention Bytes"];
@@ -122,14 +124,16 @@ impl Stream {
                 ))
             }
             Stream::RaiseReplicas { name, replication_factor } => {
-                stream_changes::raise_replicas(node, name, replication_factor).await.map(table)
+                let request = management::RaiseReplicasRequest { stream_name: name, replication_factor };
+                streams::raise_replicas(node, request).await.map(changed_table)
             }
             Stream::LowerReplicas { name, replication_factor } => {
-                stream_changes::lower_replicas(node, name, replication_factor).await.map(table)
+                let request = management::LowerReplicasRequest { stream_name: name, replication_factor };
+                streams::lower_replicas(node, request).await.map(changed_table)
             }
             Stream::Check => {
-                let rows = node.replica_warnings().into_iter().map(|notice| {
-                    let streams = notice.streams.len().to_string();
+                let rows = streams::check(node)?.notices.into_iter().map(|notice| {
+                    let streams = notice.streams.to_string();
                     [if notice.is_reachable { "Yes" } else { "No" }.to_owned(), streams, notice.text]
                 });
                 Ok(CommandOutput::table(["Reachable", "Streams", "Notice"], rows))
@@ -145,6 +149,10 @@ impl Stream {
             }
         }
     }
+}
+
+fn changed_table(changed: management::ChangedReplicas) -> CommandOutput {
+    table(changed.streams.into_iter().map(|stream| (stream.stream_name, stream.replication_factor)))
 }
 
 fn table(streams: impl IntoIterator<Item = (String, u32)>) -> CommandOutput {

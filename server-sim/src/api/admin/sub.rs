@@ -3,18 +3,21 @@
 use super::super::{counts, subscription as calls};
 use super::output::CommandOutput;
 use super::sub_extensions::SubExtension;
-use super::sub_policies::Policies;
-use super::sub_queue::SubQueue;
+use crate::api::forwarding::OwnedCall;
+use crate::api::peer::api_client;
 use crate::auth::Right;
-use crate::error::{Class, Result};
+use crate::cluster::ownership::Kind;
+use crate::error::{Result, ServerError};
 use crate::node::access::Access;
 use crate::node::resources::Resources;
 use crate::records::decoder::timestamp;
 use crate::subscription::Definition;
 use clap::{Subcommand, ValueEnum};
+use hstream_streams::status::status;
 use hstreamdb_proto::api::{DeleteSubscriptionRequest, SpecialOffset, Subscription};
 use std::sync::Arc;
 use tonic::metadata::MetadataMap;
+use tonic::{Code, Request, Response};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Sub {
@@ -52,12 +55,8 @@ pub(super) enum Sub {
     },
     /// List the subscriptions that cannot write dead letters, with the cause and the remedy
     Check,
-    /// List the redelivery settings of subscriptions
-    Policies(Policies),
     #[command(flatten)]
     Extension(SubExtension),
-    /// Show the back-off and ordering settings of a subscription, or change its back-off
-    Queue(SubQueue),
     /// Delete all subscriptions
     #[command(name = "deleteall")]
     DeleteAll {
@@ -74,6 +73,15 @@ pub(super) enum Offset {
 }
 
 impl Sub {
+    /// Returns the subscription whose owner must run the command.
+    pub(super) fn owned(&self) -> Option<&str> {
+        match self {
+            Sub::Delete { id, .. } => Some(id),
+            Sub::Extension(command) => command.owned(),
+            _ => None,
+        }
+    }
+
     pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
             Sub::List => {
@@ -113,9 +121,7 @@ impl Sub {
                 }
                 Ok(CommandOutput::table(["Subscription ID", "Notice"], rows))
             }
-            Sub::Policies(command) => command.run(node).await,
             Sub::Extension(command) => command.run(node).await,
-            Sub::Queue(command) => command.run(node).await,
             Sub::Describe { id } => {
                 let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
                 Ok(describe(node, [subscriptions.get(&id)?]))
@@ -129,9 +135,17 @@ impl Sub {
                 // If one deletion fails, still delete the others.
                 let Resources { subscriptions, .. } = node.everything(Right::Read)?;
                 for definition in subscriptions.with_prefix("") {
-                    match subscriptions.delete(&definition.id, force).await {
-                        Err(error) if error.class() == Some(Class::SubscriptionNotFound) => {}
-                        Err(error) if outcome.is_ok() => outcome = Err(error),
+                    let request = DeleteSubscriptionRequest { subscription_id: definition.id.clone(), force };
+                    let call = OwnedCall::new(Kind::Subscription, &definition.id, &Request::new(request));
+                    let here = subscriptions.delete(&definition.id, force).await.map(Response::new);
+                    let send = |channel, request| async move {
+                        api_client(channel).delete_subscription(request).await
+                    };
+                    match call.forward_if_refused(node, here.map_err(status), send).await {
+                        Err(error) if error.code() == Code::NotFound => {}
+                        Err(error) if outcome.is_ok() => {
+                            outcome = Err(ServerError::plain(error.code(), error.message()))
+                        }
                         _ => {}
                     }
                 }

@@ -1,17 +1,29 @@
-//! The `sub lag`, `sub redrive`, `sub seek` and `sub policy` admin commands, which upstream servers do not have.
+//! The `sub` admin commands that upstream servers do not have. Each converts to and from a management call.
 
 use super::output::CommandOutput;
-use crate::auth::Right;
+use crate::api::management::subscriptions;
 use crate::error::Result;
 use crate::node::access::Access;
-use crate::node::resources::Resources;
-use crate::subscription::{MeasuredLag, Policy, PolicyChange, Position, ShardLag};
 use clap::Subcommand;
-use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::api::{RecordId, SpecialOffset};
+use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};
 use hstreamdb_proto::parse::time::{self, Zone};
+use tonic::Request;
+
+const ID: &str = "Subscription ID";
+const REDELIVERY: [&str; 3] = ["Redeliver On Disconnect", "Max Deliveries", "Dead Letter Stream"];
+const QUEUE: [&str; 3] = ["Backoff Base Ms", "Backoff Max Ms", "Strict Order"];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SubExtension {
+    /// List the redelivery settings of subscriptions
+    Policies {
+        /// Only subscriptions whose id starts with this prefix
+        prefix: Option<String>,
+        /// Only the subscription whose id is the prefix
+        #[arg(long, requires = "prefix")]
+        exact: bool,
+    },
     /// Show the lag of a subscription in each shard
     Lag {
         /// Subscription id
@@ -32,7 +44,7 @@ pub(super) enum SubExtension {
         /// earliest, latest, a time such as 2026-01-31T13:00:00Z (UTC by default), milliseconds since 1970, a
         /// relative time such as -2h, or a record id (moves only that record's shard)
         #[arg(long, value_parser = position, allow_hyphen_values = true)]
-        to: Position,
+        to: To,
         /// Seek even if consumers are attached: they are disconnected and reconnect at the new position
         #[arg(short, long)]
         force: bool,
@@ -51,89 +63,158 @@ pub(super) enum SubExtension {
         #[arg(long)]
         dead_letter_stream: Option<String>,
     },
+    /// Show the back-off and ordering settings of a subscription, or change its back-off
+    Queue {
+        /// Subscription id
+        id: String,
+        /// Milliseconds to wait after a record's first failed attempt; 0 removes the back-off
+        #[arg(long)]
+        backoff_base_ms: Option<u64>,
+        /// The longest wait between two attempts; 0 is ten minutes
+        #[arg(long)]
+        backoff_max_ms: Option<u64>,
+    },
 }
 
-fn position(text: &str) -> std::result::Result<Position, String> {
+fn position(text: &str) -> std::result::Result<To, String> {
     let text = text.trim();
     if text.eq_ignore_ascii_case("earliest") {
-        return Ok(Position::Earliest);
+        return Ok(To::SpecialOffset(SpecialOffset::Earliest.into()));
     }
     if text.eq_ignore_ascii_case("latest") {
-        return Ok(Position::Latest);
+        return Ok(To::SpecialOffset(SpecialOffset::Latest.into()));
     }
     // Try times first, because a date also parses as a record id.
     if let Some(time) = time::parse(text, Zone::Utc) {
-        let ms = u64::try_from(time?);
-        return ms.map(Position::Time).map_err(|_| "no record is from before 1970".to_owned());
+        return match time? {
+            ..0 => Err("no record is from before 1970".to_owned()),
+            ms => Ok(To::TimeMs(ms)),
+        };
     }
-    let record = text.parse::<RecordId>().map(Position::Record);
+    let record = text.parse::<RecordId>().map(To::RecordId);
     record.map_err(|_| format!("it must be earliest, latest, {} or a record id", time::SPELLINGS))
 }
 
 impl SubExtension {
-    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
-        let (right, id) = match &self {
-            SubExtension::Lag { id, .. } => (Right::Describe, id),
+    /// Returns the subscription whose owner must run the command.
+    pub(super) fn owned(&self) -> Option<&str> {
+        match self {
+            SubExtension::Policies { .. } | SubExtension::Lag { .. } => None,
             SubExtension::Redrive { id }
             | SubExtension::Seek { id, .. }
-            | SubExtension::Policy { id, .. } => (Right::Read, id),
-        };
-        let Resources { subscriptions, .. } = node.subscription(right, id)?;
+            | SubExtension::Policy { id, .. }
+            | SubExtension::Queue { id, .. } => Some(id),
+        }
+    }
+
+    pub(super) async fn run(self, node: &Access) -> Result<CommandOutput> {
         match self {
-            SubExtension::Lag { id, oldest } => Ok(lag_table(subscriptions.measured_lag(&id).await?, oldest)),
+            SubExtension::Policies { prefix, exact: true } => {
+                let request =
+                    wire::GetSubscriptionPolicyRequest { subscription_id: prefix.unwrap_or_default() };
+                Ok(policies_table(vec![subscriptions::policy(node, request).await?]))
+            }
+            SubExtension::Policies { prefix, exact: false } => {
+                let request = wire::ListSubscriptionPoliciesRequest { prefix: prefix.unwrap_or_default() };
+                Ok(policies_table(subscriptions::policies(node, request).await?.policies))
+            }
+            SubExtension::Lag { id, oldest } => {
+                let request = Request::new(wire::GetSubscriptionLagRequest { subscription_id: id });
+                Ok(lag_table(subscriptions::lag(node, request).await?.shards, oldest))
+            }
             SubExtension::Redrive { id } => {
-                // The consumers receive the dead letters as records of their stream, so a redrive is a write.
-                let authorise = |dead_letters: &str| {
-                    node.subscription(Right::Write, &id)?;
-                    node.stream(Right::Read, dead_letters).map(drop)
-                };
-                let redriven = subscriptions.redrive(&id, authorise).await?;
+                let request = wire::RedriveSubscriptionRequest { subscription_id: id };
+                let redriven = subscriptions::redrive(node, request).await?;
                 let row = [redriven.records.to_string(), redriven.is_complete.to_string()];
                 Ok(CommandOutput::table(["Records", "Complete"], [row]))
             }
             SubExtension::Seek { id, to, force } => {
-                let first = subscriptions.seek(&id, to, force).await?;
-                let rows = first
-                    .into_iter()
+                let request = wire::SeekSubscriptionRequest { subscription_id: id, to: Some(to), force };
+                let next = subscriptions::seek(node, request).await?.next.into_iter();
+                let rows = next
                     .map(|first| [first.shard_id.to_string(), first.batch_id.to_string(), first.to_string()]);
                 // The second column remains for programs written before the third was added.
                 Ok(CommandOutput::table(["Shard ID", "First Batch", "First Record"], rows))
             }
             SubExtension::Policy { id, redeliver_on_disconnect, max_deliveries, dead_letter_stream } => {
-                let change = PolicyChange { redeliver_on_disconnect, max_deliveries, dead_letter_stream };
-                let policy = match change == PolicyChange::default() {
-                    true => subscriptions.get(&id)?.policy.clone(),
-                    false => subscriptions.set_policy_as(node.caller(), &id, change).await?,
+                let request = wire::AlterSubscriptionPolicyRequest {
+                    subscription_id: id.clone(),
+                    redeliver_on_disconnect,
+                    max_deliveries,
+                    dead_letter_stream,
                 };
-                Ok(policy_table(id, policy))
+                let policy = subscriptions::alter_policy(node, request).await?;
+                Ok(settings_table(REDELIVERY, [(id, redelivery_cells(policy))]))
+            }
+            SubExtension::Queue { id, backoff_base_ms, backoff_max_ms } => {
+                let subscription_id = id.clone();
+                let request = wire::AlterSubscriptionBackoffRequest {
+                    subscription_id,
+                    backoff_base_ms,
+                    backoff_max_ms,
+                };
+                let settings = subscriptions::alter_backoff(node, request).await?;
+                Ok(settings_table(QUEUE, [(id, queue_cells(settings))]))
             }
         }
     }
 }
 
-fn lag_table(shards: Vec<MeasuredLag<ShardLag>>, with_oldest: bool) -> CommandOutput {
+fn lag_table(shards: Vec<wire::ShardLag>, with_oldest: bool) -> CommandOutput {
     let headers =
         ["Shard ID", "Committed", "Delivered", "Tail", "Batches Behind", "Unacked Records", "Records Behind"];
     let headers = headers.into_iter().chain(with_oldest.then_some("Oldest Ms"));
     let headers = headers.chain(["Estimate"]).map(str::to_owned).collect();
-    let row = |measured: MeasuredLag<ShardLag>| {
-        let ShardLag { shard, committed, delivered, tail, batches, unacked_records, lag } = measured.value;
-        let numbers = [shard, committed, delivered, tail, batches, unacked_records, lag.records];
+    let row = |lag: wire::ShardLag| {
+        let numbers = [
+            lag.shard_id,
+            lag.committed_batch_id,
+            lag.delivered_batch_id,
+            lag.tail_batch_id,
+            lag.batches,
+            lag.unacked_records,
+            lag.records,
+        ];
         let oldest = with_oldest.then(|| lag.oldest_ms.map(|ms| ms.to_string()).unwrap_or_default());
-        numbers.iter().map(u64::to_string).chain(oldest).chain([measured.is_estimate.to_string()]).collect()
+        numbers.iter().map(u64::to_string).chain(oldest).chain([lag.is_estimate.to_string()]).collect()
     };
     CommandOutput::Table { headers, rows: shards.into_iter().map(row).collect() }
 }
 
-fn policy_table(id: String, policy: Policy) -> CommandOutput {
-    let headers = ["Subscription ID", "Redeliver On Disconnect", "Max Deliveries", "Dead Letter Stream"];
-    let row = [
-        id,
+/// Builds a table whose first column is the subscription's id.
+fn settings_table(
+    headers: impl IntoIterator<Item = &'static str>,
+    rows: impl IntoIterator<Item = (String, impl IntoIterator<Item = String>)>,
+) -> CommandOutput {
+    CommandOutput::Table {
+        headers: [ID].into_iter().chain(headers).map(str::to_owned).collect(),
+        rows: rows.into_iter().map(|(id, cells)| [id].into_iter().chain(cells).collect()).collect(),
+    }
+}
+
+fn policies_table(policies: Vec<wire::SubscriptionPolicy>) -> CommandOutput {
+    let row = |wire::SubscriptionPolicy { subscription_id, redelivery, queue }| {
+        let cells =
+            [redelivery_cells(redelivery.unwrap_or_default()), queue_cells(queue.unwrap_or_default())];
+        (subscription_id, cells.concat())
+    };
+    settings_table([REDELIVERY, QUEUE].concat(), policies.into_iter().map(row))
+}
+
+fn redelivery_cells(policy: wire::RedeliveryPolicy) -> [String; 3] {
+    [
         policy.redeliver_on_disconnect.to_string(),
         policy.max_deliveries.to_string(),
-        policy.dead_letter.map(|dead_letter| dead_letter.name).unwrap_or_default(),
-    ];
-    CommandOutput::table(headers, [row])
+        policy.dead_letter_stream.unwrap_or_default(),
+    ]
+}
+
+fn queue_cells(settings: wire::QueueSettings) -> [String; 3] {
+    [
+        settings.backoff_base_ms.to_string(),
+        settings.backoff_max_ms.to_string(),
+        settings.strict_order.to_string(),
+    ]
 }
 
 #[cfg(test)]
@@ -143,22 +224,18 @@ mod tests {
     #[test]
     fn positions_are_parsed_in_every_supported_form() {
         for (text, expected) in [
-            ("earliest", Position::Earliest),
-            ("LATEST", Position::Latest),
-            ("2026-01-31T13:00:00Z", Position::Time(1_769_864_400_000)),
-            ("2026-01-31", Position::Time(1_769_817_600_000)),
-            ("1769864400000", Position::Time(1_769_864_400_000)),
+            ("earliest", To::SpecialOffset(SpecialOffset::Earliest.into())),
+            ("LATEST", To::SpecialOffset(SpecialOffset::Latest.into())),
+            ("2026-01-31T13:00:00Z", To::TimeMs(1_769_864_400_000)),
+            ("2026-01-31", To::TimeMs(1_769_817_600_000)),
+            ("1769864400000", To::TimeMs(1_769_864_400_000)),
             ("7-1000000000000000003-2", {
-                Position::Record(RecordId {
-                    shard_id: 7,
-                    batch_id: 1_000_000_000_000_000_003,
-                    batch_index: 2,
-                })
+                To::RecordId(RecordId { shard_id: 7, batch_id: 1_000_000_000_000_000_003, batch_index: 2 })
             }),
         ] {
             assert_eq!(position(text), Ok(expected), "{text}");
         }
-        assert!(matches!(position("-2h"), Ok(Position::Time(ms)) if ms > 1_700_000_000_000));
+        assert!(matches!(position("-2h"), Ok(To::TimeMs(ms)) if ms > 1_700_000_000_000));
         for (text, says) in [
             ("1769864400", "looks like seconds"),
             ("yesterday", "earliest, latest, a time such as"),

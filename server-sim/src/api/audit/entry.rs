@@ -2,7 +2,6 @@
 
 use super::change::Change;
 use crate::api::forwarded_identity::is_forwarded;
-use crate::error::{Class, ServerError};
 use crate::node::access::Access;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
@@ -63,15 +62,6 @@ impl Entry {
             keys.insert(LOGGED, MetadataValue::from_static("1"));
         }
         outcome
-    }
-
-    /// Ends a call that this node never forwards.
-    pub(in crate::api) fn end_here(mut self, error: Option<&ServerError>) {
-        if let Some(call) = self.0.take()
-            && error.and_then(ServerError::class) != Some(Class::WrongServer)
-        {
-            call.write(error.map_or(Code::Ok, |error| error.to_wire().0));
-        }
     }
 }
 

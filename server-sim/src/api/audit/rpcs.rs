@@ -7,7 +7,8 @@ use crate::error::Result;
 use crate::node::access::Access;
 use crate::reader::Offset;
 use hstreamdb_proto::api as wire;
-use hstreamdb_proto::{extension, metadata};
+use hstreamdb_proto::management::seek_subscription_request::To;
+use hstreamdb_proto::{extension, management, metadata};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Streaming};
 
@@ -65,7 +66,8 @@ unlogged! {
     wire::PerStreamTimeSeriesStatsRequest, wire::PerStreamTimeSeriesStatsAllRequest, wire::ListQueriesRequest,
     wire::GetQueryRequest, wire::ParseSqlRequest, wire::ListViewsRequest, wire::GetViewRequest,
     wire::ListConnectorsRequest, wire::GetConnectorRequest, wire::GetConnectorSpecRequest, wire::GetConnectorLogsRequest,
-    extension::InspectConnectorRequest,
+    extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionPolicyRequest,
+    management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
 }
 
 // This server has no schemas.
@@ -81,6 +83,13 @@ logged! {
         .with_some("through", position(Offset::of_stream(call.trim_point)));
     wire::TrimShardRequest => |call, _, node| trim_shard(call, node);
     wire::TrimShardsRequest => |call, keys, _| trim_shards(call, keys);
+    management::AlterStreamRequest => |call, _, _| Change::new("alter_stream", &call.stream_name)
+        .with_some("backlog_duration", call.backlog_duration_secs)
+        .with_some("retention_bytes", call.retention_bytes);
+    management::RaiseReplicasRequest => |call, _, _| Change::new("raise_replicas", call.stream_name())
+        .with_some("replication_factor", call.replication_factor);
+    management::LowerReplicasRequest => |call, _, _| Change::new("lower_replicas", call.stream_name())
+        .with_some("replication_factor", call.replication_factor);
     extension::OpenProducerRequest => |call, _, _| Change::new("open_producer", &call.stream_name)
         .with("name", &call.producer_name);
 
@@ -92,6 +101,17 @@ logged! {
     wire::Subscription => |call, keys, _| create_subscription(call, keys);
     wire::DeleteSubscriptionRequest => |call, _, _| Change::new("delete_subscription", &call.subscription_id)
         .with("force", call.force);
+    management::SeekSubscriptionRequest => |call, _, _| Change::new("seek_subscription", &call.subscription_id)
+        .with_some("to", call.to.and_then(seek_position))
+        .with("force", call.force);
+    management::RedriveSubscriptionRequest => |call, _, _| Change::new("redrive_subscription", &call.subscription_id);
+    management::AlterSubscriptionPolicyRequest => |call, _, _| Change::new("alter_subscription", &call.subscription_id)
+        .with_some("redeliver_on_disconnect", call.redeliver_on_disconnect)
+        .with_some("max_deliveries", call.max_deliveries)
+        .with_some("dead_letter_stream", call.dead_letter_stream.as_ref());
+    management::AlterSubscriptionBackoffRequest => |call, _, _| Change::new("alter_subscription", &call.subscription_id)
+        .with_some("backoff_base_ms", call.backoff_base_ms)
+        .with_some("backoff_max_ms", call.backoff_max_ms);
 
     wire::CreateQueryRequest => |call, _, _| Change::new("create_query", &call.query_name).with_unchecked_sql(&call.sql);
     wire::CreateQueryWithNamespaceRequest => |call, _, _| Change::new("create_query", &call.query_name)
@@ -122,6 +142,14 @@ fn position(offset: Result<Option<Offset>>) -> Option<String> {
         Offset::Latest => "latest".to_owned(),
         Offset::Record(id) => id.to_string(),
         Offset::Time(ms) => ms.to_string(),
+    })
+}
+
+fn seek_position(to: To) -> Option<String> {
+    Some(match to {
+        To::SpecialOffset(offset) => wire::SpecialOffset::try_from(offset).ok()?.as_str_name().to_lowercase(),
+        To::TimeMs(ms) => ms.to_string(),
+        To::RecordId(id) => id.to_string(),
     })
 }
 

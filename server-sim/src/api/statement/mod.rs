@@ -14,17 +14,17 @@ use super::peer::{Peer, forward_as_client};
 use super::query::{create_named, queries};
 use super::select::{ReadOrigin, Selection, Streams, whole_result};
 use super::structure::structure;
-use super::{connector, placement, query, stream, stream_changes, view};
+use super::{connector, management, placement, query, stream, view};
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::query::{NewQuery, SqlText};
-use crate::stream::RetentionChange;
 use bytes::Bytes;
 use catalog::{is_missing, stream_json};
 use hstream_query::engine::{Command, Context, Kind, Options, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
+use hstreamdb_proto::management::AlterStreamRequest;
 use prost::Message as _;
 use serde_json::{Value, json};
 use tokio::time::timeout_at;
@@ -193,7 +193,15 @@ pub(crate) async fn run(
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await.map(|row| vec![row]),
         Command::ShowFunctions => catalog::functions(node).map(|row| vec![row]),
         Command::AlterStream { name, duration_secs, retention_bytes } => {
-            alter_stream(node, name, RetentionChange { backlog_secs: duration_secs, retention_bytes }).await
+            alter_stream(
+                node,
+                AlterStreamRequest {
+                    stream_name: name,
+                    backlog_duration_secs: duration_secs,
+                    retention_bytes,
+                },
+            )
+            .await
         }
         _ => Err(unsupported()),
     };
@@ -201,15 +209,16 @@ pub(crate) async fn run(
 }
 
 /// Changes the retention of a stream. A second row warns if the change applies only to new records.
-async fn alter_stream(node: &Access, name: String, change: RetentionChange) -> Result<Vec<Value>> {
-    let altered = stream_changes::alter(node, name, change).await?;
+async fn alter_stream(node: &Access, request: AlterStreamRequest) -> Result<Vec<Value>> {
+    let name = request.stream_name.clone();
+    let altered = management::streams::alter(node, request).await?;
     let row = json!({"altered_stream": {
-        "streamName": altered.stream.name,
-        "backlogDuration": altered.stream.backlog_secs,
+        "streamName": name,
+        "backlogDuration": altered.backlog_duration_secs,
         "retentionBytes": altered.retention_bytes,
-        "newRecordsOnly": altered.earlier_secs.is_some(),
+        "newRecordsOnly": altered.new_records_only,
     }});
-    Ok([row].into_iter().chain(altered.notice().map(|notice| json!({"warning": notice}))).collect())
+    Ok([row].into_iter().chain(altered.notice.map(|notice| json!({"warning": notice}))).collect())
 }
 
 fn unsupported() -> ServerError {

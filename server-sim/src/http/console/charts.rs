@@ -16,15 +16,19 @@ const TRAFFIC: [&str; 4] = ["records_in", "records_out", "bytes_in", "bytes_out"
 
 /// Series with one value for each time. Unknown values are `null`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Charts {
     now_ms: u64,
     interval_ms: u128,
     times_ms: Vec<u64>,
+    // NaN is serialised as `null`.
+    #[cfg_attr(test, ts(as = "BTreeMap<String, Vec<Option<f64>>>"))]
     series: BTreeMap<&'static str, Vec<f64>>,
     nodes: Vec<NodeSeries>,
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct NodeSeries {
     id: u32,
     cpu_percent: Vec<Option<f64>>,

@@ -1,9 +1,7 @@
 //! Aggregates the statistics of all nodes, so that any node's console shows the whole cluster.
 
-use crate::api::estimated_lags::EstimatedLags;
 use crate::api::forwarded_identity::attach_identity;
-use crate::api::node_stats;
-use crate::api::process_usage::ProcessUsage;
+use crate::api::{node_stats, released_figures};
 use crate::auth::{Principal, Rights};
 use crate::cluster::{Member, MemberState, NodeId};
 use crate::http::caller::Caller;
@@ -12,15 +10,17 @@ use crate::node::access::Access;
 use crate::node::context::NodeContext;
 use futures::future::join_all;
 use hstreamdb_proto::internal::node_client::NodeClient;
+use hstreamdb_proto::internal::statistics_client::StatisticsClient;
 use hstreamdb_proto::internal::{
-    ConnectorFigures, Figures, FiguresRequest, StreamFigures, SubscriptionFigures,
+    ConnectorFigures, Figures, FiguresRequest, NodeStatistics, ProcessUsage, StreamFigures,
+    SubscriptionFigures, is_missing_call,
 };
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
-use tonic::Code;
+use tonic::{Code, Request, Response};
 
 /// Requests within this time share one result.
 const CACHE_TTL: Duration = Duration::from_millis(900);
@@ -43,7 +43,8 @@ pub(super) struct ClusterStats {
     pub(super) streams: HashMap<u64, StreamFigures>,
     /// Each entry includes the node that serves the subscription.
     pub(super) subscriptions: HashMap<String, (NodeId, SubscriptionFigures)>,
-    pub(super) estimated: EstimatedLags,
+    /// The ids of the subscriptions whose lag is an estimate.
+    pub(super) estimated: HashSet<String>,
     pub(super) connectors: HashMap<String, ConnectorFigures>,
 }
 
@@ -83,9 +84,6 @@ impl StatsCache {
     }
 }
 
-/// The statistics of a node, the usage of its process if it reports that, and its estimated lags.
-type Report = (Figures, Option<ProcessUsage>, EstimatedLags);
-
 /// Fetches the statistics of one node.
 ///
 /// # Errors
@@ -95,24 +93,28 @@ pub(super) async fn fetch_report(
     member: &Member,
     caller: &Caller,
     question: FiguresRequest,
-) -> Result<Report, String> {
+) -> Result<NodeStatistics, String> {
     if member.id == node.me() {
-        let (statistics, estimated) =
-            node_stats::of_node(node, &question).await.map_err(|error| error.to_string())?;
-        return Ok((statistics, ProcessUsage::read(), estimated));
+        return node_stats::of_node(node, &question).await.map_err(|error| error.to_string());
     }
     let channel = node.peers.channel(member.internal).map_err(|error| error.to_string())?;
-    let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
-    let mut request = Loopback::request(caller, question);
+    let (mut keys, _, ()) = Loopback::request(caller, ()).into_parts();
     // Fetch with full rights: all users share the result, and each view filters it.
     let server = Principal::new("console", Rights::ALL);
-    attach_identity(node, member.id, member.internal, &server, request.metadata_mut())?;
-    match timeout(NODE_TIMEOUT, client.get_figures(request)).await {
-        Ok(Ok(response)) => {
-            let usage = ProcessUsage::of(response.metadata());
-            let estimated = EstimatedLags::of(response.get_ref(), response.metadata());
-            Ok((response.into_inner(), usage, estimated))
+    attach_identity(node, member.id, member.internal, &server, &mut keys)?;
+    let request = || Request::from_parts(keys.clone(), Default::default(), question.clone());
+    let statistics = async {
+        let mut client = StatisticsClient::new(channel.clone()).max_decoding_message_size(MAX_REPORT_BYTES);
+        match client.get_node_statistics(request()).await {
+            Err(status) if is_missing_call(&status) => {
+                let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
+                client.get_figures(request()).await.map(released_figures::from_response)
+            }
+            response => response.map(Response::into_inner),
         }
+    };
+    match timeout(NODE_TIMEOUT, statistics).await {
+        Ok(Ok(statistics)) => Ok(statistics),
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
             Err(format!("its version {} does not report statistics", member.version))
         }
@@ -136,8 +138,8 @@ impl ClusterStats {
         seen
     }
 
-    fn add(&mut self, id: NodeId, report: Result<Report, String>) {
-        let (statistics, usage, estimated) = match report {
+    fn add(&mut self, id: NodeId, report: Result<NodeStatistics, String>) {
+        let NodeStatistics { figures, usage, estimated_lags } = match report {
             Ok(report) => report,
             Err(why) => {
                 self.nodes.insert(id, NodeReport::Unavailable(why));
@@ -145,7 +147,7 @@ impl ClusterStats {
             }
         };
         let Figures { streams, subscriptions, connectors, up_ms, is_read_only, log_bytes, free_bytes } =
-            statistics;
+            figures.unwrap_or_default();
         let mut traffic = StreamFigures::default();
         for stream in &streams {
             add(&mut traffic, stream);
@@ -167,7 +169,7 @@ impl ClusterStats {
         let subscriptions =
             subscriptions.into_iter().map(|statistics| (statistics.id.clone(), (id, statistics)));
         self.subscriptions.extend(subscriptions);
-        self.estimated.0.extend(estimated.0);
+        self.estimated.extend(estimated_lags);
         self.connectors
             .extend(connectors.into_iter().map(|statistics| (statistics.name.clone(), statistics)));
     }
@@ -200,8 +202,12 @@ mod tests {
     #[test]
     fn stream_traffic_is_summed_over_nodes() {
         let mut seen = ClusterStats::default();
-        let report =
-            |streams| Ok((Figures { streams, ..Figures::default() }, None, EstimatedLags::default()));
+        let report = |streams| {
+            Ok(NodeStatistics {
+                figures: Some(Figures { streams, ..Figures::default() }),
+                ..Default::default()
+            })
+        };
         seen.add(NodeId(1), report(vec![stream(7, 2.0), stream(8, 1.0)]));
         seen.add(NodeId(2), report(vec![stream(7, 3.0)]));
         seen.add(NodeId(3), Err("it does not respond".into()));

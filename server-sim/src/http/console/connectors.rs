@@ -26,9 +26,10 @@ pub(super) enum Sort {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Connector"))]
 pub(super) struct Row {
     name: String,
-    /// SOURCE or SINK.
+    #[cfg_attr(test, ts(type = "'SOURCE' | 'SINK'"))]
     kind: &'static str,
     target: String,
     node: Option<u32>,
@@ -96,6 +97,7 @@ fn sort(rows: &mut [Row], by: Sort) {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ConnectorDetail"))]
 pub(super) struct Detail {
     #[serde(flatten)]
     row: Row,
@@ -105,6 +107,7 @@ pub(super) struct Detail {
     /// Notices for the user.
     notes: Vec<String>,
     /// The configuration, without secrets.
+    #[cfg_attr(test, ts(type = "unknown"))]
     config: Value,
 }
 

@@ -20,6 +20,7 @@ pub(super) struct Listing<S> {
 
 /// One page of a list.
 #[derive(Debug, Clone, PartialEq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Page<R> {
     /// Number of rows that match the filter.
     pub(super) total: usize,

@@ -27,7 +27,8 @@ pub(super) struct TailParams {
 }
 
 #[derive(Debug, Serialize)]
-struct LogTail {
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct LogTail {
     last: i32,
     text: String,
 }

@@ -3,6 +3,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `page` | serves the static files in `page/` |
+//! | `answers` | a test that generates `page/answers.d.ts` from the response types |
 //! | `cluster` | aggregates the statistics of all nodes |
 //! | `history` | records when nodes changed state |
 //! | `samples`, `sampler`, `charts` | keep, take and serve the last hour of statistics |
@@ -16,6 +17,8 @@
 //!
 //! These endpoints change nothing. The page sends its actions to the REST API.
 
+#[cfg(test)]
+mod answers;
 mod charts;
 mod cluster;
 mod connectors;

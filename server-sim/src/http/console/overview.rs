@@ -22,6 +22,7 @@ const MAX_NAMED_ALERTS: usize = 5;
 const LAG_ALERT_MS: u64 = 60_000;
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Overview {
     now_ms: u64,
     /// The node that responded.
@@ -49,10 +50,11 @@ pub(super) struct Overview {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Node {
     id: u32,
-    state: &'static str,
-    phase: &'static str,
+    state: NodeState,
+    phase: NodePhase,
     since_ms: Option<u64>,
     address: String,
     version: String,
@@ -72,8 +74,29 @@ struct Node {
     missing: Option<String>,
 }
 
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "snake_case")]
+enum NodeState {
+    Alive,
+    Suspect,
+    Down,
+    Left,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "snake_case")]
+enum NodePhase {
+    Starting,
+    Running,
+    Draining,
+    NoLease,
+}
+
 /// A notice about under-replicated streams.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct MissingReplicas {
     is_reachable: bool,
     text: String,
@@ -81,12 +104,14 @@ struct MissingReplicas {
 
 /// The number of alerts of one kind, and the most severe ones.
 #[derive(Debug, Default, PartialEq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Alerts {
     total: usize,
     first: Vec<Alert>,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Alert {
     name: String,
     why: String,
@@ -153,16 +178,16 @@ impl Node {
         Node {
             id: member.id.0,
             state: match member.state {
-                MemberState::Alive => "alive",
-                MemberState::Suspect => "suspect",
-                MemberState::Down => "down",
-                MemberState::Left => "left",
+                MemberState::Alive => NodeState::Alive,
+                MemberState::Suspect => NodeState::Suspect,
+                MemberState::Down => NodeState::Down,
+                MemberState::Left => NodeState::Left,
             },
             phase: match member.phase {
-                Phase::Starting => "starting",
-                Phase::Running => "running",
-                Phase::Draining => "draining",
-                Phase::NoLease => "no_lease",
+                Phase::Starting => NodePhase::Starting,
+                Phase::Running => NodePhase::Running,
+                Phase::Draining => NodePhase::Draining,
+                Phase::NoLease => NodePhase::NoLease,
             },
             since_ms: None,
             address: member.advertised.main.to_string(),
@@ -260,7 +285,7 @@ fn waiting(is_seen: impl Fn(&str) -> bool, seen: &ClusterStats, now_ms: u64) -> 
         name: subscription.id.clone(),
         why: "no consumer is attached".to_owned(),
         records: subscription.records_behind,
-        is_estimate: seen.estimated.0.contains(&subscription.id),
+        is_estimate: seen.estimated.contains(&subscription.id),
         since_ms: Some(subscription.oldest_ms),
     });
     Alerts { total: waiting.len(), first: first.collect() }

@@ -25,6 +25,7 @@ pub(super) struct SeekParams {
 
 /// The effect of a seek.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct SeekPreview {
     /// The growth of the lag in the shards that move back.
     returned: u64,
@@ -79,6 +80,7 @@ pub(super) struct TrimParams {
 
 /// The effect of a trim.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct TrimPreview {
     deleted: u64,
     deleted_bytes: u64,

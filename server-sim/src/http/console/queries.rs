@@ -27,6 +27,7 @@ pub(super) enum Sort {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Query"))]
 pub(super) struct Row {
     pub(super) name: String,
     /// The result stream or the view.
@@ -101,6 +102,7 @@ fn sort(rows: &mut [Row], by: Sort) {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "QueryDetail"))]
 pub(super) struct Detail {
     #[serde(flatten)]
     row: Row,
@@ -119,6 +121,7 @@ pub(super) struct Detail {
 
 /// Records that were dropped for one reason.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "DropReason"))]
 struct Reason {
     reason: String,
     records: u64,

@@ -51,7 +51,8 @@ pub(super) struct RecordParams {
 }
 
 #[derive(Debug, Serialize)]
-struct Newest {
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Newest {
     state: String,
     /// Whether the stream has more shards than were read.
     is_part: bool,
@@ -61,6 +62,7 @@ struct Newest {
 
 /// A record formatted for display.
 #[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Record {
     id: String,
     time_ms: u64,
@@ -75,6 +77,7 @@ pub(super) struct Record {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "RecordKind"))]
 #[serde(rename_all = "snake_case")]
 enum Kind {
     Json,
@@ -147,6 +150,7 @@ pub(super) async fn newest(
 
 /// One record with the name of its stream.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "RecordDetail"))]
 pub(super) struct Detail {
     #[serde(flatten)]
     record: Record,

@@ -37,7 +37,7 @@ impl Sampler {
                 ticks.tick().await;
                 let Some(node) = node.upgrade() else { return };
                 let node = node.for_caller(Principal::new("console", Rights::ALL));
-                // Nodes of release 0.6 need a user's token, and would count these calls as refused.
+                // Nodes of release c9aebe4 need a user's token, and would count these calls as refused.
                 if node.ownership.have_earlier_release() && !node.config.tokens.are_none() {
                     continue;
                 }

@@ -1,7 +1,7 @@
 //! The last hour of the cluster's statistics, in bounded memory.
 
-use crate::api::process_usage::ProcessUsage;
 use crate::cluster::NodeId;
+use hstreamdb_proto::internal::ProcessUsage;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

@@ -46,6 +46,7 @@ pub(super) struct Search {
 }
 
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Found {
     records: Vec<Record>,
     /// Number of records that this request examined.

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 const PEERS_TTL: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Store {
     /// Whether the store is on NATS, where `bytes` covers the whole account with all replicas.
     is_nats: bool,
@@ -27,6 +28,7 @@ pub(super) struct Store {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Peer {
     name: String,
     is_online: bool,

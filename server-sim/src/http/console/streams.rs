@@ -23,6 +23,7 @@ const MAX_CONCURRENT_SHARDS: usize = 64;
 
 /// Rates per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Traffic {
     records_in: f64,
     bytes_in: f64,
@@ -53,6 +54,7 @@ pub(super) enum Sort {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Stream"))]
 pub(super) struct Row {
     name: String,
     shards: usize,
@@ -66,6 +68,7 @@ pub(super) struct Row {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "StreamList"))]
 pub(super) struct List {
     #[serde(flatten)]
     page: Page<Row>,
@@ -151,6 +154,7 @@ fn sort(
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "StreamDetail"))]
 pub(super) struct Detail {
     name: String,
     created_ms: u64,
@@ -174,6 +178,7 @@ pub(super) struct Detail {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "StreamShard"))]
 struct ShardRow {
     /// A string, because JavaScript numbers lack the precision.
     id: String,

@@ -30,6 +30,7 @@ pub(super) enum Sort {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Subscription"))]
 pub(super) struct Row {
     id: String,
     /// None if its stream was deleted.
@@ -78,7 +79,7 @@ pub(super) async fn list(
     let all = node.visible_subscriptions("").into_iter().map(|definition| {
         let stream = stream_name(&node, &definition);
         let row = Row::new(definition.id.clone(), stream, seen.subscriptions.get(&definition.id));
-        Row { is_estimate: seen.estimated.0.contains(&definition.id), ..row }
+        Row { is_estimate: seen.estimated.contains(&definition.id), ..row }
     });
     let all = all.filter(|row| only.stream.is_none() || row.stream == only.stream);
     let rows: Vec<Row> =
@@ -103,6 +104,7 @@ fn stream_name(node: &Access, definition: &Definition) -> Option<String> {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "SubscriptionDetail"))]
 pub(super) struct Detail {
     #[serde(flatten)]
     row: Row,
@@ -123,6 +125,7 @@ pub(super) struct Detail {
 
 /// A consumer, as it identified itself.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Consumer {
     name: String,
     uri: String,
@@ -130,6 +133,7 @@ struct Consumer {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "SubscriptionShard"))]
 struct ShardRow {
     id: String,
     records_behind: u64,
@@ -160,10 +164,10 @@ pub(super) async fn owner_report(
     let member = members.get(owner).ok_or_else(|| format!("node {owner} has left the cluster"))?;
     let question = FiguresRequest { subscription: id.to_owned() };
     let report = fetch_report(node, member, caller, question).await;
-    let (statistics, _, estimated) = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
-    let statistics = statistics.subscriptions.into_iter().next();
+    let report = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
+    let statistics = report.figures.unwrap_or_default().subscriptions.into_iter().next();
     statistics
-        .map(|statistics| (owner, statistics, estimated.0.contains(id)))
+        .map(|statistics| (owner, statistics, !report.estimated_lags.is_empty()))
         .ok_or_else(|| format!("node {owner} does not report this subscription"))
 }
 

@@ -1,19 +1,14 @@
 //! REST endpoints that measure and change what a subscription has left to deliver: lag, seek and redrive.
 
-use super::calls::{Calls, Client};
-use super::grpc_status::status_to_problem;
+use super::calls::Calls;
 use super::input::{JsonBody, PathParams};
 use super::offset::Position;
-use super::table::Rows;
-use crate::error::Class;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::stream::check_name;
 use axum::Json;
-use axum::http::StatusCode;
 use chrono::{DateTime, SecondsFormat};
-use hstream_streams::status::status;
-use hstreamdb_proto::api::{AdminCommandRequest, ResourceType};
+use hstreamdb_proto::api::SpecialOffset;
+use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -24,28 +19,6 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(subscription_lag))
         .routes(routes!(seek_subscription))
         .routes(routes!(redrive_subscription))
-}
-
-/// Runs `server sub COMMAND ID FLAGS` on the subscription's owner.
-async fn sub_command(calls: &Calls, command: &str, id: &str, flags: &str) -> Result<Rows, Problem> {
-    // A valid name needs no quotes, and cannot be taken for a flag.
-    check_name(Class::InvalidSubscriptionId, id).map_err(|error| status_to_problem(status(error)))?;
-    let message = AdminCommandRequest { command: format!("server sub {command} {id} {flags}") };
-    let call = |mut client: Client, request| async move { client.send_admin_command(request).await };
-    match calls.at_owner(ResourceType::ResSubscription, id, message, call).await {
-        Ok(response) => Rows::read(&response.result),
-        // Admin commands report usage errors as INTERNAL.
-        Err(problem)
-            if problem.status == StatusCode::INTERNAL_SERVER_ERROR
-                && problem.message.starts_with("error: ") =>
-        {
-            let text = format!(
-                "the node that serves {id} runs an earlier release, which lacks this form of {command}"
-            );
-            Err(Problem::new(StatusCode::NOT_IMPLEMENTED, &text))
-        }
-        Err(problem) => Err(problem),
-    }
 }
 
 /// The records of a subscription that are not acknowledged yet.
@@ -81,32 +54,25 @@ async fn subscription_lag(
     calls: Calls,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<SubscriptionLag>, Problem> {
-    let table = match sub_command(&calls, "lag", &id, "--oldest").await {
-        Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => {
-            sub_command(&calls, "lag", &id, "").await
-        }
-        table => table,
-    }?;
-    let shards = table.iter().map(|row| {
-        let oldest = row.get("Oldest Ms").ok().and_then(DateTime::from_timestamp_millis);
-        Ok(ShardLag {
-            shard_id: row.get("Shard ID")?,
-            records: row.get("Records Behind")?,
-            unacked_records: row.get("Unacked Records")?,
-            oldest_time: oldest.map(|time| time.to_rfc3339_opts(SecondsFormat::Millis, true)),
-            // The owner runs an earlier release if the column is missing. Those estimate on a shared store.
-            is_estimate: row.get("Estimate").unwrap_or(true),
-        })
+    let lag = calls.manage(wire::GetSubscriptionLagRequest { subscription_id: id }).await?;
+    let shards = lag.shards.into_iter().map(|shard| ShardLag {
+        shard_id: shard.shard_id.to_string(),
+        records: shard.records,
+        unacked_records: shard.unacked_records,
+        oldest_time: shard.oldest_ms.and_then(time),
+        is_estimate: shard.is_estimate,
     });
-    let shards = shards.collect::<Result<Vec<_>, Problem>>()?;
     Ok(Json(SubscriptionLag {
-        records: shards.iter().map(|shard| shard.records).sum(),
-        unacked_records: shards.iter().map(|shard| shard.unacked_records).sum(),
-        // Times in this format sort as text.
-        oldest_time: shards.iter().filter_map(|shard| shard.oldest_time.clone()).min(),
-        is_estimate: shards.iter().any(|shard| shard.is_estimate),
-        shards,
+        records: lag.records,
+        unacked_records: lag.unacked_records,
+        oldest_time: lag.oldest_ms.and_then(time),
+        is_estimate: lag.is_estimate,
+        shards: shards.collect(),
     }))
+}
+
+fn time(ms: i64) -> Option<String> {
+    Some(DateTime::from_timestamp_millis(ms)?.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
 /// The new position of a subscription.
@@ -136,15 +102,14 @@ async fn seek_subscription(
     JsonBody(Seek { to, force }): JsonBody<Seek>,
 ) -> Result<Json<NextRecords>, Problem> {
     let to = match Position::parse("to", &to)? {
-        Position::Earliest | Position::Time(..=0) => "earliest".to_owned(),
-        Position::Latest => "latest".to_owned(),
-        Position::Time(ms) => ms.to_string(),
-        Position::Record(record) => record.to_string(),
+        Position::Earliest => To::SpecialOffset(SpecialOffset::Earliest.into()),
+        Position::Latest => To::SpecialOffset(SpecialOffset::Latest.into()),
+        Position::Time(ms) => To::TimeMs(ms),
+        Position::Record(record) => To::RecordId(record),
     };
-    let flags = format!("--to {to}{}", if force { " --force" } else { "" });
-    let table = sub_command(&calls, "seek", &id, &flags).await?;
-    let next = table.iter().map(|row| row.get("First Record")).collect::<Result<_, _>>()?;
-    Ok(Json(NextRecords { next }))
+    let sought =
+        calls.manage(wire::SeekSubscriptionRequest { subscription_id: id, to: Some(to), force }).await?;
+    Ok(Json(NextRecords { next: sought.next.iter().map(ToString::to_string).collect() }))
 }
 
 /// The result of a redrive.
@@ -163,15 +128,6 @@ async fn redrive_subscription(
     calls: Calls,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<Redriven>, Problem> {
-    let mut records = 0;
-    loop {
-        let mut is_complete = true;
-        for row in sub_command(&calls, "redrive", &id, "").await?.iter() {
-            records += row.get::<u64>("Records")?;
-            is_complete = row.get("Complete")?;
-        }
-        if is_complete {
-            return Ok(Json(Redriven { records }));
-        }
-    }
+    let request = wire::RedriveSubscriptionRequest { subscription_id: id };
+    Ok(Json(Redriven { records: wire::redrive_all(|| calls.manage(request.clone())).await? }))
 }

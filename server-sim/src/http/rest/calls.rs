@@ -1,7 +1,6 @@
-//! Makes gRPC calls on behalf of an HTTP request, to this node or to the owner of a resource.
+//! Makes gRPC calls on behalf of an HTTP request, to this node, which forwards them to the owner of their resource.
 
 use super::grpc_status::status_to_problem;
-use crate::api::forwarded_identity::attach_identity;
 use crate::cluster::NodeId;
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
@@ -9,20 +8,19 @@ use crate::http::loopback::Loopback;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
 use axum::extract::FromRequestParts;
-use axum::http::StatusCode;
 use axum::http::request::Parts;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
-use hstreamdb_proto::api::{GetStreamRequest, ListShardsRequest, LookupResourceRequest, ResourceType, Shard};
-use http::uri::PathAndQuery;
+use hstreamdb_proto::api::{GetStreamRequest, ListShardsRequest, Shard};
+use hstreamdb_proto::internal::call_unary;
+use hstreamdb_proto::management::ManagementCall;
+use hstreamdb_proto::metadata::NODE_ID;
 use prost::Message;
 use std::convert::Infallible;
-use std::error::Error as _;
 use std::future::Future;
 use std::time::Duration;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
-use tonic_prost::ProstCodec;
 
 /// The ordinary gRPC client.
 pub(super) type Client = HStreamApiClient<Channel>;
@@ -31,7 +29,7 @@ pub(super) type Client = HStreamApiClient<Channel>;
 /// error.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a call that waits for a connector program.
-pub(super) const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_secs(150);
+const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Makes calls with the token of an HTTP request.
 #[derive(Debug, Clone)]
@@ -89,124 +87,70 @@ impl Calls {
         call(self.context.loopback.calls(), request).await.map(Response::into_inner)
     }
 
-    /// Calls the node that serves a resource.
+    /// Like [`Calls::here`], for a call that waits for a connector program.
     ///
     /// # Errors
-    /// That node's error; 503 if it is unreachable.
-    pub(super) async fn at_owner<T, R, F: Future<Output = Result<Response<R>, Status>>>(
+    /// As [`Calls::here`].
+    pub(super) async fn connector<T, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
-        kind: ResourceType,
-        id: &str,
         message: T,
         call: impl FnOnce(Client, Request<T>) -> F,
     ) -> Result<R, Problem> {
-        let owner = self.owner(kind, id).await?;
-        let within = if kind == ResourceType::ResConnector { CONNECTOR_CALL_TIMEOUT } else { CALL_TIMEOUT };
-        self.at(owner, within, message, call).await
+        self.within(CONNECTOR_CALL_TIMEOUT, message, |channel, request| call(client(channel), request)).await
     }
 
-    async fn owner(&self, kind: ResourceType, id: &str) -> Result<NodeId, Problem> {
-        let resource = LookupResourceRequest { res_type: kind as i32, res_id: id.to_owned() };
-        let owner =
-            self.here(resource, |mut client, request| async move { client.lookup_resource(request).await });
-        Ok(NodeId(owner.await?.id))
-    }
-
-    /// Makes a connector call that the generated client does not have: on the connector's owner, or without a name on this node.
+    /// Like [`Calls::connector`], for the extension RPC with this path.
     ///
     /// # Errors
-    /// As [`Calls::at_owner`].
-    pub(super) async fn connector_extension<T: Message + 'static, R: Message + Default + 'static>(
+    /// As [`Calls::here`].
+    pub(super) async fn connector_extension<T: Message + 'static, R: Message + Default>(
         &self,
-        name: Option<&str>,
         path: &'static str,
         message: T,
     ) -> Result<R, Problem> {
-        let node = match name {
-            Some(name) => self.owner(ResourceType::ResConnector, name).await?,
-            None => self.context.node()?.me(),
-        };
-        let call = |channel, request| async move {
-            let mut calls = Grpc::new(channel).max_decoding_message_size(usize::MAX);
-            calls.ready().await.map_err(|error: tonic::transport::Error| Status::from_error(error.into()))?;
-            calls.unary(request, PathAndQuery::from_static(path), ProstCodec::<T, R>::default()).await
-        };
-        self.on_channel(node, CONNECTOR_CALL_TIMEOUT, message, call).await
+        let call = |channel, request| async move { call_unary(&mut untyped(channel), path, request).await };
+        self.within(CONNECTOR_CALL_TIMEOUT, message, call).await
     }
 
-    /// Calls a node.
+    /// Makes a management call.
     ///
     /// # Errors
-    /// As [`Calls::at_owner`].
+    /// As [`Calls::here`].
+    pub(super) async fn manage<C: ManagementCall>(&self, message: C) -> Result<C::Response, Problem> {
+        let call =
+            |channel, request| async move { call_unary(&mut untyped(channel), C::PATH, request).await };
+        self.within(CALL_TIMEOUT, message, call).await
+    }
+
+    /// Makes a call that reports on one node. This node forwards it if `node` is another one.
+    ///
+    /// # Errors
+    /// That node's error; 503 if it is unreachable.
     pub(super) async fn at_node<T, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         node: NodeId,
         message: T,
         call: impl FnOnce(Client, Request<T>) -> F,
     ) -> Result<R, Problem> {
-        self.at(node, CALL_TIMEOUT, message, call).await
+        let addressed = |client, mut request: Request<T>| {
+            request.metadata_mut().insert(NODE_ID, node.0.into());
+            call(client, request)
+        };
+        self.here(message, addressed).await
     }
 
-    /// Calls a node with the given timeout.
-    ///
-    /// # Errors
-    /// As [`Calls::at_owner`].
-    pub(super) async fn at<T, R, F: Future<Output = Result<Response<R>, Status>>>(
+    async fn within<T, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
-        id: NodeId,
-        within: Duration,
-        message: T,
-        call: impl FnOnce(Client, Request<T>) -> F,
-    ) -> Result<R, Problem> {
-        let client = |channel| HStreamApiClient::new(channel).max_decoding_message_size(usize::MAX);
-        self.on_channel(id, within, message, |channel, request| call(client(channel), request)).await
-    }
-
-    async fn on_channel<T, R, F: Future<Output = Result<Response<R>, Status>>>(
-        &self,
-        id: NodeId,
-        within: Duration,
+        timeout: Duration,
         message: T,
         call: impl FnOnce(Channel, Request<T>) -> F,
     ) -> Result<R, Problem> {
-        let node = self.context.node()?;
         let mut request = self.request(message);
-        request.set_timeout(within);
-        if id == node.me() {
-            return call(self.context.loopback.channel(), request)
-                .await
-                .map(Response::into_inner)
-                .map_err(status_to_problem);
-        }
-        let unreached = |why: &str| {
-            let member = node.members().get(id).map(|member| member.advertised.main.to_string());
-            let location = member.map(|address| format!(" at {address}")).unwrap_or_default();
-            let text = format!("node {id}{location} serves this, and {why}");
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, &text)
-        };
-        let Some(internal) = node.members().get(id).map(|member| member.internal) else {
-            return Err(unreached("this node does not know its address yet"));
-        };
-        attach_identity(node, id, internal, &self.caller.principal, request.metadata_mut())
-            .map_err(|why| unreached(&format!("cannot be asked: {why}")))?;
-        let channel = node
-            .peers
-            .channel(internal)
-            .map_err(|error| unreached(&format!("cannot be reached: {error}")))?;
-        match call(channel, request).await {
-            Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if status.source().is_some() => {
-                Err(unreached(&format!("cannot be reached: {}", status.message())))
-            }
-            // tonic sends no message for a missing service. This server's own UNIMPLEMENTED errors have one.
-            Err(status) if status.code() == Code::Unimplemented && status.message().is_empty() => {
-                Err(unreached(
-                    "it does not accept REST calls from other nodes, because it runs an earlier release or requires client \
-                     certificates; ask that node itself",
-                ))
-            }
-            Err(status) => Err(status_to_problem(status)),
-        }
+        request.set_timeout(timeout);
+        call(self.context.loopback.channel(), request)
+            .await
+            .map(Response::into_inner)
+            .map_err(status_to_problem)
     }
 
     /// Lists the shards of a stream.
@@ -238,4 +182,12 @@ impl Calls {
         }
         status_to_problem(status)
     }
+}
+
+fn client(channel: Channel) -> Client {
+    HStreamApiClient::new(channel).max_decoding_message_size(usize::MAX)
+}
+
+fn untyped(channel: Channel) -> Grpc<Channel> {
+    Grpc::new(channel).max_decoding_message_size(usize::MAX)
 }

@@ -115,22 +115,14 @@ fn named(name: &str) -> InspectConnectorRequest {
     InspectConnectorRequest { name: name.to_owned(), ..Default::default() }
 }
 
-async fn test(
-    calls: &Calls,
-    name: Option<&str>,
-    message: InspectConnectorRequest,
-) -> Result<Json<ConnectorTest>, Problem> {
-    let TestConnectorResponse { warnings } = calls.connector_extension(name, TEST_CONNECTOR, message).await?;
+async fn test(calls: &Calls, message: InspectConnectorRequest) -> Result<Json<ConnectorTest>, Problem> {
+    let TestConnectorResponse { warnings } = calls.connector_extension(TEST_CONNECTOR, message).await?;
     Ok(Json(ConnectorTest { warnings }))
 }
 
-async fn list(
-    calls: &Calls,
-    name: Option<&str>,
-    message: InspectConnectorRequest,
-) -> Result<Json<Vec<SourceStream>>, Problem> {
+async fn list(calls: &Calls, message: InspectConnectorRequest) -> Result<Json<Vec<SourceStream>>, Problem> {
     let ListSourceStreamsResponse { streams } =
-        calls.connector_extension(name, LIST_SOURCE_STREAMS, message).await?;
+        calls.connector_extension(LIST_SOURCE_STREAMS, message).await?;
     Ok(Json(streams.into_iter().map(SourceStream::from).collect()))
 }
 
@@ -141,7 +133,7 @@ async fn test_connector_config(
     calls: Calls,
     JsonBody(given): JsonBody<ConnectorConfig>,
 ) -> Result<Json<ConnectorTest>, Problem> {
-    test(&calls, None, unnamed(given.r#type, given.target, &given.config)?).await
+    test(&calls, unnamed(given.r#type, given.target, &given.config)?).await
 }
 
 /// Checks the stored configuration of a connector, without interrupting it.
@@ -151,7 +143,7 @@ async fn test_connector(
     calls: Calls,
     PathParams(name): PathParams<String>,
 ) -> Result<Json<ConnectorTest>, Problem> {
-    test(&calls, Some(&name), named(&name)).await
+    test(&calls, named(&name)).await
 }
 
 /// Lists the streams that a source offers with a configuration, without creating a connector.
@@ -161,7 +153,7 @@ async fn discover_source_streams(
     calls: Calls,
     JsonBody(given): JsonBody<SourceConfig>,
 ) -> Result<Json<Vec<SourceStream>>, Problem> {
-    list(&calls, None, unnamed(Direction::Source, given.target, &given.config)?).await
+    list(&calls, unnamed(Direction::Source, given.target, &given.config)?).await
 }
 
 /// Lists the streams that a source connector can read, and how it reads them.
@@ -171,5 +163,5 @@ async fn list_connector_streams(
     calls: Calls,
     PathParams(name): PathParams<String>,
 ) -> Result<Json<Vec<SourceStream>>, Problem> {
-    list(&calls, Some(&name), named(&name)).await
+    list(&calls, named(&name)).await
 }

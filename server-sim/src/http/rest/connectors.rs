@@ -9,7 +9,7 @@ use axum::Json;
 use hstreamdb_proto::api::{
     AlterConnectorConfigRequest, Connector, CreateConnectorRequest, DeleteConnectorRequest,
     GetConnectorLogsRequest, GetConnectorRequest, GetConnectorSpecRequest, ListConnectorsRequest,
-    PauseConnectorRequest, ResourceType, ResumeConnectorRequest,
+    PauseConnectorRequest, ResumeConnectorRequest,
 };
 use hstreamdb_proto::extension::{
     RESET_CONNECTOR_STREAM, RUN_CONNECTOR, ResetConnectorStreamRequest, RunConnectorRequest,
@@ -150,7 +150,7 @@ async fn create_connector(
         config: object("config", &new.config)?,
     };
     let call = |mut client: Client, request| async move { client.create_connector(request).await };
-    let created = calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
+    let created = calls.connector(message, call).await?;
     Ok(Json(created.into()))
 }
 
@@ -172,7 +172,7 @@ async fn get_connector(
 async fn delete_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = DeleteConnectorRequest { name: name.clone() };
     let call = |mut client: Client, request| async move { client.delete_connector(request).await };
-    calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
+    calls.connector(message, call).await?;
     Ok(done())
 }
 
@@ -189,7 +189,7 @@ async fn alter_connector_config(
 ) -> Result<Json<Done>, Problem> {
     let message = AlterConnectorConfigRequest { name: name.clone(), config: object("the body", &config)? };
     let call = |mut client: Client, request| async move { client.alter_connector_config(request).await };
-    calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
+    calls.connector(message, call).await?;
     Ok(done())
 }
 
@@ -199,7 +199,7 @@ async fn alter_connector_config(
 async fn pause_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = PauseConnectorRequest { name: name.clone() };
     let call = |mut client: Client, request| async move { client.pause_connector(request).await };
-    calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
+    calls.connector(message, call).await?;
     Ok(done())
 }
 
@@ -209,7 +209,7 @@ async fn pause_connector(calls: Calls, PathParams(name): PathParams<String>) -> 
 async fn resume_connector(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = ResumeConnectorRequest { name: name.clone() };
     let call = |mut client: Client, request| async move { client.resume_connector(request).await };
-    calls.at_owner(ResourceType::ResConnector, &name, message, call).await?;
+    calls.connector(message, call).await?;
     Ok(done())
 }
 
@@ -228,8 +228,7 @@ async fn run_connector(
     PathParams(name): PathParams<String>,
 ) -> Result<Json<ConnectorRun>, Problem> {
     let message = RunConnectorRequest { name: name.clone() };
-    let RunConnectorResponse { started } =
-        calls.connector_extension(Some(&name), RUN_CONNECTOR, message).await?;
+    let RunConnectorResponse { started } = calls.connector_extension(RUN_CONNECTOR, message).await?;
     Ok(Json(ConnectorRun { started }))
 }
 
@@ -250,7 +249,7 @@ async fn reset_connector_stream(
     JsonBody(StreamReset { stream }): JsonBody<StreamReset>,
 ) -> Result<Json<Done>, Problem> {
     let message = ResetConnectorStreamRequest { name: name.clone(), stream };
-    let () = calls.connector_extension(Some(&name), RESET_CONNECTOR_STREAM, message).await?;
+    let () = calls.connector_extension(RESET_CONNECTOR_STREAM, message).await?;
     Ok(done())
 }
 

@@ -17,8 +17,8 @@ use axum::Json;
 use hstream_query::engine::{Command, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{
-    CreateQueryRequest, DeleteQueryRequest, GetQueryRequest, PauseQueryRequest, ResourceType,
-    ResumeQueryRequest, TaskStatusPb, TerminateQueryRequest,
+    CreateQueryRequest, DeleteQueryRequest, GetQueryRequest, PauseQueryRequest, ResumeQueryRequest,
+    TaskStatusPb, TerminateQueryRequest,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -165,7 +165,7 @@ async fn create_query(
         Some(name) => {
             let message = CreateQueryRequest { sql, query_name: name.clone() };
             let call = |mut client: Client, request| async move { client.create_query(request).await };
-            calls.at_owner(ResourceType::ResQuery, &name, message, call).await?
+            calls.here(message, call).await?
         }
         None => {
             let rows = execute(&calls, sql).await?;
@@ -193,7 +193,7 @@ async fn get_query(calls: Calls, PathParams(name): PathParams<String>) -> Result
 async fn delete_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = DeleteQueryRequest { id: name.clone() };
     let call = |mut client: Client, request| async move { client.delete_query(request).await };
-    calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;
+    calls.here(message, call).await?;
     Ok(done())
 }
 
@@ -203,7 +203,7 @@ async fn delete_query(calls: Calls, PathParams(name): PathParams<String>) -> Res
 async fn pause_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = PauseQueryRequest { id: name.clone() };
     let call = |mut client: Client, request| async move { client.pause_query(request).await };
-    calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;
+    calls.here(message, call).await?;
     Ok(done())
 }
 
@@ -213,7 +213,7 @@ async fn pause_query(calls: Calls, PathParams(name): PathParams<String>) -> Resu
 async fn resume_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = ResumeQueryRequest { id: name.clone() };
     let call = |mut client: Client, request| async move { client.resume_query(request).await };
-    calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;
+    calls.here(message, call).await?;
     Ok(done())
 }
 
@@ -223,6 +223,6 @@ async fn resume_query(calls: Calls, PathParams(name): PathParams<String>) -> Res
 async fn terminate_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<Done>, Problem> {
     let message = TerminateQueryRequest { query_id: name.clone() };
     let call = |mut client: Client, request| async move { client.terminate_query(request).await };
-    calls.at_owner(ResourceType::ResQuery, &name, message, call).await?;
+    calls.here(message, call).await?;
     Ok(done())
 }

@@ -1,17 +1,11 @@
 //! REST endpoints that change existing streams and report their size.
 
-use super::calls::{Calls, Client};
-use super::grpc_status::status_to_problem;
+use super::calls::Calls;
 use super::input::{JsonBody, PathParams, whole};
-use super::table::Rows;
-use crate::error::Class;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::stream::check_name;
 use axum::Json;
-use axum::http::StatusCode;
-use hstream_streams::status::status;
-use hstreamdb_proto::api::AdminCommandRequest;
+use hstreamdb_proto::management as wire;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -25,30 +19,6 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(raise_all_replicas))
         .routes(routes!(lower_stream_replicas))
         .routes(routes!(lower_all_replicas))
-}
-
-/// Runs `server stream COMMAND NAME` with the flags that have a value.
-async fn stream_command(
-    calls: &Calls,
-    command: &str,
-    name: Option<&str>,
-    flags: &[(&str, Option<u64>)],
-) -> Result<Rows, Problem> {
-    // A valid name needs no quotes, and cannot be taken for a flag.
-    if let Some(name) = name {
-        check_name(Class::InvalidStreamName, name).map_err(|error| status_to_problem(status(error)))?;
-    }
-    let flags: String =
-        flags.iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", (*value)?))).collect();
-    let message = AdminCommandRequest {
-        command: format!("server stream {command} {}{flags}", name.unwrap_or_default()),
-    };
-    let call = |mut client: Client, request| async move { client.send_admin_command(request).await };
-    Rows::read(&calls.here(message, call).await?.result)
-}
-
-fn no_row() -> Problem {
-    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the response of the node has no row")
 }
 
 fn given<'de, D: Deserializer<'de>, T: TryFrom<i64>>(deserializer: D) -> Result<Option<T>, D::Error> {
@@ -94,18 +64,18 @@ async fn alter_stream(
     PathParams(stream_name): PathParams<String>,
     JsonBody(change): JsonBody<RetentionChange>,
 ) -> Result<Json<StreamRetention>, Problem> {
-    let flags = [
-        ("backlog-duration", change.backlog_duration.map(u64::from)),
-        ("retention-bytes", change.retention_bytes),
-    ];
-    let table = stream_command(&calls, "alter", Some(&stream_name), &flags).await?;
-    let row = table.iter().next().ok_or_else(no_row)?;
+    let request = wire::AlterStreamRequest {
+        stream_name: stream_name.clone(),
+        backlog_duration_secs: change.backlog_duration,
+        retention_bytes: change.retention_bytes,
+    };
+    let altered = calls.manage(request).await?;
     Ok(Json(StreamRetention {
         stream_name,
-        backlog_duration: row.get("Backlog Duration")?,
-        retention_bytes: row.get("Retention Bytes")?,
-        new_records_only: row.get("New Records Only")?,
-        notice: Some(row.get::<String>("Notice")?).filter(|notice| !notice.is_empty()),
+        backlog_duration: altered.backlog_duration_secs,
+        retention_bytes: altered.retention_bytes,
+        new_records_only: altered.new_records_only,
+        notice: altered.notice,
     }))
 }
 
@@ -130,15 +100,9 @@ async fn stream_storage(
     calls: Calls,
     PathParams(stream_name): PathParams<String>,
 ) -> Result<Json<StreamStorage>, Problem> {
-    let table = stream_command(&calls, "storage", Some(&stream_name), &[]).await?;
-    let row = table.iter().next().ok_or_else(no_row)?;
-    Ok(Json(StreamStorage {
-        stream_name,
-        bytes: row.get("Bytes")?,
-        records: row.get("Records")?,
-        is_estimate: row.get("Estimate")?,
-        retention_bytes: row.get("Retention Bytes")?,
-    }))
+    let wire::StreamStorage { bytes, records, is_estimate, retention_bytes } =
+        calls.manage(wire::GetStreamStorageRequest { stream_name: stream_name.clone() }).await?;
+    Ok(Json(StreamStorage { stream_name, bytes, records, is_estimate, retention_bytes }))
 }
 
 /// The replica count to raise streams to.
@@ -180,40 +144,32 @@ struct StreamReplicas {
     replication_factor: u32,
 }
 
-/// Runs `raise-replicas` or `lower-replicas`, and returns the changed streams.
-async fn change_replicas(
-    calls: &Calls,
-    command: &str,
-    name: Option<&str>,
-    replicas: Option<u32>,
-) -> Result<Vec<StreamReplicas>, Problem> {
-    let flags = [("replication-factor", replicas.map(u64::from))];
-    let table = stream_command(calls, command, name, &flags).await?;
-    let streams = table.iter().map(|row| {
-        Ok(StreamReplicas {
-            stream_name: row.get("Stream Name")?,
-            replication_factor: row.get("Replication Factor")?,
-        })
-    });
-    streams.collect()
+fn streams(changed: wire::ChangedReplicas) -> Vec<StreamReplicas> {
+    let stream = |wire::StreamReplicas { stream_name, replication_factor }| StreamReplicas {
+        stream_name,
+        replication_factor,
+    };
+    changed.streams.into_iter().map(stream).collect()
 }
 
 async fn raise(
     calls: &Calls,
-    name: Option<&str>,
+    stream_name: Option<String>,
     new: Option<NewReplicas>,
 ) -> Result<Json<RaisedStreams>, Problem> {
-    let replicas = new.and_then(|new| new.replication_factor);
-    Ok(Json(RaisedStreams { streams: change_replicas(calls, "raise-replicas", name, replicas).await? }))
+    let replication_factor = new.and_then(|new| new.replication_factor);
+    let changed = calls.manage(wire::RaiseReplicasRequest { stream_name, replication_factor }).await?;
+    Ok(Json(RaisedStreams { streams: streams(changed) }))
 }
 
 async fn lower(
     calls: &Calls,
-    name: Option<&str>,
+    stream_name: Option<String>,
     new: Option<FewerReplicas>,
 ) -> Result<Json<LoweredStreams>, Problem> {
-    let replicas = new.and_then(|new| new.replication_factor);
-    Ok(Json(LoweredStreams { streams: change_replicas(calls, "lower-replicas", name, replicas).await? }))
+    let replication_factor = new.and_then(|new| new.replication_factor);
+    let changed = calls.manage(wire::LowerReplicasRequest { stream_name, replication_factor }).await?;
+    Ok(Json(LoweredStreams { streams: streams(changed) }))
 }
 
 /// Adds replicas to a stream, and to the streams that are stored with it.
@@ -224,7 +180,7 @@ async fn raise_stream_replicas(
     PathParams(name): PathParams<String>,
     JsonBody(new): JsonBody<Option<NewReplicas>>,
 ) -> Result<Json<RaisedStreams>, Problem> {
-    raise(&calls, Some(&name), new).await
+    raise(&calls, Some(name), new).await
 }
 
 /// Adds replicas to all streams that have fewer.
@@ -245,7 +201,7 @@ async fn lower_stream_replicas(
     PathParams(name): PathParams<String>,
     JsonBody(new): JsonBody<Option<FewerReplicas>>,
 ) -> Result<Json<LoweredStreams>, Problem> {
-    lower(&calls, Some(&name), new).await
+    lower(&calls, Some(name), new).await
 }
 
 /// Removes added replicas from all streams.

@@ -13,7 +13,7 @@ use axum::Json;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{
     Consumer, DeleteSubscriptionRequest, GetSubscriptionRequest, ListConsumersRequest,
-    ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, ResourceType, SpecialOffset, Subscription,
+    ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, SpecialOffset, Subscription,
 };
 use hstreamdb_proto::metadata;
 use serde::{Deserialize, Serialize};
@@ -249,7 +249,7 @@ async fn delete_subscription(
 ) -> Result<Json<Done>, Problem> {
     let message = DeleteSubscriptionRequest { subscription_id: id.clone(), force };
     let call = |mut client: Client, request| async move { client.delete_subscription(request).await };
-    calls.at_owner(ResourceType::ResSubscription, &id, message, call).await?;
+    calls.here(message, call).await?;
     Ok(done())
 }
 
@@ -263,7 +263,7 @@ async fn subscription_offsets(
 ) -> Result<Json<BTreeMap<String, String>>, Problem> {
     let message = GetSubscriptionRequest { id: id.clone() };
     let call = |mut client: Client, request| async move { client.get_subscription(request).await };
-    let found = calls.at_owner(ResourceType::ResSubscription, &id, message, call).await?;
+    let found = calls.here(message, call).await?;
     let offsets =
         found.offsets.into_iter().map(|offset| (offset.shard_id.to_string(), offset.batch_id.to_string()));
     Ok(Json(offsets.collect()))
@@ -294,6 +294,6 @@ async fn list_consumers(
 ) -> Result<Json<Vec<ConsumerInfo>>, Problem> {
     let message = ListConsumersRequest { subscription_id: id.clone() };
     let call = |mut client: Client, request| async move { client.list_consumers(request).await };
-    let listed = calls.at_owner(ResourceType::ResSubscription, &id, message, call).await?;
+    let listed = calls.here(message, call).await?;
     Ok(Json(listed.consumers.into_iter().map(ConsumerInfo::from).collect()))
 }

@@ -1,10 +1,9 @@
-//! Reads the tables of admin commands, and converts them to the format of the upstream gateway.
+//! Converts the tables of `status` and `stats`, which the upstream gateway returns as tables too.
 
 use crate::http::problem::Problem;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::str::FromStr;
 use utoipa::ToSchema;
 
 /// The column of a histogram table that names the node.
@@ -24,26 +23,6 @@ pub(super) struct Table {
 pub(super) struct Rows {
     headers: Vec<String>,
     rows: Vec<Vec<String>>,
-}
-
-/// One row of [`Rows`].
-pub(super) struct Row<'a> {
-    headers: &'a [String],
-    cells: &'a [String],
-}
-
-impl Row<'_> {
-    /// Parses a cell.
-    ///
-    /// # Errors
-    /// 500 if the column is missing or its value is invalid.
-    pub(super) fn get<T: FromStr>(&self, column: &str) -> Result<T, Problem> {
-        let cell = self.headers.iter().zip(self.cells).find(|(header, _)| *header == column);
-        cell.and_then(|(_, cell)| cell.parse().ok()).ok_or_else(|| {
-            let text = format!("the response of a node has no valid {column:?}");
-            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &text)
-        })
-    }
 }
 
 impl Rows {
@@ -67,10 +46,6 @@ impl Rows {
                 Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &text))
             }
         }
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
-        self.rows.iter().map(|cells| Row { headers: &self.headers, cells })
     }
 
     pub(super) fn into_table(self) -> Table {

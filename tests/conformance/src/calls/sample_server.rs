@@ -2,8 +2,8 @@
 //!
 //! It builds each response from the upstream descriptors, with every field set, and records the requests.
 
-use anyhow::{Context as _, Result};
-use hstreamdb_proto::{DESCRIPTORS, extension, metadata};
+use anyhow::Result;
+use hstreamdb_proto::{internal::PUBLIC_DESCRIPTORS, metadata};
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _,
@@ -24,28 +24,15 @@ use tonic::{
     body::Body,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     codegen::{BoxFuture, http},
-    server::{Grpc, NamedService},
+    server::Grpc,
 };
 
-const SERVICE: &str = "hstream.server.HStreamApi";
 /// Clients call this to connect and in the background, so it is never rejected.
 const DISCOVERY: &str = "DescribeCluster";
 /// Clients call this with an empty message as a liveness probe.
 const PROBE: &str = "Echo";
 /// The non-retryable error for all other calls while the server is rejecting.
 const REFUSAL: &str = r#"{"error":305,"extra":null,"message":"it is refused"}"#;
-
-/// The extension rpcs of management calls, with their request and response types.
-const EXTENSIONS: [(&str, &str, &str); 4] = [
-    ("TestConnector", "hstream.extension.InspectConnectorRequest", "hstream.extension.TestConnectorResponse"),
-    (
-        "ListSourceStreams",
-        "hstream.extension.InspectConnectorRequest",
-        "hstream.extension.ListSourceStreamsResponse",
-    ),
-    ("ResetConnectorStream", "hstream.extension.ResetConnectorStreamRequest", "google.protobuf.Empty"),
-    ("RunConnector", "hstream.extension.RunConnectorRequest", "hstream.extension.RunConnectorResponse"),
-];
 
 /// A unary rpc.
 #[derive(Clone)]
@@ -57,24 +44,11 @@ struct Method {
 
 /// Returns all rpcs by name.
 fn methods() -> Result<HashMap<String, Method>> {
-    let mut pool = DescriptorPool::decode(DESCRIPTORS)?;
-    pool.decode_file_descriptor_set(extension::CONNECTOR_DESCRIPTORS)?;
-    let service = pool.get_service_by_name(SERVICE).context("the descriptors have no service")?;
-    let mut methods: Vec<Method> = service
-        .methods()
-        .map(|method| Method {
-            name: method.name().to_owned(),
-            input: method.input(),
-            output: method.output(),
-        })
-        .collect();
-    let message = |name: &str| {
-        pool.get_message_by_name(name).with_context(|| format!("the descriptors have no {name}"))
-    };
-    for (name, input, output) in EXTENSIONS {
-        methods.push(Method { name: name.to_owned(), input: message(input)?, output: message(output)? });
-    }
-    Ok(methods.into_iter().map(|method| (method.name.clone(), method)).collect())
+    let pool = DescriptorPool::decode(PUBLIC_DESCRIPTORS)?;
+    let rpcs = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
+    let methods =
+        rpcs.map(|rpc| Method { name: rpc.name().to_owned(), input: rpc.input(), output: rpc.output() });
+    Ok(methods.map(|method| (method.name.clone(), method)).collect())
 }
 
 /// The running server, stopped on drop.
@@ -108,10 +82,7 @@ impl SampleServer {
         let task = tokio::spawn(async move {
             let connections = TcpListenerStream::new(listener);
             // Ends only when the task is aborted.
-            let _ = tonic::transport::Server::builder()
-                .add_service(service)
-                .serve_with_incoming(connections)
-                .await;
+            let _ = tonic::transport::Server::builder().serve_with_incoming(service, connections).await;
         });
         Ok(SampleServer { shared, task })
     }
@@ -148,9 +119,6 @@ impl Shared {
         request: Request<DynamicMessage>,
     ) -> Result<Response<DynamicMessage>, Status> {
         let mut response = Response::new(self.message(&method.output, request.get_ref()));
-        if let Some(table) = sub_command_table(request.get_ref()) {
-            response.get_mut().set_field_by_name("result", Value::String(table));
-        }
         let capabilities = [metadata::CAPABILITY_SUBSCRIPTION_POLICY, metadata::CAPABILITY_WORK_QUEUES];
         let capabilities = capabilities.join(",").parse();
         response
@@ -257,7 +225,7 @@ fn shown(value: &Value) -> Json {
 }
 
 fn names_something(field: &str) -> bool {
-    field.ends_with("Id") || field == "trimPoints"
+    field.ends_with("Id") || field.ends_with("_id") || field == "trimPoints"
 }
 
 /// Returns a string in the format that clients expect for this field.
@@ -267,46 +235,12 @@ fn text(field: &str) -> String {
         "startHashRangeKey" => "0".into(),
         "endHashRangeKey" => u128::MAX.to_string(),
         "trimPoints" => "7-8-9".into(),
+        // Listed policies must belong to the listed subscription.
+        "subscription_id" => text("subscriptionId"),
         "type" => "SOURCE".into(),
         "status" => "RUNNING".into(),
         other => format!("{other} é"),
     }
-}
-
-/// Responds to any `sub` admin command with one row that has the columns of all of them.
-fn sub_command_table(request: &DynamicMessage) -> Option<String> {
-    let command = request.get_field_by_name("command")?;
-    let command = command.as_str()?;
-    let mut words =
-        command.strip_prefix("server sub ").or(command.strip_prefix("server stream "))?.split(' ');
-    let id = words.nth(1).map_or_else(|| text("subscriptionId"), str::to_owned);
-    let (headers, row): (Vec<&str>, Vec<&str>) = [
-        ("Shard ID", "18446744073709551614"),
-        ("Records Behind", "5"),
-        ("Unacked Records", "3"),
-        ("Oldest Ms", "1769864400000"),
-        ("Estimate", "true"),
-        ("First Record", "7-8-9"),
-        ("Records", "4"),
-        ("Complete", "true"),
-        ("Subscription ID", &id),
-        ("Redeliver On Disconnect", "true"),
-        ("Max Deliveries", "6"),
-        ("Dead Letter Stream", "dead-é"),
-        ("Backoff Base Ms", "100"),
-        ("Backoff Max Ms", "200"),
-        ("Strict Order", "true"),
-        ("Stream Name", "stream-é"),
-        ("Replication Factor", "3"),
-        ("Backlog Duration", "60"),
-        ("Retention Bytes", "6000000000"),
-        ("New Records Only", "true"),
-        ("Notice", "notice-é"),
-        ("Bytes", "5000000000"),
-    ]
-    .into_iter()
-    .unzip();
-    Some(serde_json::json!({ "type": "table", "content": { "headers": headers, "rows": [row] } }).to_string())
 }
 
 /// Builds a query row with a value of every type.
@@ -327,10 +261,6 @@ fn row() -> prost_types::Struct {
 
 #[derive(Clone)]
 struct Service(Arc<Shared>);
-
-impl NamedService for Service {
-    const NAME: &'static str = SERVICE;
-}
 
 impl tower::Service<http::Request<Body>> for Service {
     type Response = http::Response<Body>;

@@ -76,7 +76,7 @@ pub(super) async fn load(
     // Drop the offsets of a deleted stream of the same name. Shard ids are never reused.
     offsets.retain(|shard, _| stream.shard(*shard).is_some());
     for (shard, reached) in offsets.iter_mut().filter(|(_, reached)| reached.latest_ms == 0) {
-        // Release 0.6 did not store this field. Its append times never went backwards, so the last
+        // Release c9aebe4 did not store this field. Its append times never went backwards, so the last
         // is the highest.
         let chunk = log.read(*shard, reached.lsn, ONE_BATCH).await?;
         let last = chunk.batches.first().filter(|batch| batch.lsn == reached.lsn);

@@ -16,7 +16,7 @@ use tonic::server::NamedService;
 use tower::{BoxError, Layer, Service};
 
 /// Methods that stay open for as long as the client wants.
-const LONG_CALLS: [&str; 9] = [
+const LONG_CALLS: [&str; 10] = [
     "Select",
     "PushQuery",
     "StreamingFetch",
@@ -26,14 +26,16 @@ const LONG_CALLS: [&str; 9] = [
     "ReadShardStream",
     "ReadSingleShardStream",
     "Watch",
+    "ServerReflectionInfo",
 ];
 /// Long calls that also stream their requests.
-const STREAMING_CALLS: [&str; 4] = ["StreamingFetch", "ReadStreamByKey", "PushQuery", "Select"];
+const STREAMING_CALLS: [&str; 5] =
+    ["StreamingFetch", "ReadStreamByKey", "PushQuery", "Select", "ServerReflectionInfo"];
 /// The method that holds its request until its response has ended.
 const REQUEST_HOLDING_CALL: &str = "AppendBatches";
 
 /// Methods whose response size grows with the number of resources or rows.
-const LIST_CALLS: [&str; 18] = [
+const LIST_CALLS: [&str; 24] = [
     "ListStreams",
     "ListStreamsWithPrefix",
     "ListShards",
@@ -42,6 +44,12 @@ const LIST_CALLS: [&str; 18] = [
     "ListSubscriptionsWithPrefix",
     "ListConsumers",
     "GetSubscription",
+    "GetSubscriptionLag",
+    "SeekSubscription",
+    "ListSubscriptionPolicies",
+    "RaiseReplicas",
+    "LowerReplicas",
+    "CheckStreams",
     "GetStats",
     "PerStreamTimeSeriesStats",
     "PerStreamTimeSeriesStatsAll",

@@ -3,7 +3,7 @@
 mod changes;
 mod rows;
 
-use super::calls::{CONNECTOR_CALL_TIMEOUT, Calls, Client};
+use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
@@ -160,9 +160,8 @@ pub(super) fn read(node: &Access, sql: &str) -> Option<Command> {
 /// The node's error.
 pub(super) async fn execute(calls: &Calls, sql: String) -> Result<Vec<Object>, Problem> {
     let message = CommandQuery { stmt_text: sql };
-    let me = calls.context.node()?.me();
     let call = |mut client: Client, request| async move { client.execute_query(request).await };
     // The statement may have to wait for a connector program.
-    let answer = calls.at(me, CONNECTOR_CALL_TIMEOUT, message, call).await?;
+    let answer = calls.connector(message, call).await?;
     Ok(answer.result_set.into_iter().map(Object).collect())
 }

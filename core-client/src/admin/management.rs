@@ -1,0 +1,40 @@
+//! Makes the typed management calls, which fall back to admin commands on servers before 0.7.
+
+use crate::{
+    client::Client,
+    cluster::{NodeClient, Target},
+    error::{Error, ErrorKind, Result},
+    retry::Operation,
+};
+use hstreamdb_proto::{
+    management::{self, ManagementCall},
+    parse::name,
+};
+use tonic::{Request, client::Grpc};
+
+impl Client {
+    /// Makes a management call. `name` is the name of its resource, or a prefix of names.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a malformed name, `Unimplemented` if the server lacks the call, or the call's own errors.
+    pub(super) async fn manage<C: ManagementCall>(
+        &self,
+        operation: Operation,
+        name: Option<&str>,
+        target: Target<'_>,
+        request: C,
+    ) -> Result<C::Response> {
+        if let Some(name) = name
+            && let Err(bad) = name::check(name)
+        {
+            let error = Error::new(ErrorKind::InvalidArgument, operation.name).with_resource(name);
+            return Err(error.with_message(bad.to_string()));
+        }
+        let max_bytes = self.cluster.settings().connection.max_receive_bytes;
+        let call = |node: &NodeClient| {
+            let grpc = Grpc::new(node.channel.clone()).max_decoding_message_size(max_bytes);
+            management::call(grpc, Request::new(request.clone()))
+        };
+        Ok(self.cluster.call_contact(operation, name, target, call).await?.1.into_inner())
+    }
+}

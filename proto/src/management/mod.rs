@@ -1,0 +1,11 @@
+//! Internal: the management calls of `hstream.extension.Extensions`, as the client and the server make them.
+//!
+//! The `.proto` files are the public contract. These Rust types gain fields with it, in any release.
+
+mod calls;
+mod command;
+mod messages;
+
+pub use calls::{ManagementCall, call, redrive_all};
+pub use command::is_usage_text;
+pub use messages::*;

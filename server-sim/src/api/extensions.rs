@@ -1,0 +1,150 @@
+//! The `Extensions` service: maps each RPC to its handler.
+
+use super::append_batches::append_batches;
+use super::forwarding::OwnedCall;
+use super::management::{streams, subscriptions};
+use super::open_producer::open_producer;
+use super::peer::untyped_client;
+use super::push_query::push_query;
+use super::select::select;
+use super::service::Api;
+use super::{audit, connector, connector_inspection, streaming_read};
+use crate::cluster::ownership::Kind;
+use crate::node::access::Access;
+use futures::stream::BoxStream;
+use hstream_streams::status::status;
+use hstreamdb_proto::api::ReadStreamResponse;
+use hstreamdb_proto::extension::{self as wire, extensions_server::Extensions};
+use hstreamdb_proto::internal::call_unary;
+use hstreamdb_proto::management::{self, ManagementCall};
+use prost::Message;
+use tonic::{Request, Response, Status, Streaming};
+
+type Outcome<R> = Result<Response<R>, Status>;
+
+/// The `Extensions` service of one node.
+#[derive(Debug, Clone)]
+pub(super) struct ExtensionApi(pub(super) Api);
+
+macro_rules! service {
+    (
+        streams { $($stream_type:ident = $item:ty;)* }
+        calls { $($call:ident($message:ty) -> $response:ty = |$node:ident, $request:ident| $handler:expr;)* }
+    ) => {
+        #[tonic::async_trait]
+        impl Extensions for ExtensionApi {
+            $(type $stream_type = BoxStream<'static, Result<$item, Status>>;)*
+
+            $(async fn $call(&self, $request: Request<$message>) -> Outcome<$response> {
+                let $node = &self.0.of(&$request);
+                let entry = audit::begin($node, &$request);
+                entry.end($handler)
+            })*
+        }
+    };
+}
+
+service! {
+    streams {
+        AppendBatchesStream = wire::AppendBatchesResponse;
+        ReadShardsStream = ReadStreamResponse;
+        PushQueryStream = wire::PushQueryResponse;
+        SelectStream = wire::SelectResponse;
+    }
+    calls {
+        append_batches(wire::AppendBatchesRequest) -> Self::AppendBatchesStream
+            = |node, request| append_batches(node, request).map_err(status);
+        open_producer(wire::OpenProducerRequest) -> wire::OpenProducerResponse
+            = |node, request| open_producer(node, request).await.map_err(status);
+        read_shards(wire::ReadShardsRequest) -> Self::ReadShardsStream
+            = |node, request| streaming_read::shards(node, request).await.map_err(status);
+        push_query(Streaming<wire::PushQueryRequest>) -> Self::PushQueryStream
+            = |node, request| push_query(node, request).await.map_err(status);
+        select(Streaming<wire::SelectRequest>) -> Self::SelectStream = |node, request| select(node, request).await;
+
+        test_connector(wire::InspectConnectorRequest) -> wire::TestConnectorResponse = |node, request| {
+            let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
+            connector_call(node, call, wire::TEST_CONNECTOR, connector_inspection::test(node, request).await).await
+        };
+        list_source_streams(wire::InspectConnectorRequest) -> wire::ListSourceStreamsResponse = |node, request| {
+            let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
+            let outcome = connector_inspection::source_streams(node, request).await;
+            connector_call(node, call, wire::LIST_SOURCE_STREAMS, outcome).await
+        };
+        reset_connector_stream(wire::ResetConnectorStreamRequest) -> () = |node, request| {
+            let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
+            let outcome = response(connector::reset_stream(node, request.into_inner()).await);
+            connector_call(node, call, wire::RESET_CONNECTOR_STREAM, outcome).await
+        };
+        run_connector(wire::RunConnectorRequest) -> wire::RunConnectorResponse = |node, request| {
+            let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
+            let outcome = response(connector::run(node, request.into_inner()).await);
+            connector_call(node, call, wire::RUN_CONNECTOR, outcome).await
+        };
+
+        get_subscription_lag(management::GetSubscriptionLagRequest) -> management::SubscriptionLag
+            = |node, request| response(subscriptions::lag(node, request).await);
+        seek_subscription(management::SeekSubscriptionRequest) -> management::SeekSubscriptionResponse
+            = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, subscriptions::seek(node, request.into_inner()).await).await
+        };
+        redrive_subscription(management::RedriveSubscriptionRequest) -> management::RedriveSubscriptionResponse
+            = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, subscriptions::redrive(node, request.into_inner()).await).await
+        };
+        get_subscription_policy(management::GetSubscriptionPolicyRequest) -> management::SubscriptionPolicy
+            = |node, request| response(subscriptions::policy(node, request.into_inner()).await);
+        list_subscription_policies(management::ListSubscriptionPoliciesRequest)
+            -> management::ListSubscriptionPoliciesResponse
+            = |node, request| response(subscriptions::policies(node, request.into_inner()).await);
+        alter_subscription_policy(management::AlterSubscriptionPolicyRequest) -> management::RedeliveryPolicy
+            = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, subscriptions::alter_policy(node, request.into_inner()).await).await
+        };
+        alter_subscription_backoff(management::AlterSubscriptionBackoffRequest) -> management::QueueSettings
+            = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, subscriptions::alter_backoff(node, request.into_inner()).await).await
+        };
+
+        alter_stream(management::AlterStreamRequest) -> management::StreamRetention
+            = |node, request| response(streams::alter(node, request.into_inner()).await);
+        get_stream_storage(management::GetStreamStorageRequest) -> management::StreamStorage
+            = |node, request| response(streams::storage(node, request.into_inner()).await);
+        raise_replicas(management::RaiseReplicasRequest) -> management::ChangedReplicas
+            = |node, request| response(streams::raise_replicas(node, request.into_inner()).await);
+        lower_replicas(management::LowerReplicasRequest) -> management::ChangedReplicas
+            = |node, request| response(streams::lower_replicas(node, request.into_inner()).await);
+        check_streams(management::CheckStreamsRequest) -> management::CheckStreamsResponse
+            = |node, request| response(streams::check(node));
+    }
+}
+
+fn response<R>(outcome: crate::error::Result<R>) -> Outcome<R> {
+    outcome.map(Response::new).map_err(status)
+}
+
+/// Completes a connector call, if necessary on the owner. `path` is one that all releases with the call serve.
+async fn connector_call<Q: Message + Clone + 'static, R: Message + Default>(
+    node: &Access,
+    call: OwnedCall<Q>,
+    path: &'static str,
+    outcome: Outcome<R>,
+) -> Outcome<R> {
+    let send =
+        |channel, request| async move { call_unary(&mut untyped_client(channel), path, request).await };
+    call.forward_if_refused(node, outcome, send).await
+}
+
+/// Completes a management call, if necessary on the owner.
+async fn management_call<C: ManagementCall>(
+    node: &Access,
+    call: OwnedCall<C>,
+    outcome: crate::error::Result<C::Response>,
+) -> Outcome<C::Response> {
+    let send = |channel, request| management::call(untyped_client(channel), request);
+    call.forward_if_refused(node, response(outcome), send).await
+}

@@ -1,0 +1,4 @@
+//! The management operations, each with one typed handler. gRPC and the admin commands call it, and REST calls gRPC.
+
+pub(super) mod streams;
+pub(super) mod subscriptions;

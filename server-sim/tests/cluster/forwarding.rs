@@ -1,0 +1,177 @@
+//! Tests of calls that reach another node than the one that must serve them, as behind a load balancer.
+
+use crate::lookups::{another, clients, owner, subscribe};
+use crate::node_status::command;
+use crate::support::{append, cluster};
+use crate::wire::consumer::Consumer;
+use crate::wire::{create, payloads, poll, refusal, special};
+use hstream_server::local_cluster::TestCluster;
+use hstreamdb::{Client, ErrorKind, Offset, Stat, SubscriptionOptions, TaskState};
+use hstreamdb_proto::api::*;
+use hstreamdb_proto::metadata::NODE_ID;
+use serde_json::json;
+use tonic::{Code, Request};
+
+/// Connects a client that reaches only `entrance`, whatever address it calls.
+async fn through(cluster: &TestCluster, entrance: u32) -> Client {
+    let to = cluster.address(entrance).unwrap().to_string();
+    let mut builder = Client::builder().url(format!("hstream://{to}"));
+    for from in cluster.addresses() {
+        builder = builder.host_mapping(from.to_string(), &to);
+    }
+    builder.connect().await.unwrap()
+}
+
+#[tokio::test]
+async fn subscription_calls_work_through_every_node() {
+    let cluster = cluster(3).await;
+    let mut wires = clients(&cluster).await;
+    let shard = create(&mut wires[0], "s", 1).await[0];
+    create(&mut wires[0], "dead", 1).await;
+    let first = append(&mut wires[0], shard, "a").await;
+    append(&mut wires[0], shard, "b").await;
+    for entrance in cluster.nodes() {
+        let client = through(&cluster, entrance).await;
+        let options = SubscriptionOptions::new().dead_letter("dead", 3);
+        client.create_subscription("sub", "s", options).await.unwrap();
+        let next = client.seek_subscription("sub", Offset::Earliest, false).await.unwrap();
+        assert!(next.len() == 1 && next[0] <= first.into(), "{next:?}");
+        assert_eq!(client.redrive_subscription("sub").await.unwrap(), 0);
+
+        let owner = owner(&mut wires[0], "sub").await;
+        let mut consumer = Consumer::attach(&wires[owner as usize - 1], "sub", "c").await.unwrap();
+        consumer.next().await;
+        // Only the owner knows the records in flight.
+        poll("both records are delivered", async || {
+            let lag = client.subscription_lag("sub").await.unwrap();
+            (lag.records, lag.unacked_records) == (2, 2)
+        })
+        .await;
+        assert_eq!(client.list_consumers("sub").await.unwrap().len(), 1);
+        assert_eq!(client.get_subscription("sub").await.unwrap().1.len(), 1);
+        let busy = client.seek_subscription("sub", Offset::Latest, false).await.unwrap_err();
+        assert_eq!((busy.kind(), busy.may_have_been_applied()), (ErrorKind::FailedPrecondition, false));
+        consumer.finish().await;
+        client.delete_subscription("sub", false).await.unwrap();
+        assert_eq!(client.get_subscription("sub").await.unwrap_err().kind(), ErrorKind::NotFound);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn admin_commands_work_through_every_node() {
+    let cluster = cluster(3).await;
+    let mut wires = clients(&cluster).await;
+    create(&mut wires[0], "s", 1).await;
+    for wire in &mut wires {
+        for id in ["a", "b", "c", "d"] {
+            subscribe(wire, id, "s").await;
+            // A seek makes the owner claim the subscription.
+            assert_eq!(command(wire, &format!("server sub seek {id} --to latest")).await["type"], "table");
+        }
+        let policy = command(wire, "server sub policy a --redeliver-on-disconnect true").await;
+        assert_eq!(policy["content"]["rows"], json!([["a", "true", "0", ""]]));
+        command(wire, "server sub queue a --backoff-base-ms 5").await;
+        let policies = command(wire, "server sub policies a --exact").await;
+        assert_eq!(policies["content"]["rows"], json!([["a", "true", "0", "", "5", "0", "false"]]));
+        assert_eq!(command(wire, "server sub delete a").await["content"], "OK");
+        assert_eq!(command(wire, "server sub deleteall").await["content"], "OK");
+        poll("all are deleted", async || {
+            command(wire, "server sub list").await["content"]["rows"] == json!([])
+        })
+        .await;
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn polled_reader_continues_through_every_node() {
+    let cluster = cluster(3).await;
+    let mut wires = clients(&cluster).await;
+    let shard_id = create(&mut wires[0], "s", 1).await[0];
+    for payload in ["1", "2", "3"] {
+        append(&mut wires[0], shard_id, payload).await;
+    }
+    for deleter in 0..3 {
+        let shard_offset = special(SpecialOffset::Earliest);
+        let (stream_name, reader_id) = ("s".into(), "r".into());
+        let reader =
+            CreateShardReaderRequest { stream_name, shard_id, shard_offset, reader_id, timeout: 10_000 };
+        wires[0].create_shard_reader(reader).await.unwrap();
+        let mut read = Vec::new();
+        for wire in &mut wires {
+            let response = wire.read_shard(ReadShardRequest { reader_id: "r".into(), max_records: 1 }).await;
+            read.extend(payloads(&response.unwrap().into_inner().received_records));
+        }
+        assert_eq!(read, ["1", "2", "3"]);
+        wires[deleter].delete_shard_reader(DeleteShardReaderRequest { reader_id: "r".into() }).await.unwrap();
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn query_calls_work_through_every_node() {
+    let cluster = cluster(3).await;
+    create(&mut clients(&cluster).await[0], "s", 1).await;
+    for entrance in cluster.nodes() {
+        let client = through(&cluster, entrance).await;
+        let sql = format!("CREATE STREAM copy{entrance} AS SELECT * FROM s;");
+        client.create_query("q", &sql).await.unwrap();
+        client.pause_query("q").await.unwrap();
+        client.resume_query("q").await.unwrap();
+        poll("the query runs", async || client.get_query("q").await.unwrap().state == TaskState::Running)
+            .await;
+        client.terminate_query("q").await.unwrap();
+        client.delete_query("q").await.unwrap();
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn statistics_count_each_node_once_behind_one_address() {
+    let cluster = cluster(3).await;
+    let mut wires = clients(&cluster).await;
+    let shard = create(&mut wires[0], "s", 1).await[0];
+    for (wire, appends) in wires.iter_mut().zip([1, 2, 4]) {
+        for _ in 0..appends {
+            append(wire, shard, "a").await;
+        }
+    }
+    let stats = through(&cluster, 1).await.get_stats_all_nodes(&[Stat::StreamAppendTotal]).await.unwrap();
+    assert_eq!((stats.totals[0].values["s"], stats.is_complete()), (7, true));
+    for (node, code) in [("9", Code::Unavailable), ("two", Code::InvalidArgument)] {
+        let mut request = Request::new(AdminCommandRequest { command: "server ready".into() });
+        request.metadata_mut().insert(NODE_ID, node.parse().unwrap());
+        assert_eq!(refusal(wires[0].send_admin_command(request).await).0, code);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn call_for_a_frozen_owner_is_refused_unsent_and_its_lag_is_estimated() {
+    let cluster = cluster(3).await;
+    let mut wires = clients(&cluster).await;
+    let shard = create(&mut wires[0], "s", 1).await[0];
+    append(&mut wires[0], shard, "a").await;
+    subscribe(&mut wires[0], "sub", "s").await;
+    command(&mut wires[0], "server sub seek sub --to earliest").await;
+    let owner = owner(&mut wires[0], "sub").await;
+    let mut entrance = wires[another(owner, 3) as usize - 1].clone();
+    let mut for_lag = entrance.clone();
+    cluster.pause(owner).await.unwrap();
+    let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: true };
+    let (deleted, lag) =
+        tokio::join!(entrance.delete_subscription(delete), command(&mut for_lag, "server sub lag sub"));
+    let (code, body) = refusal(deleted);
+    let (error, _, detail) = body.unwrap();
+    assert_eq!((code, error), (Code::FailedPrecondition, ErrorCode::WrongServer as i32));
+    assert!(detail.to_string().contains(&format!("node {owner}, which serves it")), "{detail}");
+    let row = &lag["content"]["rows"][0];
+    assert_eq!((&row[6], &row[7]), (&json!("1"), &json!("true")), "{lag}");
+    cluster.resume(owner).await.unwrap();
+    poll("the subscription is intact", async || {
+        entrance.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.is_ok()
+    })
+    .await;
+    cluster.shutdown().await;
+}
