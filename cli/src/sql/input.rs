@@ -4,7 +4,7 @@ use super::statement::{Splitter, Statement};
 use anyhow::{Context as _, Result, anyhow, bail};
 use encoding_rs::UTF_8;
 use hstreamdb_proto::parse::encoding::{decode, detect};
-use hstreamdb_proto::parse::lines;
+use hstreamdb_proto::parse::lines::{self, LineEnd};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _};
 use std::path::PathBuf;
@@ -55,6 +55,7 @@ impl Input {
     }
 }
 
+/// Splits an input into statements. Only text from the command line has no `name`.
 fn split(mut input: impl BufRead, name: Option<&str>, each: impl Fn(Statement) -> bool) -> Result<()> {
     let error_message = |reason: &str| match name {
         Some(name) => anyhow!("{name}: {reason}"),
@@ -85,7 +86,14 @@ fn split(mut input: impl BufRead, name: Option<&str>, each: impl Fn(Statement) -
             })?
             .into()
         };
-        for line in lines::split(text.as_bytes()) {
+        let lines = match name {
+            // An argument keeps its carriage returns, as in the other APIs.
+            None => text.split_terminator('\n').map(str::as_bytes).collect(),
+            // A file means the same with any line ending. It has CR endings only if it has no LF at all.
+            Some(_) if number == 0 => lines::split(text.as_bytes()).collect(),
+            Some(_) => vec![LineEnd::Lf.strip(text.as_bytes())],
+        };
+        for line in lines {
             number += 1;
             for statement in
                 splitter.push(&String::from_utf8_lossy(line)).map_err(|reason| anyhow!(reason))?
@@ -131,6 +139,31 @@ mod tests {
             }
         }
         assert_eq!(statements(b"").unwrap(), []);
+    }
+
+    #[test]
+    fn code_that_is_a_comment_in_the_first_dialect_is_refused() {
+        let line = "SELECT c FROM v; -- old:\r DROP STREAM keep;";
+        for (text, name) in [
+            (line.to_owned(), None),
+            (format!("{line}\n"), Some("a.sql")),
+            (format!("-- first\n{line}"), Some("a.sql")),
+        ] {
+            let error = split(text.as_bytes(), name, |statement| panic!("{statement:?}")).unwrap_err();
+            assert!(error.to_string().contains("a carriage return ends the comment"), "{error}");
+        }
+        assert_eq!(statements(b"-- a\r -- b\r\r\nSHOW STREAMS").unwrap(), [("SHOW STREAMS".to_owned(), 2)]);
+    }
+
+    #[test]
+    fn an_argument_keeps_the_line_endings_in_its_strings() {
+        let found = RefCell::new(Vec::new());
+        let each = |statement: Statement| {
+            found.borrow_mut().push(statement.text);
+            true
+        };
+        Input::Given("-- a\r\nSELECT 'a\r\nb';\r\nSELECT 'c\rd'".to_owned()).read(each).unwrap();
+        assert_eq!(found.into_inner(), ["SELECT 'a\r\nb'", "SELECT 'c\rd'"]);
     }
 
     #[test]

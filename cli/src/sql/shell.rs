@@ -54,10 +54,10 @@ async fn run_all(session: &Session<'_>, text: &str, ctrl_c: &mut CtrlC) {
     let mut splitter = Splitter::default();
     ctrl_c.was_pressed();
     for line in text.lines() {
-        let statements = splitter.push(line).unwrap_or_else(|error| {
-            eprintln!("hstream: {}", plain(&error.to_string()));
-            Vec::new()
-        });
+        let statements = match splitter.push(line) {
+            Ok(statements) => statements,
+            Err(error) => return eprintln!("hstream: {}", plain(&error)),
+        };
         for statement in statements {
             match session.run(&statement, ctrl_c.pressed()).await {
                 Ok(Outcome::Done) => {}

@@ -118,7 +118,7 @@ impl Splitter {
     /// Adds a line, without its line ending, and returns the statements that end in it.
     ///
     /// # Errors
-    /// A statement exceeds the size limit.
+    /// A statement exceeds the size limit, or the line has code that is a comment in the first dialect.
     pub fn push(&mut self, line: &str) -> Result<Vec<Statement>, String> {
         self.lines += 1;
         let line = format!("{line}\n");
@@ -138,6 +138,12 @@ impl Splitter {
             }
             let end = end.map_or(rest.len(), |end| sign + end);
             let (piece, behind) = rest.split_at_checked(end).unwrap_or((rest, ""));
+            if kind == TokenKind::LineComment && code(behind).next().is_some() {
+                return Err(self.error_message(&format!(
+                    "a carriage return ends the comment in line {} only in SQL dialect 2: replace it with a line feed, or remove it",
+                    self.lines
+                )));
+            }
             if piece == ";" && kind == TokenKind::Symbol {
                 statements.extend(self.take());
             } else {
