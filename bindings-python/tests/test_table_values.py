@@ -147,6 +147,7 @@ class Inference(TableCase):
             ([instant, None], pa.timestamp("us", "UTC")),
             ([instant, nanos], pa.timestamp("ns", "UTC")),
             (["2026-01-31T13:00:00", None], pa.string()),
+            ([{"$timestamp": "2026-01-31 10:00:00"}, None], pa.string()),
             ([{"$date": "2026-01-31"}, None], pa.date32()),
             ([{"$time": "13:00:00"}, None], pa.time64("us")),
             ([{"$interval": "P1D"}, None], pa.duration("us")),

@@ -20,6 +20,7 @@ pub enum Refusal {
     Value(&'static str),
 }
 
+const NO_ZONE: Refusal = Refusal::Value("has no time zone");
 const INEXACT: Refusal = Refusal::Value("does not fit exactly");
 pub const MALFORMED: Refusal = Refusal::Value("has the wrong format");
 
@@ -175,7 +176,7 @@ pub fn invalid_label_text(value: Value<'_>) -> Option<&str> {
         Value::Binary(text) => (text, BASE64_STANDARD.decode(text).err().map(|_| MALFORMED)),
         _ => return None,
     };
-    (refusal == Some(MALFORMED)).then_some(text)
+    (refusal == Some(MALFORMED) || refusal == Some(NO_ZONE)).then_some(text)
 }
 
 /// Returns the days since 1970.
@@ -207,7 +208,7 @@ fn timestamp(value: Value<'_>, has_zone: bool) -> Result<i128, Refusal> {
     };
     let time: DateTime<Utc> = match if has_zone { zoned() } else { naive() } {
         Ok(time) => time,
-        Err(_) if naive().is_ok() => return Err(Refusal::Value("has no time zone")),
+        Err(_) if naive().is_ok() => return Err(NO_ZONE),
         Err(_) if zoned().is_ok() => return Err(Refusal::Value("has a time zone")),
         Err(_) => return Err(MALFORMED),
     };

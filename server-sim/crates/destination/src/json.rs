@@ -96,9 +96,10 @@ pub fn plain(value: &str) -> &str {
     if !is_marked {
         return value;
     }
-    let (mut number, mut count) = (None, 0);
+    let (mut number, mut count, mut is_integer) = (None, 0, false);
     let read = members(value, |name, text| {
         count += 1;
+        is_integer = name == "$numberInt" || name == INTEGER;
         number = Some(text).filter(|_| NUMBERS.contains(&&*name));
     });
     // `NaN` and `Infinity` are not JSON numbers.
@@ -106,6 +107,7 @@ pub fn plain(value: &str) -> &str {
         text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
             && text.ends_with(|last: char| last.is_ascii_digit())
             && serde_json::from_str::<&RawValue>(text).is_ok()
+            && (!is_integer || text.parse::<i64>().is_ok())
     };
     let number = number.and_then(|text| text.strip_prefix('"')?.strip_suffix('"')).filter(is_number);
     number.filter(|_| read.is_ok() && count == 1).unwrap_or(value)
@@ -221,6 +223,8 @@ mod tests {
             r#"{"$numberDouble":"NaN"}"#,
             r#"{"$numberLong":"1","a":1}"#,
             r#"{"$numberLong":1}"#,
+            r#"{"$numberLong":"1.5"}"#,
+            r#"{"$numberLong":"9223372036854775808"}"#,
             r#"{"$numberLong":"1 2"}"#,
             r#"{"$numberLong":"+1"}"#,
             r#"{"$number":"1"}"#,
