@@ -2,7 +2,7 @@
 
 use crate::engine::release::Release;
 use crate::engine::{
-    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
+    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, Source, SqlError,
     Statement,
 };
 use std::sync::Arc;
@@ -18,6 +18,18 @@ impl WithDefaultDialect {
     /// Wraps an engine that knows this dialect.
     pub fn wrap(engine: Arc<dyn Engine>, default: Dialect) -> Arc<dyn Engine> {
         Arc::new(WithDefaultDialect { engine, default })
+    }
+
+    /// Extends a default of [`Dialect::FIRST`] to a stored query of that dialect, and to the views that a query copies.
+    fn applied_to(&self, context: &Context) -> Context {
+        let mut context = context.clone();
+        context.chose_first_dialect |= self.default == Dialect::FIRST && context.dialect == Dialect::FIRST;
+        for source in &mut context.sources {
+            if let Source::View { context, .. } = source {
+                *context = self.applied_to(context);
+            }
+        }
+        context
     }
 }
 
@@ -37,6 +49,14 @@ impl Engine for WithDefaultDialect {
         self.default
     }
 
+    fn plan(&self, query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError> {
+        self.engine.plan(query, &self.applied_to(context))
+    }
+
+    fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
+        self.engine.describe_plan(query, &self.applied_to(context))
+    }
+
     delegate! {
         fn version() -> String;
         fn read(text: &str) -> Result<Statement, SqlError>;
@@ -44,8 +64,6 @@ impl Engine for WithDefaultDialect {
         fn explain(query: &Query) -> Result<String, SqlError>;
         fn dialect() -> Dialect;
         fn parse(text: &str, context: &Context) -> Result<Command, SqlError>;
-        fn plan(query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError>;
-        fn describe_plan(query: &Query, context: &Context) -> Result<String, SqlError>;
         fn columns(query: &Query, context: &Context) -> Result<Vec<(String, String)>, SqlError>;
         fn key_columns(view: &Query, context: &Context) -> Result<Option<Vec<String>>, SqlError>;
         fn keeps_groups(old: (&Query, &Context), new: (&Query, &Context)) -> bool;

@@ -27,8 +27,8 @@ pub struct Context {
     pub sources: Vec<Source>,
     /// Counts the replacements that discarded the query's state. It is part of the [state keys](crate::state_prefix).
     pub generation: u16,
-    /// Internal. Whether a flag or an option has asked for [`Dialect::FIRST`]. The wall clock then closes the windows of old
-    /// rows, as in release `bcdba41e`. Other queries of that dialect wait for further rows.
+    /// Internal. Whether a flag or an option has asked for [`Dialect::FIRST`]. Event times, the watermark and DECIMAL
+    /// group keys then have the rules of release `bcdba41e`. Other queries of that dialect have those of `ecff041c`.
     #[doc(hidden)]
     pub chose_first_dialect: bool,
 }

@@ -47,18 +47,24 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
         if context.dialect >= Dialect::STANDARD {
             return error;
         }
-        match bind(text, &Context::new(Dialect::STANDARD).with_parameters(context.parameters.as_str())) {
-            Ok(_) if bind(&format!("{text}\n;"), context).is_ok() => {
-                let text =
-                    format!("SQL dialect {} needs a \";\" at the end of a statement", context.dialect.0);
-                SqlError { class: SqlError::DIALECT, text, ..error }
+        let parses = |text: &str, dialect| {
+            with_cursor(text, dialect, |cursor, _| cursor.statement().map(drop)).is_ok()
+        };
+        let (terminated, is_parsed) = (format!("{text}\n;"), parses(text, context.dialect));
+        let standard = Context::new(Dialect::STANDARD).with_parameters(context.parameters.as_str());
+        let text = match bind(text, &standard) {
+            _ if !is_parsed && bind(&terminated, context).is_ok() => {
+                format!("SQL dialect {} needs a \";\" at the end of a statement", context.dialect.0)
             }
-            Ok(_) => {
-                let text = format!("the syntax here needs SQL dialect {}", Dialect::STANDARD.0);
-                SqlError { class: SqlError::DIALECT, text, ..error }
+            // An objection to the meaning in the standard dialect must not hide syntax that this dialect lacks.
+            Err(error)
+                if parses(&terminated, context.dialect) || is_parsed || !parses(text, Dialect::STANDARD) =>
+            {
+                return error;
             }
-            Err(error) => error,
-        }
+            _ => format!("the syntax here needs SQL dialect {}", Dialect::STANDARD.0),
+        };
+        SqlError { class: SqlError::DIALECT, text, ..error }
     })
 }
 
@@ -81,7 +87,7 @@ pub(crate) fn blocks(query: &Query, context: &Context, purpose: Purpose) -> Resu
         binder.source_columns = source_columns;
         let (mut blocks, _) = binder.query(&select, if query.is_view { Purpose::View } else { purpose })?;
         if let Some(grouping) = &mut blocks.root.select.grouping {
-            grouping.accepts_any_lag = context.chose_first_dialect;
+            grouping.follows_first_release = context.chose_first_dialect;
         }
         Ok(blocks)
     })

@@ -108,8 +108,8 @@ pub(crate) struct Grouping {
     pub(crate) ttl: Option<i64>,
     /// How long a shard without rows holds back the event-time watermark, in milliseconds.
     pub(crate) idle_timeout: Option<i64>,
-    /// Whether event time follows the wall clock in every idle shard, however old its rows are.
-    pub(crate) accepts_any_lag: bool,
+    /// Whether event times, the watermark and DECIMAL keys have the rules of release bcdba41e.
+    pub(crate) follows_first_release: bool,
     pub(crate) aggregates: Vec<Aggregate>,
     /// The condition of `HAVING`, and its text.
     pub(crate) having: Option<(Expression, String)>,

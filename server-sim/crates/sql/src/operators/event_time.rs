@@ -15,6 +15,18 @@ const SPREADSHEET_DAYS: RangeInclusive<i64> = 32_874..=58_440;
 /// # Errors
 /// The value is not a valid time, or is a number that is evidently not in milliseconds.
 pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, String> {
+    read(value, milliseconds)
+}
+
+/// Like [`time_of`], but as in release bcdba41e, a number that looks like a date counts as milliseconds.
+///
+/// # Errors
+/// The value is not a valid time, or is a number in another unit.
+pub(crate) fn time_in_first_release(value: &Value<'_>) -> Result<i64, String> {
+    read(value, |number| check(number).map(|()| number))
+}
+
+fn read(value: &Value<'_>, milliseconds: impl Fn(i64) -> Result<i64, String>) -> Result<i64, String> {
     let time = match value {
         Value::Null => return Err("it is NULL".into()),
         Value::Timestamp(time) => time.timestamp_millis(),

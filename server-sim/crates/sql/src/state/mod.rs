@@ -2,5 +2,6 @@
 
 pub(crate) mod changes;
 pub(crate) mod key_set;
+mod lag_clock;
 pub(crate) mod state_codec;
 pub(crate) mod watermark;

@@ -8,6 +8,7 @@ use crate::values::number::{finite, to_decimal, to_float};
 use crate::values::struct_codec::{varint, write_varint};
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _};
 use hstream_query::engine::Dialect;
+use hstreamdb_proto::label;
 use rust_decimal::Decimal;
 
 /// Type tags, the first byte of an encoded value.
@@ -45,6 +46,11 @@ pub(crate) fn write_exact(out: &mut Vec<u8>, value: &Value<'_>) {
         Value::Decimal(number) => decimal(out, *number),
         _ => write(out, value),
     }
+}
+
+/// Writes a DECIMAL as the object with its type label. Release bcdba41e has no DECIMAL, and groups by that object.
+pub(crate) fn write_labelled(out: &mut Vec<u8>, number: Decimal) {
+    bytes(out, tag::JSON, format!(r#"{{"{}":"{number}"}}"#, label::name::DECIMAL).as_bytes());
 }
 
 fn decimal(out: &mut Vec<u8>, number: Decimal) {

@@ -2,6 +2,7 @@
 //!
 //! All times are in milliseconds since the Unix epoch. `now` is the append-time watermark of the runtime.
 
+use crate::state::lag_clock::LagClock;
 use crate::state::state_codec::{signed, write_signed};
 use hstream_query::engine::ShardProgress;
 use std::collections::BTreeMap;
@@ -101,6 +102,8 @@ pub(crate) struct Watermark {
     ceiling: i64,
     /// See [`Watermark::set_awaited`].
     awaited: i64,
+    /// If set, it alone gives the time. The shards are still tracked, for a node that continues the query without it.
+    lag_clock: Option<LagClock>,
 }
 
 impl Watermark {
@@ -119,12 +122,13 @@ impl Watermark {
             grace,
             ceiling: i64::MAX,
             awaited: NEVER,
+            lag_clock: None,
         }
     }
 
-    /// Treats every shard as live, however far its rows lag behind their append time.
-    pub(crate) fn accepting_any_lag(self) -> Watermark {
-        Watermark { max_live_lag: i64::MAX, ..self }
+    /// Creates a watermark with the rules of release bcdba41e.
+    pub(crate) fn of_first_release(grace: i64) -> Watermark {
+        Watermark { lag_clock: Some(LagClock::default()), ..Watermark::new(grace, None) }
     }
 
     /// Keeps rows from this event time on from being late, until the next call. An earlier operator has yet to emit them.
@@ -157,6 +161,9 @@ impl Watermark {
 
     /// Records the append time and the event time of a row.
     pub(crate) fn note(&mut self, id: u64, appended: i64, time: i64) {
+        if let Some(clock) = &mut self.lag_clock {
+            clock.note(id, appended, time);
+        }
         if time.saturating_sub(appended) > MAX_AHEAD_MS {
             self.fallback = Some(self.fallback.map_or((time, 0), |(from, lag)| (from.min(time), lag)));
             return;
@@ -202,8 +209,11 @@ impl Watermark {
         self.shard(id).filtered = Some(Arrival { time, appended, activity });
     }
 
-    /// Starts the idle timeouts, unless a row has started them.
+    /// Starts the idle timeouts, unless a row has started them. Each step calls this after its rows.
     pub(crate) fn start(&mut self, now: i64) {
+        if let Some(clock) = &mut self.lag_clock {
+            clock.advance(now);
+        }
         if self.resumed == NEVER {
             self.resumed = now;
         }
@@ -217,6 +227,9 @@ impl Watermark {
 
     /// Returns the watermark, given that all rows appended up to `now` have been read. It does not decrease as `now` grows.
     pub(crate) fn at(&self, now: i64) -> Option<Level> {
+        if let Some(clock) = &self.lag_clock {
+            return Some(Level { time: now.saturating_sub(clock.lag?).min(self.ceiling), is_flush: false });
+        }
         let has_timed_out = |since: i64| now.saturating_sub(since) >= self.timeout;
         let knows_backlogs = !self.shards.contains_key(&UNKNOWN_SHARD);
         let live = self.shards.values().filter(|shard| shard.is_settled && shard.live_lag.is_some());
@@ -286,13 +299,19 @@ impl Watermark {
 impl Watermark {
     /// The lag of event time behind append time, which is all that release bcdba41e stores.
     pub(crate) fn lag(&self) -> Option<i64> {
+        if let Some(clock) = &self.lag_clock {
+            return clock.lag;
+        }
         let current = self.shards.values().filter(|shard| shard.has_rows() && !self.is_overtaken(shard.last));
         let lag = current.map(|shard| shard.last.appended.saturating_sub(shard.last.time)).max();
         lag.or(self.fallback.map(|(_, lag)| lag))
     }
 
-    /// Continues from the lag that release bcdba41e has stored.
+    /// Continues from a stored [`Watermark::lag`]. [`Watermark::restore`] follows, unless release bcdba41e has stored it.
     pub(crate) fn restore_lag(&mut self, lag: i64) {
+        if let Some(clock) = &mut self.lag_clock {
+            clock.lag = Some(lag);
+        }
         self.fallback = (lag <= self.max_live_lag).then_some((0, lag));
     }
 

@@ -18,12 +18,21 @@ pub(crate) fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlE
     if !text.as_bytes().windows(OPTION.len()).any(|word| word.eq_ignore_ascii_case(OPTION.as_bytes())) {
         return Ok(None);
     }
+    // In the first dialect, a comment continues after a carriage return, so the statement has other tokens.
+    if text.contains('\r')
+        && let Ok((_, source)) = lexer::tokens(text, false)
+        && let first @ Ok(Some((Dialect::FIRST, _))) = take_from(&source)
+    {
+        return first;
+    }
     // The parser reports a text that has no tokens in either dialect.
-    let Ok((_, source)) = lexer::tokens(text, true).or_else(|_| lexer::tokens(text, false)) else {
-        return Ok(None);
-    };
-    let refused = |token: usize, message: &str| error_at(text, source.range(token).start, message);
-    let at = match occurrences(&source)[..] {
+    let tokens = lexer::tokens(text, true).or_else(|_| lexer::tokens(text, false));
+    tokens.map_or(Ok(None), |(_, source)| take_from(&source))
+}
+
+fn take_from(source: &Source<'_>) -> Result<Option<(Dialect, String)>, SqlError> {
+    let refused = |token: usize, message: &str| error_at(source.text, source.range(token).start, message);
+    let at = match occurrences(source)[..] {
         [] => return Ok(None),
         [at] => at,
         [_, second, ..] => return Err(refused(second, "DIALECT is given twice")),
@@ -38,7 +47,7 @@ pub(crate) fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlE
         ("(", _) => at..at + 4,
         _ => at - 1..at + 3,
     };
-    Ok(Some((dialect, without(&source, removed))))
+    Ok(Some((dialect, without(source, removed))))
 }
 
 /// Lists the positions of the option in each `WITH (…)` that is outside of parentheses.
@@ -95,6 +104,9 @@ mod tests {
             ),
             ("SELECT a FROM s WITH (DIALECT=1,\nTTL = 1);", 1, "SELECT a FROM s WITH (          \nTTL = 1);"),
             ("CREATE VIEW v WITH (DIALECT=1) AS SELECT", 1, "CREATE VIEW v                  AS SELECT"),
+            ("CREATE STREAM c -- x\r junk (\nWITH (DIALECT = 1);", 1, "CREATE STREAM c;"),
+            ("CREATE STREAM c -- x\r junk\nWITH (DIALECT = 1);", 1, "CREATE STREAM c;"),
+            ("SELECT a -- x\rFROM s\nWITH (DIALECT = 2);", 2, "SELECT a -- x\rFROM s;"),
             ("INSERT INTO s (a) VALUES (1) WITH (DIALECT = 1);", 1, "INSERT INTO s (a) VALUES (1);"),
         ] {
             assert_eq!(take_dialect(text), Ok(Some((Dialect(dialect), rest.to_owned()))), "{text}");

@@ -45,3 +45,14 @@ fn view_reads_are_the_same_only_if_both_dialects_agree() {
         assert_eq!(Sql.is_same_read(&query(select), [&first, &standard]), is_same, "{select}");
     }
 }
+
+#[test]
+fn the_first_dialect_reports_its_own_syntax_error_before_a_later_meaning() {
+    let select = "AS SELECT COUNT(*) AS c FROM t GROUP BY 1";
+    for (text, cause) in [
+        (format!("CREATE VIEW v {select}"), r#"SQL dialect 1 needs a ";" at the end of a statement"#),
+        (format!("CREATE VIEW IF NOT EXISTS v {select};"), "the syntax here needs SQL dialect 2"),
+    ] {
+        assert_eq!(Sql.parse(&text, &Context::new(Dialect::FIRST)).unwrap_err().text, cause);
+    }
+}

@@ -40,8 +40,8 @@ impl Clock {
         let closing = match grouping.time {
             None => Closing::AppendTime,
             Some(_) if accepts_any_order(grouping, is_view) => Closing::Never,
-            Some(_) if grouping.accepts_any_lag => {
-                Closing::EventTime(Watermark::new(grace, grouping.idle_timeout).accepting_any_lag())
+            Some(_) if grouping.follows_first_release && grouping.idle_timeout.is_none() => {
+                Closing::EventTime(Watermark::of_first_release(grace))
             }
             Some(_) => Closing::EventTime(Watermark::new(grace, grouping.idle_timeout)),
         };
@@ -124,11 +124,11 @@ impl Clock {
             return Some(());
         }
         let lag = signed(&mut state)?;
+        if let Some(watermark) = self.watermark().filter(|_| lag != UNKNOWN_LAG) {
+            watermark.restore_lag(lag);
+        }
         let mut rest = match state {
-            [] => {
-                self.watermark().into_iter().for_each(|watermark| watermark.restore_lag(lag));
-                return Some(());
-            }
+            [] => return Some(()),
             [EXTENSION, rest @ ..] => rest,
             _ => return None,
         };

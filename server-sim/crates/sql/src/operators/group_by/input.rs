@@ -4,7 +4,7 @@ use super::rows::Rows;
 use super::table::Table;
 use super::window::{Late, Windows};
 use crate::logical::select::{Grouping, Select};
-use crate::operators::event_time::time_of;
+use crate::operators::event_time::{time_in_first_release, time_of};
 use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::state::watermark::Watermark;
@@ -23,6 +23,7 @@ pub(super) struct Input {
     by: usize,
     /// The index and the text of the event-time expression.
     time: Option<(usize, String)>,
+    follows_first_release: bool,
     /// Evaluates only the event time. Set if `WHERE` can drop rows.
     unfiltered: Option<Scan>,
     rows: Rows,
@@ -56,7 +57,8 @@ impl Input {
             time: grouping.time.as_ref().map(|time| (grouping.by.len() + inputs, time.text.clone())),
             unfiltered: unfiltered
                 .map(|time| Scan::new(&select.columns, None, vec![time.expression.clone()])),
-            rows: Rows::new(select.dialect),
+            follows_first_release: grouping.follows_first_release,
+            rows: Rows::new(select.dialect).with_labelled_decimals(grouping.follows_first_release),
             aggregates: grouping.aggregates.iter().map(|aggregate| aggregate.text.clone()).collect(),
         }
     }
@@ -76,7 +78,7 @@ impl Input {
         results: &mut Results,
         check: impl Fn(&Table) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let Input { scan, by, time, unfiltered, rows, aggregates } = self;
+        let Input { scan, by, time, follows_first_release, unfiltered, rows, aggregates } = self;
         scan.refresh_now();
         let records =
             Records::read(batches, Some(scan.named()), |row, why| results.leave_out(NO_ROW, row, why));
@@ -87,7 +89,9 @@ impl Input {
             let time = |index| {
                 let Some((expression, text)) = time else { return Ok(appended(index)) };
                 let value = evaluated.result(*expression, index);
-                let time = time_of(&value).map_err(|why| ("no time", format!("{text}: {why}")))?;
+                let time =
+                    if *follows_first_release { time_in_first_release(&value) } else { time_of(&value) };
+                let time = time.map_err(|why| ("no time", format!("{text}: {why}")))?;
                 if let Some(watermark) = &mut watermark {
                     watermark.note(position(index).0, appended(index), time);
                 }

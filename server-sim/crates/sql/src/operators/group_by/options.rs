@@ -11,7 +11,8 @@ pub(crate) const KEEP_MS: i64 = 24 * 3_600_000;
 
 /// Whether windows stay open until they are evicted, so that the order of rows does not matter.
 pub(super) fn accepts_any_order(grouping: &Grouping, is_view: bool) -> bool {
-    is_view && grouping.time.is_some() && grouping.grace.is_none() && !grouping.is_final
+    let has_grace = grouping.grace.is_some() || grouping.follows_first_release;
+    is_view && grouping.time.is_some() && !has_grace && !grouping.is_final
 }
 
 /// Describes a grouping of a query over one stream, in whole sentences.
@@ -65,7 +66,7 @@ pub(super) fn describe_time(grouping: &Grouping, is_view: bool) -> Vec<String> {
             "Ignores a shard after {} without records. If all shards are idle, the wall clock closes windows.",
             duration(timeout)
         ),
-        None if grouping.accepts_any_lag => "The time of an idle shard follows the wall clock.".to_owned(),
+        None if grouping.follows_first_release => "Event time runs on with the wall clock from the newest record.".to_owned(),
         None => format!(
             "Ignores a shard that has no records while others advance for {}. The wall clock closes only the windows of live records.",
             duration(IDLE_TIMEOUT_MS)

@@ -3,6 +3,7 @@
 use crate::expressions::evaluator::Evaluated;
 use crate::operators::results::Refusal;
 use crate::state::state_codec;
+use crate::values::Value;
 use hashbrown::DefaultHashBuilder;
 use hstream_query::engine::Dialect;
 use std::hash::BuildHasher as _;
@@ -14,6 +15,7 @@ const MAX_KEY_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub(super) struct Rows {
     dialect: Dialect,
+    labels_decimals: bool,
     hasher: DefaultHashBuilder,
     /// The concatenated keys.
     keys: Vec<u8>,
@@ -32,7 +34,18 @@ pub(super) struct Row<'a> {
 
 impl Rows {
     pub(super) fn new(dialect: Dialect) -> Rows {
-        Rows { dialect, hasher: DefaultHashBuilder::default(), keys: Vec::new(), rows: Vec::new() }
+        Rows {
+            dialect,
+            labels_decimals: false,
+            hasher: DefaultHashBuilder::default(),
+            keys: Vec::new(),
+            rows: Vec::new(),
+        }
+    }
+
+    /// Sets whether a DECIMAL in a key is written with [`state_codec::write_labelled`].
+    pub(super) fn with_labelled_decimals(self, labels_decimals: bool) -> Rows {
+        Rows { labels_decimals, ..self }
     }
 
     pub(super) fn hasher(&self) -> &DefaultHashBuilder {
@@ -53,7 +66,12 @@ impl Rows {
         for index in 0..evaluated.rows.len() {
             let start = self.keys.len();
             for column in 0..by {
-                state_codec::write_as(&mut self.keys, evaluated.stored(column, index), self.dialect);
+                match evaluated.stored(column, index) {
+                    Value::Decimal(number) if self.labels_decimals => {
+                        state_codec::write_labelled(&mut self.keys, *number)
+                    }
+                    value => state_codec::write_as(&mut self.keys, value, self.dialect),
+                }
             }
             let key = self.keys.get(start..).unwrap_or_default();
             let time = match key.len() {

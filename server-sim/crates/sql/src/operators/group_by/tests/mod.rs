@@ -3,6 +3,7 @@
 mod calendar;
 mod differential;
 mod event_time;
+mod first_release;
 mod limits;
 mod restore;
 mod simulation;
