@@ -67,6 +67,7 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     ///
     /// Returns the shards that lost replicas, which may include others that are stored with them. Unknown shards are
     /// ignored.
+    #[doc(hidden)]
     async fn lower_replicas(&self, _shards: &[ShardId], _replicas: u32) -> Result<Vec<ShardId>> {
         Err(StoreError::Io("this store does not replicate shards".into()))
     }
