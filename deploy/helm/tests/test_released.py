@@ -54,6 +54,9 @@ def fixed(release: Release) -> Object:
             kept = ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]
         elif each["kind"] == "Service":
             kept = ["clusterIP", "type", "selector"]
+        elif each["kind"] == "Job":
+            # A Job is immutable, so its name ends with a hash of its contents and of the version.
+            continue
         found[each["kind"], each["metadata"]["name"]] = {name: spec.get(name) for name in kept}
     return found
 
