@@ -3,6 +3,7 @@
 
 use hstream_server::cluster::MemberState;
 use hstream_server::local_cluster::TestCluster;
+use hstream_testkit::eventually_blocking;
 use hstreamdb::{Client, Record, StreamOptions};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -82,7 +83,12 @@ fn use_a_cluster(find_dead: bool) {
 fn dropped_cluster_leaks_no_threads_sockets_or_files() {
     // Warm up, so that resources that the process opens once and keeps are in the baseline.
     use_a_cluster(false);
-    let (before, folders_before) = (census(), folders());
+    // The threads that shut a cluster down report their end just before they exit.
+    let is_ending = |census: &ResourceCounts| census.threads.keys().any(|name| name.starts_with("hstream-"));
+    let before = eventually_blocking("the threads have ended", DEADLINE, || {
+        Some(census()).filter(|now| !is_ending(now))
+    });
+    let folders_before = folders();
     use_a_cluster(true);
     let deadline = Instant::now() + DEADLINE;
     // The kernel takes a moment to remove a thread that has ended.
