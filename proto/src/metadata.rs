@@ -19,6 +19,10 @@ pub const CLUSTER_ID: &str = "x-hstream-cluster-id";
 /// Another node forwards the call to it.
 pub const NODE_ID: &str = "x-hstream-node-id";
 
+/// Metadata of a `WrongServer` error, with the value `1`: the call was not forwarded because the owner does not respond.
+/// It can be repeated until the owner has recovered or another node has taken over.
+pub const OWNER_UNREACHABLE: &str = "x-hstream-owner-unreachable";
+
 /// The `message` field of the error body (UNAVAILABLE, code 0) from a node that is not in the requested cluster. The
 /// call had no effect.
 pub const OTHER_CLUSTER: &str = "OtherCluster";

@@ -158,6 +158,8 @@ class Stubs(unittest.TestCase):
         limit = {"max_deliveries": 3, "dead_letter_stream": "dead"}
         redelivery = stub.AlterSubscriptionPolicy(subscriptions.AlterSubscriptionPolicyRequest(**sub, **limit))
         self.assertEqual(redelivery, subscriptions.RedeliveryPolicy(**limit))
+        request = subscriptions.AlterSubscriptionPolicyRequest(**sub, dead_letter_stream="")
+        self.assert_refused(stub.AlterSubscriptionPolicy, request, grpc.StatusCode.INVALID_ARGUMENT, "max_deliveries")
         backoff = {"backoff_base_ms": 5, "backoff_max_ms": 50}
         settings = stub.AlterSubscriptionBackoff(subscriptions.AlterSubscriptionBackoffRequest(**sub, **backoff))
         self.assertEqual(settings, subscriptions.QueueSettings(**backoff))

@@ -9,7 +9,10 @@ use crate::{
     retry::{self, Decision, Effect, Operation},
     runtime::SideEffects,
 };
-use hstreamdb_proto::{internal::call_unary, metadata::NODE_ID};
+use hstreamdb_proto::{
+    internal::call_unary,
+    metadata::{NODE_ID, OWNER_UNREACHABLE},
+};
 use parking_lot::Mutex;
 use std::{pin::Pin, time::Duration};
 use tokio::time::Instant;
@@ -299,7 +302,10 @@ impl Cluster {
                 && !is_too_slow
                 && match node {
                     // This does not count as an attempt: the call waits for the cluster to fail over.
-                    Some(owner) if stage == Stage::Silent && target.has_owner() => {
+                    Some(owner)
+                        if stage == Stage::OwnerUnreachable
+                            || stage == Stage::Silent && target.has_owner() =>
+                    {
                         looks += 1;
                         self.wait_for_owner_change(target, &owner, left()).await
                     }
@@ -438,6 +444,9 @@ impl Cluster {
                     progress.at(&owner, Stage::Silent);
                     return Err(unresponsive_error(&owner));
                 }
+                if status.metadata().contains_key(OWNER_UNREACHABLE) {
+                    progress.at(&node, Stage::OwnerUnreachable);
+                }
                 Err(error)
             }
         }
@@ -463,6 +472,7 @@ impl Cluster {
                 .with_may_have_been_applied(true)
                 .with_retryable(true),
             Stage::Connecting => unavailable("no connection"),
+            Stage::OwnerUnreachable => unavailable("no owner responded"),
             Stage::LookingUp => unavailable("no node named the owner"),
             Stage::Queued => Error::new(ErrorKind::Overloaded, operation.name).with_message(
                 "too many calls are in progress; this one waited until its deadline and was not sent",

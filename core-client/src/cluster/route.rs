@@ -62,6 +62,8 @@ pub(super) enum Stage {
     Sent,
     /// Abandoned because the node is silent.
     Silent,
+    /// Refused, because the node cannot reach the owner to forward the call.
+    OwnerUnreachable,
 }
 
 /// The progress of one attempt, readable after a timeout has dropped the attempt.

@@ -80,7 +80,9 @@ async fn rates_of_one_stream_and_of_all_are_per_second() {
 /// The mock upstream nodes keep no statistics, so each forwards to its own real node. The client sees one cluster.
 #[tokio::test]
 async fn cluster_stats_sum_all_nodes_and_list_the_failed_ones() {
-    let (one, two) = (TestNode::start().await, TestNode::start().await);
+    // The client names each node by the id under which the cluster lists it.
+    let second = hstream_server::node::NodeConfig { server_id: 2, ..Default::default() };
+    let (one, two) = (TestNode::start().await, TestNode::start_configured(second).await);
     for (node, records) in [(&one, 3), (&two, 4)] {
         let client = node.client().await;
         client.create_stream("s", StreamOptions::new()).await.unwrap();

@@ -39,7 +39,7 @@ impl TestNode {
         Self::start_configured(NodeConfig { sql: None, ..NodeConfig::default() }).await
     }
 
-    async fn start_configured(config: NodeConfig) -> Self {
+    pub async fn start_configured(config: NodeConfig) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let port = Port::keep();
         let node = start(&directory, port.number(), config).await;

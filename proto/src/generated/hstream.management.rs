@@ -142,7 +142,7 @@ pub struct ShardLag {
     /// The last batch of the shard.
     #[prost(uint64, tag = "8")]
     pub tail_batch_id: u64,
-    /// The number of batches after the committed one.
+    /// The number of batch ids after the committed one. On NATS, ids have gaps, so there can be far fewer batches.
     #[prost(uint64, tag = "9")]
     pub batches: u64,
 }

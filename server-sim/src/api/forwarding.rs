@@ -15,7 +15,7 @@ use crate::node::access::Access;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
-use hstreamdb_proto::metadata::NODE_ID;
+use hstreamdb_proto::metadata::{NODE_ID, OWNER_UNREACHABLE};
 use prost::Message;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -72,7 +72,11 @@ impl<Q: Clone> OwnedCall<Q> {
         };
         Some(match Peer::responding(node, owner, "serves it").await {
             Ok(peer) => send_to(&peer, &origin, message, send).await,
-            Err(why) => Err(status(placement::unreachable_owner(self.kind, &why))),
+            Err(why) => {
+                let mut refusal = status(placement::unreachable_owner(self.kind, &why));
+                refusal.metadata_mut().insert(OWNER_UNREACHABLE, 1.into());
+                Err(refusal)
+            }
         })
     }
 }

@@ -85,7 +85,7 @@ impl Peer {
         self.channel().map(api_client)
     }
 
-    /// Makes a call that the generated clients do not have, on behalf of the caller.
+    /// Makes a read that the generated clients do not have, on behalf of the caller.
     ///
     /// # Errors
     /// Those of [`forward`].
@@ -95,7 +95,8 @@ impl Peer {
         message: T,
         call: impl FnOnce(PeerCalls, Request<T>) -> F,
     ) -> Result<R, Status> {
-        self.on_channel(origin, message, |channel, request| call(untyped_client(channel), request)).await
+        let calls = untyped_client(self.channel().map_err(unavailable)?);
+        self.unless_lost(call(calls, self.request(origin, message)?)).await
     }
 
     /// Makes a call of any service on behalf of the caller.
@@ -109,7 +110,7 @@ impl Peer {
         call: impl FnOnce(Channel, Request<T>) -> F,
     ) -> Result<R, Status> {
         let channel = self.channel().map_err(unavailable)?;
-        self.unless_lost(call(channel, self.request(origin, message)?)).await
+        self.outcome(call(channel, self.request(origin, message)?)).await
     }
 
     fn request<T>(&self, origin: &Origin, message: T) -> Result<Request<T>, Status> {
@@ -126,9 +127,26 @@ impl Peer {
         &self,
         response: impl Future<Output = Result<R, Status>>,
     ) -> Result<R, Status> {
+        self.response_or_loss(response).await.map_err(unavailable)?
+    }
+
+    /// Like [`Peer::unless_lost`], for a call that may change something.
+    async fn outcome<R>(&self, response: impl Future<Output = Result<R, Status>>) -> Result<R, Status> {
+        let unknown =
+            |why| unavailable(format!("{why}; the call was sent to that node and may have been applied"));
+        self.response_or_loss(response).await.map_err(unknown)?
+    }
+
+    /// Returns the peer's own response, or the reason why none will come.
+    async fn response_or_loss<R>(
+        &self,
+        response: impl Future<Output = Result<R, Status>>,
+    ) -> Result<Result<R, Status>, String> {
         tokio::select! {
-            response = response => response.map_err(|status| self.transport_failure(&status).map_or(status, unavailable)),
-            why = self.lost() => Err(unavailable(why)),
+            response = response => {
+                response.as_ref().err().and_then(|status| self.transport_failure(status)).map_or(Ok(response), Err)
+            }
+            why = self.lost() => Err(why),
         }
     }
 
@@ -219,7 +237,7 @@ async fn pass<C, T, R, F: Future<Output = Result<Response<R>, Status>>>(
 ) -> Result<Response<R>, Status> {
     let client = client.map_err(unavailable)?;
     let passed = to.request(&Origin::of(&request), request.into_inner())?;
-    to.unless_lost(call(client, passed)).await
+    to.outcome(call(client, passed)).await
 }
 
 fn unavailable(text: String) -> Status {

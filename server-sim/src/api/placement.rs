@@ -56,7 +56,10 @@ pub(super) fn wrong_node(kind: Kind) -> ServerError {
 
 /// Like [`wrong_node`], with the reason why the call was not forwarded.
 pub(super) fn unreachable_owner(kind: Kind, why: &str) -> ServerError {
-    ServerError::new(Class::WrongServer, format!("{}: {why}; try again", bound_elsewhere(kind)))
+    ServerError::new(
+        Class::WrongServer,
+        format!("{}: {why}; nothing was changed, try again", bound_elsewhere(kind)),
+    )
 }
 
 fn bound_elsewhere(kind: Kind) -> String {

@@ -8,7 +8,7 @@ use crate::wire::{create, payloads, poll, refusal, special};
 use hstream_server::local_cluster::TestCluster;
 use hstreamdb::{Client, ErrorKind, Offset, Stat, SubscriptionOptions, TaskState};
 use hstreamdb_proto::api::*;
-use hstreamdb_proto::metadata::NODE_ID;
+use hstreamdb_proto::metadata::{NODE_ID, OWNER_UNREACHABLE};
 use serde_json::json;
 use tonic::{Code, Request};
 
@@ -162,6 +162,7 @@ async fn call_for_a_frozen_owner_is_refused_unsent_and_its_lag_is_estimated() {
     let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: true };
     let (deleted, lag) =
         tokio::join!(entrance.delete_subscription(delete), command(&mut for_lag, "server sub lag sub"));
+    assert!(deleted.as_ref().unwrap_err().metadata().contains_key(OWNER_UNREACHABLE));
     let (code, body) = refusal(deleted);
     let (error, _, detail) = body.unwrap();
     assert_eq!((code, error), (Code::FailedPrecondition, ErrorCode::WrongServer as i32));
@@ -173,5 +174,25 @@ async fn call_for_a_frozen_owner_is_refused_unsent_and_its_lag_is_estimated() {
         entrance.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.is_ok()
     })
     .await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn client_behind_one_address_waits_for_the_next_owner() {
+    let cluster = cluster(3).await;
+    let mut wires = clients(&cluster).await;
+    create(&mut wires[0], "s", 1).await;
+    subscribe(&mut wires[0], "sub", "s").await;
+    command(&mut wires[0], "server sub seek sub --to earliest").await;
+    let owner = owner(&mut wires[0], "sub").await;
+    let client = through(&cluster, another(owner, 3)).await;
+    cluster.kill(owner).await.unwrap();
+    let (sought, commanded) = tokio::join!(
+        client.seek_subscription("sub", Offset::Latest, false),
+        client.admin_command("server sub policy sub --redeliver-on-disconnect true")
+    );
+    assert_eq!(sought.unwrap().len(), 1);
+    commanded.unwrap();
+    assert!(client.subscription_policy("sub").await.unwrap().redeliver_on_disconnect);
     cluster.shutdown().await;
 }

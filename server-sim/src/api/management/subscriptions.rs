@@ -126,6 +126,10 @@ pub(in crate::api) async fn alter_policy(
         dead_letter_stream,
     } = request;
     let subscriptions = checked(node, Right::Read, &id)?;
+    if dead_letter_stream.as_deref() == Some("") {
+        let text = "dead_letter_stream is empty; to remove the dead-letter stream, set max_deliveries to 0";
+        return Err(ServerError::new(Class::InvalidStreamName, text));
+    }
     let change = PolicyChange { redeliver_on_disconnect, max_deliveries, dead_letter_stream };
     if change == PolicyChange::default() {
         return Ok(redelivery(&subscriptions.get(&id)?.policy));
