@@ -107,7 +107,7 @@ pub fn plain(value: &str) -> &str {
         text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
             && text.ends_with(|last: char| last.is_ascii_digit())
             && serde_json::from_str::<&RawValue>(text).is_ok()
-            && (!is_integer || text.parse::<i64>().is_ok())
+            && (!is_integer || !text.contains(['.', 'e', 'E']))
     };
     let number = number.and_then(|text| text.strip_prefix('"')?.strip_suffix('"')).filter(is_number);
     number.filter(|_| read.is_ok() && count == 1).unwrap_or(value)
@@ -224,7 +224,7 @@ mod tests {
             r#"{"$numberLong":"1","a":1}"#,
             r#"{"$numberLong":1}"#,
             r#"{"$numberLong":"1.5"}"#,
-            r#"{"$numberLong":"9223372036854775808"}"#,
+            r#"{"$numberLong":"1e3"}"#,
             r#"{"$numberLong":"1 2"}"#,
             r#"{"$numberLong":"+1"}"#,
             r#"{"$number":"1"}"#,
