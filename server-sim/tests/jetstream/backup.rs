@@ -15,6 +15,9 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Barrier;
 
 /// Runs `hstream-server COMMAND FOLDER --store URL`.
 async fn run(command: &str, folder: &Path, store: &str) -> Output {
@@ -223,6 +226,37 @@ async fn failed_backup_and_restore_print_the_reason_and_exit_with_1() {
     assert!(said.contains("there is no --store") && said.contains("docs/operating.md"), "{said}");
 }
 
+/// Starts a proxy to the server of `store`, and returns the store's URL through it. The proxy holds back the first chunk of the
+/// second upload: it waits at `gate` when the chunk arrives, and again before it forwards the chunk.
+async fn hold_second_upload(store: &str, gate: Arc<Barrier>) -> String {
+    const CHUNK: &[u8] = b"PUB $JS.SNAPSHOT.RESTORE.";
+    let server = store.split('/').nth(2).unwrap().to_owned();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = store.replace(&server, &listener.local_addr().unwrap().to_string());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let (mut requests, mut to_client) = client.into_split();
+            let (mut answers, mut to_server) = TcpStream::connect(&server).await.unwrap().into_split();
+            tokio::spawn(async move { tokio::io::copy(&mut answers, &mut to_client).await });
+            let mut gate = Some(gate.clone());
+            tokio::spawn(async move {
+                let mut sent = Vec::new();
+                while let Ok(count @ 1..) = requests.read_buf(&mut sent).await {
+                    // A small upload has one chunk with data and an empty one.
+                    let chunks = sent.windows(CHUNK.len()).filter(|bytes| *bytes == CHUNK).count();
+                    if let Some(gate) = gate.take_if(|_| chunks > 2) {
+                        gate.wait().await;
+                        gate.wait().await;
+                    }
+                    to_server.write_all(&sent[sent.len() - count..]).await?;
+                }
+                std::io::Result::Ok(())
+            });
+        }
+    });
+    url
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_that_gets_a_signal_cleans_up_and_can_be_repeated() {
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
@@ -234,18 +268,22 @@ async fn a_restore_that_gets_a_signal_cleans_up_and_can_be_repeated() {
 
     let store = nats.store_url("after");
     for signal in ["TERM", "INT"] {
+        // Keeps the restore from finishing before the signal arrives.
+        let gate = Arc::new(Barrier::new(2));
+        let held = hold_second_upload(&store, gate.clone()).await;
         let mut program = Command::new(env!("CARGO_BIN_EXE_hstream-server"));
-        program.arg("restore").arg(&backup).args(["--store", &store]);
+        program.arg("restore").arg(&backup).args(["--store", &held]);
         let mut restore = program.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(restore.stdout.take().unwrap()).lines().map(Result::unwrap);
-        lines.find(|line| line.starts_with("stream 2 of")).unwrap();
-        // Keeps the restore from finishing before the signal arrives.
-        nats.pause(0).unwrap();
+        if !lines.any(|line| line.starts_with("stream 2 of")) {
+            panic!("the restore ended before SIG{signal}: {:?}", restore.wait_with_output());
+        }
+        tokio::time::timeout(DEADLINE, gate.wait()).await.expect("the second upload begins");
         assert!(
             Command::new("kill").args(["-s", signal, &restore.id().to_string()]).status().unwrap().success()
         );
         lines.find(|line| *line == format!("SIG{signal} received, cleaning up")).unwrap();
-        nats.resume(0).unwrap();
+        gate.wait().await;
         let Output { status, stderr, .. } = restore.wait_with_output().unwrap();
         let said = String::from_utf8_lossy(&stderr);
         assert!(

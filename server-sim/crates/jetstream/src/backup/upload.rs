@@ -17,6 +17,8 @@ const MAX_UNACKED_CHUNKS: usize = 32;
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the response to a chunk.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for the response to the end of an incomplete upload.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The error for a chunk without responders.
 const NO_SERVER: &str = "the server has ended the transfer: it stopped, or got no data for 5 s";
 /// Delay before a chunk is sent again.
@@ -100,10 +102,14 @@ impl Upload {
         Ok(read(&answer)?.get("state").cloned().unwrap_or_default())
     }
 
-    /// Makes the server discard the upload immediately. It treats a chunk without a reply subject as an error.
+    /// Ends an incomplete upload and waits until the server has processed it. The caller must delete the stream.
+    ///
+    /// NATS 2.15 creates the stream in the background after the first chunk, and keeps it if the upload fails. Without the
+    /// wait, the stream could appear after the clean-up.
     pub async fn abort(self) {
-        // Otherwise the server gives up by itself after 5 s.
-        let _ = timeout(RETRY_DELAY, self.client.publish(self.subject, Bytes::new())).await;
+        let end = self.client.send_request(self.subject, Request::new().timeout(None));
+        // The answer is usually an error about the truncated snapshot.
+        let _ = timeout(ABORT_TIMEOUT, end).await;
     }
 
     async fn publish(&mut self, piece: Bytes) -> Result<(), String> {
