@@ -7,7 +7,7 @@
 //! description says so, and any node completes a placement that was interrupted.
 
 use super::lane::Lane;
-use super::replica_status::BEING_PLACED;
+use super::replica_status::{BEING_PLACED, ReplicaStatus};
 use super::responses::ApiFailure;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use hstream_store::background;
@@ -20,6 +20,8 @@ use tokio::time::{Instant, timeout};
 const MAX_REPLICAS: u32 = 5;
 /// Maximum wait for a new lane's placement. After that the lane is used while placement continues.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for the round-robin server to become the leader. After a failed transfer NATS takes up to 9 s to elect a leader.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of a leader change, and the maximum number of step-down requests.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_STEP_DOWNS: usize = 2;
@@ -74,13 +76,11 @@ impl Lane {
         if replica_status.copies < 2 || !is_unplaced {
             return Ok(());
         }
-        let rotation =
-            usize::try_from(self.id.number).unwrap_or_default() % replica_status.servers.len().max(1);
-        if let Some(server) = replica_status.servers.get(rotation)
-            && replica_status.leader.as_ref() != Some(server)
-        {
-            // Concurrent nodes choose the same server.
-            self.lead(server).await;
+        if !self.hand_over().await {
+            tracing::warn!(
+                stream = self.stream,
+                "the chosen server did not become the leader within {TAKEOVER_TIMEOUT:?}; the stream stays on another server"
+            );
         }
         jetstream.api(&format!("STREAM.UPDATE.{}", self.stream), &self.config(self.id.replicas)).await?;
         let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
@@ -96,27 +96,93 @@ impl Lane {
         Ok(())
     }
 
+    /// Waits until the round-robin server leads or another node has scaled the stream down. Returns false on timeout.
+    ///
+    /// Concurrent nodes choose the same server, and NATS refuses a step-down in favour of the current leader.
+    async fn hand_over(&self) -> bool {
+        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + TAKEOVER_TIMEOUT);
+        loop {
+            match self.replica_status().await.map(|status| Handover::next(&status, self.id.number)) {
+                Ok(Handover::Done) => return true,
+                Ok(Handover::StepDownFor(server)) if self.step_down_for(&server).await => return true,
+                _ => {}
+            }
+            if back_off(&mut backoff, deadline).await.is_err() {
+                return false;
+            }
+        }
+    }
+
     /// Makes `server` the leader. Returns false if it does not take over.
     pub async fn lead(&self, server: &str) -> bool {
-        let wanted = json!({ "placement": { "preferred": server } });
         // Limit the attempts: each request deposes a leader, and the stream stalls until the next election.
         for _ in 0..MAX_STEP_DOWNS {
-            let what = format!("STREAM.LEADER.STEPDOWN.{}", self.stream);
-            let _ = self.jetstream.api_once(&what, &wanted).await;
-            let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + ELECTION_TIMEOUT);
-            loop {
-                if self
-                    .replica_status()
-                    .await
-                    .is_ok_and(|replica_status| replica_status.leader.as_deref() == Some(server))
-                {
-                    return true;
-                }
-                if back_off(&mut backoff, deadline).await.is_err() {
-                    break;
-                }
+            if self.step_down_for(server).await {
+                return true;
             }
         }
         false
+    }
+
+    /// Requests one leader change. Returns whether `server` leads within [`ELECTION_TIMEOUT`].
+    async fn step_down_for(&self, server: &str) -> bool {
+        let what = format!("STREAM.LEADER.STEPDOWN.{}", self.stream);
+        let _ = self.jetstream.api_once(&what, &json!({ "placement": { "preferred": server } })).await;
+        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + ELECTION_TIMEOUT);
+        while !self.replica_status().await.is_ok_and(|status| status.leader.as_deref() == Some(server)) {
+            if back_off(&mut backoff, deadline).await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+}
+
+/// The next step in making a lane's round-robin server its leader.
+#[derive(Debug, PartialEq, Eq)]
+enum Handover {
+    Done,
+    Wait,
+    StepDownFor(String),
+}
+
+impl Handover {
+    fn next(status: &ReplicaStatus, lane_number: u32) -> Handover {
+        // Another node has scaled the stream down. The remaining servers would give another rotation.
+        if status.configured == 1 {
+            return Handover::Done;
+        }
+        if status.leader.is_none() || (status.copies as u64) < status.configured {
+            return Handover::Wait;
+        }
+        match status.servers.get(lane_number as usize % status.servers.len().max(1)) {
+            server if server == status.leader.as_ref() => Handover::Done,
+            // NATS ignores the preference for a server that the leader has not heard from, and picks any other.
+            Some(server) if !status.missing.contains(server) => Handover::StepDownFor(server.clone()),
+            _ => Handover::Wait,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_steps_down_only_for_a_responsive_server_of_the_full_set() {
+        // Leader "a" and followers with the nanoseconds since their last contact.
+        let next = |configured: u32, followers: &[(&str, u64)], lane_number| {
+            let followers = followers.iter().map(|(name, active)| json!({"name": name, "active": active}));
+            let info = json!({
+                "config": {"num_replicas": configured},
+                "cluster": {"leader": "a", "replicas": Vec::from_iter(followers)},
+            });
+            Handover::next(&ReplicaStatus::of(info.as_object().unwrap()), lane_number)
+        };
+        assert_eq!(next(3, &[("b", 1), ("c", 1)], 3), Handover::Done);
+        assert_eq!(next(3, &[("b", 1), ("c", 1)], 4), Handover::StepDownFor("b".to_owned()));
+        assert_eq!(next(3, &[("b", 0), ("c", 1)], 4), Handover::Wait, "b has not answered yet");
+        assert_eq!(next(3, &[("c", 1)], 4), Handover::Wait, "b is not listed yet");
+        assert_eq!(next(1, &[("c", 1)], 3), Handover::Done, "the stream is being scaled down");
     }
 }

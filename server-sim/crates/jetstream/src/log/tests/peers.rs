@@ -208,8 +208,7 @@ async fn single_replica_lanes_are_spread_over_the_servers() {
         let lane = nodes[0].engine.directory.find(shard).unwrap().lane.clone();
         lanes[nats.only_peer_of(&lane.stream).await.unwrap()] += 1;
     }
-    // The split is 3, 3 and 2, unless load keeps a server from becoming leader.
-    assert!(lanes.iter().all(|count| (1..=4).contains(count)), "{lanes:?}");
+    assert_eq!(lanes, [3, 3, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
