@@ -446,6 +446,17 @@ impl ClientBuilder {
         self
     }
 
+    /// Replaces TCP with in-memory connections, for tests on simulated time. `connect` receives the node's port.
+    #[doc(hidden)]
+    pub fn in_memory_connector<F, Fut>(mut self, connect: F) -> Self
+    where
+        F: Fn(u16) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = io::Result<tokio::io::DuplexStream>> + Send + 'static,
+    {
+        self.settings.in_memory = Some(Arc::new(move |port| Box::pin(connect(port))));
+        self
+    }
+
     /// Sets the access token, sent as `authorization: Basic <token>`. A token that begins with `Basic ` or `Bearer `
     /// is sent unchanged.
     ///

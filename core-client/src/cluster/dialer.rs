@@ -13,16 +13,19 @@ use crate::{
     error::{Error, ErrorKind, Result},
     metrics::Metrics,
 };
+use futures::future::BoxFuture;
 use http::Uri;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use std::{
     error::Error as StdError,
+    io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
-use tokio::{net::TcpStream, time::Instant};
+use tokio::{io::DuplexStream, net::TcpStream, time::Instant};
+use tokio_util::either::Either;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tower::Service;
 
@@ -41,12 +44,18 @@ const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Largest HTTP/2 frame that a node may send. Each frame costs a system call, and the default is 16 KiB.
 const MAX_FRAME_BYTES: u32 = 128 * 1024;
 
+/// Opens an in-memory connection to a port.
+pub(crate) type InMemoryConnector =
+    Arc<dyn Fn(u16) -> BoxFuture<'static, io::Result<DuplexStream>> + Send + Sync>;
+
 /// The settings shared by all connections.
 #[derive(Clone)]
 pub(crate) struct ConnectionSettings {
     pub tls: Option<Arc<Certificates>>,
     pub headers: CallHeaders,
     pub names: Resolver,
+    /// Replaces TCP in simulations.
+    pub in_memory: Option<InMemoryConnector>,
     pub user_agent: String,
     pub connect_timeout: Duration,
     pub max_receive_bytes: usize,
@@ -174,7 +183,7 @@ impl Dialer {
         http.set_keepalive_retries(Some(TCP_KEEPALIVE_PROBES));
         #[cfg(any(target_os = "linux", target_os = "android"))]
         http.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT));
-        Connector { http, state, metrics: self.metrics.clone() }
+        Connector { http, in_memory: self.settings.in_memory.clone(), state, metrics: self.metrics.clone() }
     }
 
     /// Wraps a channel with the client's headers and cluster id. `timeout` is sent to the server as the
@@ -192,11 +201,12 @@ impl Dialer {
 #[derive(Clone)]
 struct Connector {
     http: HttpConnector<Resolver>,
+    in_memory: Option<InMemoryConnector>,
     state: Arc<ConnectionState>,
     metrics: Arc<Metrics>,
 }
 
-type Socket = TokioIo<MonitoredSocket<TcpStream>>;
+type Socket = TokioIo<MonitoredSocket<Either<TcpStream, DuplexStream>>>;
 type BoxError = Box<dyn StdError + Send + Sync>;
 
 impl Service<Uri> for Connector {
@@ -209,11 +219,17 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting = self.http.call(uri);
+        let connecting = match &self.in_memory {
+            None => Either::Left(self.http.call(uri)),
+            Some(connect) => Either::Right(connect(uri.port_u16().unwrap_or_default())),
+        };
         let (state, metrics) = (self.state.clone(), self.metrics.clone());
         Box::pin(async move {
-            let socket = connecting.await?;
-            let (watched, first) = state.watch(socket.into_inner());
+            let socket = match connecting {
+                Either::Left(tcp) => Either::Left(tcp.await?.into_inner()),
+                Either::Right(in_memory) => Either::Right(in_memory.await?),
+            };
+            let (watched, first) = state.watch(socket);
             if !first {
                 metrics.connects.add(1);
             }

@@ -92,6 +92,21 @@ impl NodeSockets {
 }
 
 impl NodeSockets {
+    /// Advertises the configured address without opening a socket.
+    pub(super) fn unbound(config: &NodeConfig) -> NodeSockets {
+        let address = SocketAddr::new(config.bind_address, config.port);
+        let main = Address { host: config.bind_address.to_string(), port: config.port };
+        let advertised = Advertised { main, extra: Vec::new() };
+        NodeSockets {
+            clients: Vec::new(),
+            address,
+            advertised,
+            internal: None,
+            http: None,
+            certificates: None,
+        }
+    }
+
     /// Returns the credentials to reload while the node runs.
     pub(super) fn renewal(&self, config: &NodeConfig) -> CredentialReload {
         CredentialReload { certificates: self.certificates.clone(), tokens: config.tokens.clone() }

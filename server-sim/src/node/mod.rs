@@ -10,6 +10,7 @@ pub(crate) mod dead_letter_users;
 mod grpc_only;
 mod health;
 mod identity;
+mod in_memory;
 mod internal;
 mod lease_expiry;
 mod listeners;
@@ -103,7 +104,8 @@ impl Node {
         // Opening a shared store has its own deadline.
         let own = client_server.progress.work("opening its store", open_own(&config)).await?;
         let stores = own.stores();
-        Node::open_behind(client_server, config, net, sockets, stores, Some(own)).await
+        let exclusive = own.is_exclusive();
+        Node::open_behind(client_server, config, net, sockets, stores, Some(own), exclusive).await
     }
 
     /// Like [`Node::start`], with the embedded store on a custom disk, for tests with a
@@ -150,7 +152,8 @@ impl Node {
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(async move {
             let client_server = ClientServer::open(&config, &mut sockets).await;
-            Node::open_behind(client_server, config, net, sockets, stores, own).await
+            let exclusive = own.as_ref().is_some_and(OwnStore::is_exclusive);
+            Node::open_behind(client_server, config, net, sockets, stores, own, exclusive).await
         })
     }
 
@@ -161,6 +164,7 @@ impl Node {
         sockets: NodeSockets,
         stores: Stores,
         own: Option<OwnStore>,
+        exclusive: bool,
     ) -> Result<Node, StartError> {
         let NodeSockets { address, advertised, internal, .. } = sockets;
         bootstrap::started(NodeId(config.server_id), address.port());
@@ -173,7 +177,6 @@ impl Node {
         if let Some(engine) = &config.sql {
             tracing::info!("SQL: {}", engine.version());
         }
-        let exclusive = own.as_ref().is_some_and(OwnStore::is_exclusive);
         let start = MembershipStart {
             config: &config,
             advertised: &advertised,

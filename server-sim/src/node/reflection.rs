@@ -1,6 +1,7 @@
 //! gRPC reflection, with which tools such as grpcurl discover the services of the client ports.
 
 use hstreamdb_proto::internal::PUBLIC_DESCRIPTORS;
+use std::sync::LazyLock;
 use tonic::service::Routes;
 use tonic_reflection::pb::{v1, v1alpha};
 use tonic_reflection::server::Builder;
@@ -11,6 +12,12 @@ pub(super) const SERVICES: [&str; 2] =
 
 /// Returns the routes of [`SERVICES`].
 pub(super) fn routes() -> Routes {
+    // The nodes of one process share the decoded descriptors.
+    static ROUTES: LazyLock<Routes> = LazyLock::new(build);
+    ROUTES.clone()
+}
+
+fn build() -> Routes {
     let builder = || {
         Builder::configure()
             .register_encoded_file_descriptor_set(PUBLIC_DESCRIPTORS)

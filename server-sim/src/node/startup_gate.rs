@@ -13,7 +13,7 @@ use super::progress::Progress;
 use super::reflection;
 use crate::api::response::ResponseLayer;
 use crate::api::{Api, RawService, SERVICES, route};
-use crate::connection::Acceptor;
+use crate::connection::{Acceptor, Connection};
 use crate::error::{Class, ServerError};
 use crate::http::{Hosts, HttpContext, HttpPort, Loopback, ResponseMemory};
 use crate::limits::{CallLimits, PermitPool};
@@ -24,6 +24,7 @@ use hstream_streams::status::status;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use std::convert::Infallible;
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -60,6 +61,8 @@ pub(super) struct ClientServer {
     /// Limits on client calls.
     pub(super) calls: CallLimits,
     pub(super) connections: Arc<PermitPool>,
+    /// Connections that wait to be served.
+    pub(super) accept_queue: mpsc::Sender<io::Result<Connection>>,
     max_request_bytes: usize,
     opened: Arc<SetOnce<RawService>>,
     /// For the HTTP port.
@@ -99,7 +102,7 @@ impl ClientServer {
             };
             HttpPort::open(socket, context, stop.clone())
         });
-        let threshold = Acceptor::new(&config.limits, sender);
+        let threshold = Acceptor::new(&config.limits, sender.clone());
         let (permits, calls) = (threshold.permits(), CallLimits::new(&config.limits, max_request_bytes));
         for listen_socket in sockets.clients() {
             background::spawn(listen_socket.serve(threshold.clone()));
@@ -119,6 +122,7 @@ impl ClientServer {
             http,
             calls,
             connections,
+            accept_queue: sender,
             max_request_bytes,
             opened,
             node,

@@ -54,7 +54,7 @@ pub use log_throttle::{LogThrottle, Occurrences};
 pub use meta_mirror::{MetaMirror, MirrorGuard, MirrorState};
 pub use meta_store::{Expect, Guard, MetaStore, Versioned, Written};
 pub use meta_watch::{MetaChange, MetaFeeds, MetaWatch, WatchEvent};
-pub use now::now_ms;
+pub use now::{follow_tokio_clock, now_ms};
 pub use peers::StorePeer;
 pub use replicas::MissingReplicas;
 pub use retry::Retry;

@@ -1,0 +1,79 @@
+//! Checks a history against the five rules for consumers. Each rule has a module, which states its tolerances.
+
+mod exclusion;
+mod idleness;
+mod order;
+mod outcomes;
+mod settlement;
+mod timeline;
+
+use crate::{
+    history::{Entry, Event},
+    plan::Plan,
+};
+use std::{fmt, time::Duration};
+use timeline::{Run, Timeline};
+
+/// The lease of a session.
+pub const LEASE: Duration = Duration::from_secs(5);
+/// Time after the last fault until rule 5 applies: the longest reconnect back-off, a lease and one second.
+pub const RECOVERY: Duration = Duration::from_secs(11);
+/// How long a handler may be idle while a record is eligible for it.
+pub const IDLE_LIMIT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rule {
+    /// The round ends without a panic, and without a failure of a call that must succeed.
+    Completion,
+    Settlement,
+    Order,
+    Outcomes,
+    Exclusion,
+    Idleness,
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Rule::Completion => "rule 0, the round completes",
+            Rule::Settlement => "rule 1, every record is settled",
+            Rule::Order => "rule 2, strict order",
+            Rule::Outcomes => "rule 3, outcomes are kept",
+            Rule::Exclusion => "rule 4, no double or skipped run",
+            Rule::Idleness => "rule 5, no idle handler",
+        })
+    }
+}
+
+pub struct Violation {
+    pub rule: Rule,
+    pub kind: &'static str,
+    pub at: Duration,
+    pub record: Option<usize>,
+    pub detail: String,
+}
+
+impl Violation {
+    /// A violation by the start of `run`.
+    fn of_start(rule: Rule, kind: &'static str, run: &Run, reason: String) -> Violation {
+        let detail = format!("w{} starts r{} {reason}", run.worker, run.record);
+        Violation { rule, kind, at: run.start, record: Some(run.record), detail }
+    }
+}
+
+pub fn violations(plan: &Plan, entries: &[Entry]) -> Vec<Violation> {
+    let mut found = Vec::new();
+    for entry in entries {
+        if let Event::Unexpected(detail) = &entry.event {
+            let (kind, detail) = ("unexpected error", detail.clone());
+            found.push(Violation { rule: Rule::Completion, kind, at: entry.at, record: None, detail });
+        }
+    }
+    // The rules need the dead letters and the ids of all records.
+    if let Some(timeline) = Timeline::of_finished(plan, entries) {
+        for check in [settlement::check, order::check, outcomes::check, exclusion::check, idleness::check] {
+            check(&timeline, &mut found);
+        }
+    }
+    found
+}

@@ -1,0 +1,77 @@
+//! Rule 2: under strict order, no record of a key starts after a later one has started, unless a seek or a crash of
+//! the server lost its acknowledgement. A key always ends on its newest record.
+//!
+//! Order is judged by starts. A trimmed record may start late, because a consumer may have buffered it. So may a
+//! record of a session that predates a seek.
+
+use super::{
+    Rule, Violation,
+    timeline::{NEVER, Period, Run, Timeline},
+};
+use crate::history::Outcome;
+
+pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
+    if !timeline.plan.subscription.strict_order {
+        return;
+    }
+    for (run, before) in timeline.starts() {
+        if let Some(later) = later_start(timeline, run, before) {
+            let reason = format!("after w{} started r{} at {:.3?}", later.worker, later.record, later.start);
+            found.push(Violation::of_start(Rule::Order, "a record starts after a later one", run, reason));
+        }
+        if let Some(open) = open_predecessor(timeline, run, before) {
+            let reason = format!("before r{open} is settled");
+            found.push(Violation::of_start(Rule::Order, "a record overtakes an open one", run, reason));
+        }
+    }
+    for key in 0..timeline.plan.keys {
+        let Some(last) = timeline.runs.iter().rfind(|run| timeline.records[run.record].key == key) else {
+            continue;
+        };
+        let newest = timeline.records.iter().rposition(|record| record.key == key).unwrap();
+        let is_excused = is_removed(timeline, newest, NEVER)
+            || timeline.records[last.record].trimmed <= last.start
+            || timeline.sought_in(last.record, Period(last.session, last.start));
+        // A newest record that never started is a matter for rule 1.
+        if last.record != newest && !is_excused && timeline.runs_of(newest).next().is_some() {
+            let reason = format!("last, but the newest record is r{newest}");
+            found.push(Violation::of_start(Rule::Order, "a key ends on an old record", last, reason));
+        }
+    }
+}
+
+/// Returns a start of a later record of the key since the previous start of this one, if nothing excuses it.
+fn later_start<'a>(timeline: &Timeline<'_>, run: &Run, before: &'a [Run]) -> Option<&'a Run> {
+    let record = &timeline.records[run.record];
+    let mut since_previous = before.iter().rev().take_while(|other| other.record != run.record);
+    since_previous.find(|other| {
+        other.record > run.record
+            && timeline.records[other.record].key == record.key
+            && record.trimmed > run.start
+            && !timeline.server_crashed_in(Period(other.session, run.start))
+            && !timeline
+                .seeks
+                .iter()
+                .any(|seek| seek.period.overlaps(Period(other.session.min(run.session), run.start)))
+    })
+}
+
+/// Returns an earlier record of the key that was never acknowledged or removed.
+fn open_predecessor(timeline: &Timeline<'_>, run: &Run, before: &[Run]) -> Option<usize> {
+    (0..run.record).find(|&earlier| {
+        let is_ack = |other: &Run| {
+            other.record == earlier && other.outcome == Outcome::Acked && other.end <= run.start
+        };
+        timeline.records[earlier].key == timeline.records[run.record].key
+            && !before.iter().any(is_ack)
+            && !is_removed(timeline, earlier, run.start)
+    })
+}
+
+/// Returns whether a record was trimmed or skipped by `at`, or is a dead letter.
+fn is_removed(timeline: &Timeline<'_>, record: usize, at: std::time::Duration) -> bool {
+    let record = &timeline.records[record];
+    record.is_dead_letter
+        || (record.trimmed != NEVER && record.trimmed <= at)
+        || timeline.seeks.iter().any(|seek| seek.period.0 <= at && seek.skips(record) == Some(true))
+}

@@ -1,0 +1,202 @@
+//! Runs one plan: appends and faults first, then a calm period until the subscription is drained.
+
+use crate::{
+    check::{LEASE, RECOVERY},
+    history::{Entry, Event, History, WorkerEvent},
+    network::{Link, Network},
+    plan::{DEAD_LETTERS, Plan, Position, STREAM, SUBSCRIPTION, Step, ms},
+    server::Server,
+    worker::{Worker, number_of},
+};
+use hstreamdb::{Client, Offset, RecordBatch, RecordId, Result, StreamOptions};
+use std::time::Duration;
+use tokio::{
+    sync::Mutex,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+/// Ends a round whose records repeat endlessly.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(900);
+
+struct Round<'a> {
+    plan: &'a Plan,
+    history: &'a History,
+    network: Network,
+    /// A client on a link without faults.
+    admin: Client,
+    /// The ids of the appended records. The lock keeps appends apart from seeks and trims.
+    ids: Mutex<Vec<RecordId>>,
+}
+
+pub async fn run(plan: &Plan, server: Server) -> Vec<Entry> {
+    let (history, mut workers) = (History::new(), Vec::new());
+    match timeout(ROUND_TIMEOUT, Box::pin(play(plan, server, &history, &mut workers))).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => history.note(Event::Unexpected(error.to_string())),
+        Err(_) => history.note(Event::Unexpected(format!("the round did not end within {ROUND_TIMEOUT:?}"))),
+    }
+    let entries = history.entries();
+    workers.iter().for_each(|worker| worker.isolate(false));
+    entries
+}
+
+async fn play(plan: &Plan, mut server: Server, history: &History, workers: &mut Vec<Worker>) -> Result<()> {
+    let network = Network::new(plan.latency, server.ports);
+    server.start(&network, false).await;
+    let admin = network.client(&Link::default()).retry_max_attempts(100)?.retry_backoff(ms(100), ms(500))?;
+    let admin = admin.connect().await?;
+    admin.create_stream(STREAM, StreamOptions::new().shard_count(plan.shards)).await?;
+    if plan.subscription.max_deliveries.is_some() {
+        admin.create_stream(DEAD_LETTERS, StreamOptions::new()).await?;
+    }
+    admin.create_subscription(SUBSCRIPTION, STREAM, plan.subscription.options()).await?;
+    let round = Round { plan, history, network, admin, ids: Mutex::default() };
+
+    let appending = async {
+        for (pause, records) in &plan.appends {
+            sleep(*pause).await;
+            round.append(*records).await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(appending, round.inject_faults(&mut server, workers))?;
+    sleep(RECOVERY).await;
+    while round.ids.lock().await.len() < plan.records.len() {
+        round.append(plan.last_batch_size).await?;
+    }
+    let lag = round.drain().await?;
+    round.read_dead_letters().await?;
+    history.note(Event::Finished { lag });
+    Ok(())
+}
+
+impl Round<'_> {
+    async fn append(&self, count: usize) -> Result<()> {
+        let mut ids = self.ids.lock().await;
+        let mut batch = RecordBatch::with_capacity(count, 0);
+        for (number, record) in self.plan.records.iter().enumerate().skip(ids.len()).take(count) {
+            batch.push(&format!("k{}", record.key), number.to_string().as_bytes());
+        }
+        let outcome = self.admin.append_batch(STREAM, batch).await?;
+        if let Some((_, error)) = outcome.errors.first() {
+            return Err(error.clone());
+        }
+        for id in outcome.ids.iter().flatten() {
+            self.history.note(Event::Appended { record: ids.len(), id: *id });
+            ids.push(*id);
+        }
+        Ok(())
+    }
+
+    /// Runs the steps. Link faults and stops overlap with later steps; restarts, seeks and trims do not.
+    async fn inject_faults(&self, server: &mut Server, workers: &mut Vec<Worker>) -> Result<()> {
+        let (mut link_faults, mut stopping) = (JoinSet::new(), Vec::new());
+        for (pause, step) in &self.plan.steps {
+            sleep(*pause).await;
+            match *step {
+                Step::Append(records) => self.append(records).await?,
+                Step::Join(number) => {
+                    workers.push(Worker::join(number, self.plan, &self.network, self.history))
+                }
+                Step::Stop(worker) => {
+                    workers[worker].stop();
+                    stopping.push(worker);
+                }
+                Step::Crash { worker, silent } => workers[worker].crash(silent),
+                Step::Link { worker, fault, lasting } => {
+                    self.history.note(Event::Worker(worker, WorkerEvent::LinkFault { fault, lasting }));
+                    let link = workers[worker].link.clone();
+                    link_faults.spawn(async move {
+                        link.disturb(fault, lasting).await;
+                        sleep(fault.aftermath()).await;
+                    });
+                }
+                Step::Restart { exit, down, new_owner } => {
+                    self.history.note(Event::ServerExits(exit));
+                    server.exit(&self.network, exit).await;
+                    sleep(down).await;
+                    server.start(&self.network, new_owner).await;
+                    self.history.note(Event::ServerStarted);
+                }
+                Step::Seek(to) => self.seek(to).await?,
+                Step::Trim(before) => self.trim(before).await?,
+            }
+        }
+        link_faults.join_all().await;
+        while !stopping.iter().all(|worker| workers[*worker].has_ended()) {
+            sleep(ms(100)).await;
+        }
+        self.history.note(Event::FaultsEnded);
+        Ok(())
+    }
+
+    async fn seek(&self, to: Position) -> Result<()> {
+        let ids = self.ids.lock().await;
+        // A seek is not retried, so find the current owner first.
+        self.admin.subscription_lag(SUBSCRIPTION).await?;
+        let (began, to) = (self.history.now(), offset(to, &ids));
+        let mut positions = self.admin.seek_subscription(SUBSCRIPTION, to, true).await?;
+        if let Offset::Record(id) = to {
+            positions.retain(|position| position.shard_id == id.shard_id);
+        }
+        self.history.note(Event::Sought { began, positions });
+        Ok(())
+    }
+
+    async fn trim(&self, before: Position) -> Result<()> {
+        let ids = self.ids.lock().await;
+        let (began, before) = (self.history.now(), offset(before, &ids));
+        let mut records: Vec<usize> = (0..ids.len()).collect();
+        if let Offset::Record(kept) = before {
+            records.retain(|record| {
+                ids[*record].shard_id == kept.shard_id && ids[*record].batch_id < kept.batch_id
+            });
+            self.admin.trim_shard(STREAM, kept.shard_id, before).await?;
+        } else {
+            self.admin.trim_stream(STREAM, before).await?;
+        }
+        self.history.note(Event::Trimmed { began, records });
+        Ok(())
+    }
+
+    /// Waits until the lag is 0 or the handlers make no more progress. Returns the lag.
+    async fn drain(&self) -> Result<u64> {
+        let (began, patience) =
+            (self.history.now(), self.plan.subscription.ack_timeout + LEASE + self.plan.longest_wait());
+        loop {
+            sleep(ms(2000)).await;
+            let quiet = self.history.now() - self.history.last_progress().max(began);
+            if quiet < ms(1000) {
+                continue;
+            }
+            let lag = self.admin.subscription_lag(SUBSCRIPTION).await?.records;
+            if lag == 0 || quiet > patience {
+                return Ok(lag);
+            }
+        }
+    }
+
+    async fn read_dead_letters(&self) -> Result<()> {
+        if self.plan.subscription.max_deliveries.is_some() {
+            let reader = self.admin.stream_reader(DEAD_LETTERS).from(Offset::Earliest).until(Offset::Latest);
+            let reader = reader.open().await?;
+            while let Some(batch) = reader.next_batch().await? {
+                for record in batch.decoded()? {
+                    self.history.note(Event::DeadLetter { record: number_of(record) });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn offset(position: Position, ids: &[RecordId]) -> Offset {
+    match position {
+        Position::Earliest => Offset::Earliest,
+        Position::Latest => Offset::Latest,
+        Position::Record(percent) => {
+            ids.get(ids.len() * percent / 100).map_or(Offset::Latest, |id| Offset::Record(*id))
+        }
+    }
+}
